@@ -83,6 +83,7 @@ class States:
             can_dismiss=can_dismiss(verdict),
             notes=self._notes(name),
             failed_over_to=verdict.failed_over_to or None,
+            retired=verdict.retired,
         )
 
     def _problem(self, problem: Problem, verdict: ServiceVerdict) -> ServiceProblem:
@@ -117,7 +118,7 @@ class States:
 
 def can_dismiss(verdict: ServiceVerdict) -> bool:
     """True if a dismissal would end a problem of the service."""
-    if not verdict.tally.listed:
+    if not (verdict.tally.listed or verdict.tally.cut_off):
         return bool(verdict.problems)
     return verdict.lacks_leader or _has_setbacks(verdict)
 
@@ -128,7 +129,7 @@ def ends_elections(verdict: ServiceVerdict) -> bool:
     A lost leader is both a loss and a missing leader. An operator who accepts the loss
     must still be paged if no other instance takes the lead.
     """
-    is_listed = bool(verdict.tally.listed)
+    is_listed = bool(verdict.tally.listed or verdict.tally.cut_off)
     return is_listed and verdict.lacks_leader and not _has_setbacks(verdict)
 
 

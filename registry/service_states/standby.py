@@ -6,6 +6,7 @@ from registry.catalog.syncs.syncs import GONE_S
 from registry.catalog.views import Catalog
 from registry.names.prefix_patterns import matches
 from registry.names.remote_names import datacenter_of, link_name, plain_name
+from registry.service_states.reach import would_reach
 from registry.syncs.coordinator import silence_s
 
 # Callers depend on a service if one of them has asked for it within this time.
@@ -31,6 +32,8 @@ def only_there(catalog: Catalog, name: str) -> str:
     if (failover := catalog.failovers.get(name)) is None:
         return ""
     outage = outage_of(catalog, name)
+    if outage is None and catalog.instances.service(name):  # All ours are cut off.
+        return ""
     is_accepted = outage is None or outage.state is ServiceState.DISMISSED
     return failover.datacenter if is_accepted or catalog.may_be_empty(name) else ""
 
@@ -49,14 +52,10 @@ def outdated_since_ms(catalog: Catalog, datacenter: str, now_ms: int) -> int | N
     return max(0, record.at_ms - int(record.report.source_age_s * 1000))
 
 
-def takes_calls(catalog: Catalog, name: str, now_ms: int) -> bool:
-    """True if a service lists an instance of its own, or one from a current link."""
-    if (failover := catalog.failovers.get(name)) is not None:
-        name = failover.source
-    service = catalog.instances.service(name)
-    if service is None or not service.lists_any:
-        return False
-    there = datacenter_of(name)
+def is_current(catalog: Catalog, name: str, now_ms: int) -> bool:
+    """True unless a service has its instances from a link that is not current."""
+    failover = catalog.failovers.get(name)
+    there = failover.datacenter if failover else datacenter_of(name)
     return not there or outdated_since_ms(catalog, there, now_ms) is None
 
 
@@ -65,6 +64,7 @@ def has_standby(catalog: Catalog, name: str, now_ms: int) -> bool:
     for source in catalog.failovers.remote_spellings(name):
         record = catalog.syncs.records.get(link_name(datacenter_of(source)))
         may = record is not None and matches(record.report.failover, name)
-        if may and plain_name(source) == name and takes_calls(catalog, source, now_ms):
+        may = may and plain_name(source) == name and is_current(catalog, source, now_ms)
+        if may and would_reach(catalog, name, source):
             return True
     return False

@@ -11,6 +11,7 @@ from registry.names.addresses import split_host_port
 from registry.names.hidden_names import Sees
 from registry.names.remote_names import is_remote
 from registry.replication.context import ReplicaContext
+from registry.service_states.reach import policy_matters
 from registry.service_states.verdict import ServiceVerdict, is_plain, verdict_of
 from registry.wire.states import HealthState, Together
 from registry.wire.times import time_of
@@ -141,11 +142,13 @@ def since_ms(verdict: ServiceVerdict) -> int:
 
 
 def _may_be_down(catalog: Catalog) -> set[str]:
-    policies = catalog.policies
-    routed = (n for n in policies.names() if policies.in_force(n).routes)
+    routed = (
+        name for name in catalog.policies.names() if policy_matters(catalog, name)
+    )
     crashing = (*catalog.setbacks.relapses.entries, *catalog.setbacks.crashes.entries)
-    called = filter(catalog.callers.of_service.__contains__, catalog.failovers.entries)
-    return {*catalog.outages.down, *crashing, *routed, *called}
+    called, ours = catalog.callers.of_service, catalog.instances.services
+    away = (n for n in catalog.failovers.entries if n in called or n in ours)
+    return {*catalog.outages.down, *crashing, *routed, *away}
 
 
 def _rank(catalog: Catalog, verdict: ServiceVerdict) -> tuple[int, bool, int, str]:

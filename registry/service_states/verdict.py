@@ -13,7 +13,7 @@ by the clock. So replicas with the same catalog and the same reported calls agre
 """
 
 from collections import Counter
-from collections.abc import Hashable, Iterable, Iterator
+from collections.abc import Iterator
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -29,16 +29,16 @@ from registry.catalog.outages.outages import Outage, fails
 from registry.catalog.outages.setbacks import began_ms
 from registry.catalog.policies.policy import Route
 from registry.catalog.records import Service, is_forced_open
-from registry.catalog.views import Catalog, is_panic
-from registry.model import Instance, LockEnd, Registration, ServiceName, Status
+from registry.catalog.views import Catalog
+from registry.model import Instance, LockEnd, ServiceName, Status
 from registry.names.addresses import host_port
 from registry.names.remote_names import is_remote
-from registry.selection.subsets import is_in, subsets_of
+from registry.service_states.reach import Gap, reach_of
 from registry.service_states.standby import (
     has_standby,
     is_called,
+    is_current,
     outdated_since_ms,
-    takes_calls,
 )
 from registry.traffic.meter import Calls
 from registry.wire.states import HealthState, ProblemCode
@@ -95,6 +95,8 @@ class ServiceVerdict(Struct, frozen=True, gc=False):
     stand_ins: int = 0
     # True if the link to that datacenter is not current.
     is_outdated: bool = False
+    # So many of the listed instances are rolled back or retired.
+    retired: int = 0
 
     @property
     def state(self) -> ServiceState:
@@ -184,6 +186,9 @@ class _Judge:
         self._unhealthy: list[Instance] = []
         self._cut_off: list[Instance] = []
         self._tally = self._count()
+        self._reach = reach_of(catalog, name)
+        # The instances that count for an expectation.
+        self._counted = self._tally.listed - self._reach.retired
 
     def verdict(self) -> ServiceVerdict:
         outdated_ms = None
@@ -206,6 +211,7 @@ class _Judge:
             failed_over_to=failover.datacenter if failover else "",
             stand_ins=len(failover.addresses) if failover else 0,
             is_outdated=outdated_ms is not None,
+            retired=self._reach.retired,
         )
 
     def _failed_over(
@@ -215,27 +221,31 @@ class _Judge:
         catalog, name, outage = self._catalog, self._name, self._outage
         if outage is not None and outage.state is ServiceState.DISMISSED:
             return HealthState.DISMISSED, ()
-        is_needed = outage or self._expectation or name in catalog.callers.of_service
-        if self._may_be_empty or not is_needed:
-            calls = tuple(self._of_calls())
-            return HealthState.DEGRADED if calls else HealthState.HEALTHY, calls
-        cause, address = (outage.cause, outage.address) if outage else ("", "")
-        own = Problem(ProblemCode.FAILED_OVER, failover.since_ms, cause, address)
-        has_failed = outage is not None and outage.state is ServiceState.DOWN
+        gaps = self._reach.gaps
         # No datacenter stands in for the leader of a service.
+        vital = (gap for gap in gaps if gap.is_for_leader or not gap.route.match)
+        failing = filter(self._fails, vital)
+        unrouted = [self._unrouted(gap, failover.since_ms) for gap in failing][-1:]
+        is_needed = outage or self._expectation or name in catalog.callers.of_service
+        if not self._cut_off and (self._may_be_empty or not is_needed):
+            if unrouted and self._is_called():
+                return HealthState.DOWN, (*unrouted,)
+            if calls := tuple(self._of_calls()):
+                return HealthState.DEGRADED, calls
+            return HealthState.IDLE if self._all_fail() else HealthState.HEALTHY, ()
+        why = _of_breakers(self._cut_off) if self._cut_off else outage
+        cause, address = (why.cause, why.address) if why else ("", "")
+        own = Problem(ProblemCode.FAILED_OVER, failover.since_ms, cause, address)
+        has_failed = self._cut_off or (outage and outage.state is ServiceState.DOWN)
         leader = tuple(self._of_election(also_suspended=True)) if has_failed else ()
-        # The catalog notes no misses during a failover, so the callers must tell.
-        if outdated_ms is not None and outage and (has_failed or self._is_called()):
+        if outdated_ms is not None and why and (has_failed or self._is_called()):
             since_ms = max(own.since_ms, outdated_ms)
             return HealthState.DOWN, (replace(own, since_ms=since_ms), *leader)
-        routes = self._empty_routes(_stand_ins(catalog, name))
-        if routes and not routes[-1].match and not self._can_fail_over():
-            unrouted = self._unrouted(routes.pop())
-            if has_failed or self._is_called():
-                since_ms = max(own.since_ms, unrouted.since_ms)
-                first = replace(unrouted, since_ms=since_ms)
-                return HealthState.DOWN, (first, own, *leader)
-        others = (*leader, *map(self._unrouted, routes[:1]), *self._of_calls())
+        if unrouted and (has_failed or self._is_called()):
+            return HealthState.DOWN, (*unrouted, own, *leader)
+        # Without callers, it is no problem that ordinary calls would fail.
+        shown = gaps[:-1] if self._all_fail() else gaps
+        others = (*leader, *map(self._unrouted, shown[:1]), *self._of_calls())
         return HealthState.DEGRADED, (own, *others)
 
     def _is_called(self) -> bool:
@@ -252,17 +262,17 @@ class _Judge:
         # The catalog excuses a service only at its next transition.
         if outage and outage.state is ServiceState.DOWN and not self._may_be_empty:
             return HealthState.DOWN, (self._crashing(outage) or problem_of(outage),)
-        routes = self._empty_routes(_every(self._service)) if self._tally.listed else []
+        gaps = self._reach.gaps
         crashing = self._crashing(None) if self._tally.listed else None
         # With a standby it would be down between its crashes, and degraded during them.
         if crashing and not has_standby(self._catalog, self._name, self._now_ms):
             return HealthState.DOWN, (crashing,)
-        if routes and not routes[-1].match and not self._can_fail_over():
-            return HealthState.DOWN, (self._unrouted(routes[-1]),)
+        if self._all_fail() and (self._tally.listed or self._misses_failover()):
+            return HealthState.DOWN, (self._unrouted(gaps[-1]),)
         # A service that is switched off or drained needs no leader.
         problems = tuple(self._of_election()) if self._tally.listed else ()
         problems += tuple(self._of_instances(crashing))
-        problems += tuple(map(self._unrouted, routes[:1]))
+        problems += tuple(map(self._unrouted, gaps[:1])) if self._tally.listed else ()
         worse = self._worse if self._tally.listed else ()
         if problems := (*worse, *problems, *self._of_number(), *self._of_calls()):
             return HealthState.DEGRADED, problems
@@ -293,7 +303,7 @@ class _Judge:
                 starting += 1
         # Instances that are cut off are listed if there are no others.
         unhealthy, cut_off = len(self._unhealthy), len(self._cut_off)
-        cut_off *= not is_panic(service)
+        cut_off *= not self._catalog.is_panic(self._name)
         listed = len(service.shown) - unhealthy - cut_off - starting - drained
         return Tally(listed, unhealthy, cut_off, starting, drained, lost)
 
@@ -346,7 +356,7 @@ class _Judge:
         if service is None:
             return
         if self._has_enough():
-            if is_panic(service):
+            if self._catalog.is_panic(self._name):
                 yield _of_breakers(self._cut_off)
             return
         if losses is not None and losses.count:
@@ -379,7 +389,7 @@ class _Judge:
             return False
         if not self._tally.listed and self._name in self._catalog.callers.of_service:
             return False
-        return self._tally.listed >= self._expectation.instances
+        return self._counted >= self._expectation.instances
 
     def _of_election(self, *, also_suspended: bool = False) -> Iterator[Problem]:
         election = self._catalog.elections.get(self._name)
@@ -392,39 +402,42 @@ class _Judge:
             )
 
     def _of_number(self) -> Iterator[Problem]:
-        if self._expectation and self._tally.listed < self._expectation.instances:
+        if self._expectation and self._counted < self._expectation.instances:
             yield Problem(ProblemCode.TOO_FEW)
 
     def _of_calls(self) -> Iterator[Problem]:
         if self._calls.errors >= max(MIN_ERRORS, FAILING_SHARE * self._calls.total):
             yield Problem(ProblemCode.CALLS_FAIL)
 
-    def _empty_routes(self, instances: Iterable[Instance]) -> list[Route]:
-        """Return the routes that some call takes, and that lead to no instance."""
-        empty: list[Route] = []
-        for route in self._catalog.policies.in_force(self._name).routes:
-            empty.append(route)
-            if not route.match:  # It takes all remaining calls.
-                break
-        for one in _unlike(instances, empty) if empty else ():
-            empty = [r for r in empty if not any(is_in(one, s) for s in subsets_of(r))]
-            if not empty:
-                break
-        return empty
+    def _fails(self, gap: Gap) -> bool:
+        other = gap.taken_by
+        return not (other and is_current(self._catalog, other, self._now_ms))
 
-    def _can_fail_over(self) -> bool:
-        names = self._catalog.policies.in_force(self._name).failover
-        return any(takes_calls(self._catalog, one, self._now_ms) for one in names)
+    def _all_fail(self) -> bool:
+        """True if its policy leads ordinary calls to no instance."""
+        return any(self._fails(gap) for gap in self._reach.gaps if not gap.route.match)
 
-    def _unrouted(self, route: Route) -> Problem:
+    def _misses_failover(self) -> bool:
+        """True if callers miss a service that is meant to run only in its failover.
+
+        The catalog counts no misses for it. A link that is not current pages by itself.
+        """
+        others = self._catalog.policies.in_force(self._name).failover
+        if not others or self._reach.gaps[-1].taken_by or not self._is_called():
+            return False
+        if self._may_be_empty:
+            return any(self._catalog.counts(one)[1] for one in others)
+        return self._outage is None
+
+    def _unrouted(self, gap: Gap, earliest_ms: int = 0) -> Problem:
         """Date the problem from the policy, or the last instance to leave the list."""
         record, lines = (
             self._catalog.policies.get(self._name),
             self._catalog.history.of(self._name),
         )
         times = [line.at_ms for line in lines if line.before == Status.HEALTHY]
-        since_ms = max([record.at_ms if record else 0, *times[-1:]])
-        return Problem(ProblemCode.UNROUTED, since_ms, route=route)
+        since_ms = max([earliest_ms, record.at_ms if record else 0, *times[-1:]])
+        return Problem(ProblemCode.UNROUTED, since_ms, route=gap.route)
 
 
 def problem_of(outage: Outage) -> Problem:
@@ -438,43 +451,6 @@ def _of_breakers(cut_off: list[Instance]) -> Problem:
     return Problem(
         ProblemCode.CUT_OFF, breaker.since_ms, breaker.cause, address, len(cut_off)
     )
-
-
-def _unlike(every: Iterable[Instance], routes: list[Route]) -> Iterator[Registration]:
-    """Yield one of each kind of instance that these routes can tell apart.
-
-    A policy may have hundreds of subsets, too many to compare with each instance. A
-    pick takes an instance that is cut off, if need be.
-    """
-    subsets = [subset for route in routes for subset in subsets_of(route)]
-    tags = frozenset(tag for subset in subsets for tag in subset.tags)
-    pairs = frozenset(pair for subset in subsets for pair in subset.metadata.items())
-    seen: set[Hashable] = set()
-    for one in every:
-        if one.status is not Status.HEALTHY or is_forced_open(one):
-            continue
-        r = one.registration
-        # Python takes 1 for true, and a subset does not.
-        named = pairs and tuple(
-            (p, type(p[1])) for p in r.metadata.items() if p in pairs
-        )
-        kind = (r.version, r.zone, tags and tags.intersection(r.tags), named)
-        if kind not in seen:
-            seen.add(kind)
-            yield r
-
-
-def _stand_ins(catalog: Catalog, name: ServiceName) -> Iterable[Instance]:
-    view = catalog.service(name)
-    yield from (i for i in (view.every() if view else ()) if i.registration.datacenter)
-
-
-def _every(service: Service | None) -> Iterable[Instance]:
-    if service is None:
-        return
-    yield from service.shown.values()
-    for crowd in service.crowds.values():
-        yield from (instance for _, instance in crowd.members.values())
 
 
 def _address(instance: Instance) -> str:

@@ -23,7 +23,10 @@ def summary_of(verdict: ServiceVerdict, lost_ago_ms: int) -> str:
     tally, expectation = verdict.tally, verdict.expectation
     parts = [f"{tally.listed or 'none'} listed"]
     if expectation and expectation.instances:
-        parts[0] += f" of {expectation.instances} expected"
+        counted = tally.listed - verdict.retired
+        parts[0] = f"{counted or 'none'} listed of {expectation.instances} expected"
+        if verdict.retired:
+            parts.append(f"{verdict.retired} more rolled back or retired")
     if there := verdict.failed_over_to:
         parts[0] = f"failed over to {there}, {verdict.stand_ins} listed from there"
     others = {
@@ -76,7 +79,10 @@ def text_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> str:
                 return "breakers have opened for all instances, so all stay in use"
             return f"{some} cut off by a breaker"
         case ProblemCode.TOO_FEW:
-            return "fewer instances are listed than expected"
+            note = "; rolled-back and retired versions do not count"
+            return "fewer instances are listed than expected" + note * bool(
+                verdict.retired
+            )
         case ProblemCode.NO_LEADER:
             return "it holds elections, but has no leader"
         case ProblemCode.CALLS_FAIL:
@@ -90,6 +96,8 @@ def text_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> str:
 
 def _trouble_here(verdict: ServiceVerdict) -> str:
     outage = verdict.outage
+    if verdict.tally.cut_off:
+        return "breakers have cut off its instances here"
     if outage is None:
         return "it has no instance here"
     if outage.state is not ServiceState.DOWN or outage.reason is Reason.MISSED:
@@ -124,6 +132,8 @@ def _is_restarted(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -
 
 def _of_route(route: Route, *, is_down: bool) -> str:
     wanted = " or ".join(dict.fromkeys(map(_of_subset, subsets_of(route))))
+    if not wanted:
+        return "it lists no instance, and calls reach none of its policy's failover"
     conditions = " and ".join(f"{name}={value}" for name, value in route.match.items())
     calls = f"calls with {conditions}" if conditions else "calls"
     text = f"its policy sends {calls} to {wanted}, but no such instance is listed"

@@ -88,14 +88,15 @@ class LastChange(Struct):
     address: str
 
 
-class ServiceHealth(Struct):
+class ServiceHealth(Struct, omit_defaults=True):
     """The state of a service. If it is down, the first of its `problems` says why.
 
     `summary` has the counts in words. `callers` are the first ten of a service with
     problems; if its calls fail, those with the most errors. `runbook_url` is the
     `runbook` if that is a link by http or https. `notes` name what is ignored.
     `failed_over_to` is the datacenter whose instances it lists; `listed` counts none of
-    these.
+    these. `retired` of the `listed` instances do not count for `expected`, as their
+    version is rolled back or retired.
     """
 
     service_name: Essential[str]
@@ -121,6 +122,7 @@ class ServiceHealth(Struct):
     can_dismiss: bool
     notes: list[str]
     failed_over_to: str | None
+    retired: int = 0
 
     @property
     def others(self) -> int:

@@ -13,6 +13,7 @@ from registry.catalog.policies.policy_history import PolicyChange, ReleasePhase
 from registry.catalog.records import POSITION_BITS
 from registry.catalog.views import Catalog
 from registry.model import ServiceName
+from registry.service_states.reach import policy_matters
 from registry.service_states.verdict import Problem, problem_of, verdict_of
 from registry.traffic.splits import split_of
 from registry.wire.states import HealthState, ProblemCode
@@ -177,9 +178,9 @@ def _may_be_down(catalog: Catalog, name: ServiceName) -> bool:
         catalog.outages.down,
         setbacks.relapses.entries,
         setbacks.crashes.entries,
+        catalog.failovers.entries,
     )
-    has_routes = bool(catalog.policies.in_force(name).routes)
-    return has_routes or any(name in each for each in records)
+    return policy_matters(catalog, name) or any(name in each for each in records)
 
 
 def _next(outages: list[_Outage], problem: Problem) -> _Outage:

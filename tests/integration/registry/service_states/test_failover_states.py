@@ -9,6 +9,7 @@ from tests.support.api.syncs import Bed
 
 STALE = {"source_error": "connection refused", "source_age_seconds": 30}
 V1_ONLY = {"routes": [{"subset": {"version": "v1"}}]}
+TO_LEADER = {"routes": [{"subset": {"tags": ["leader"]}}]}
 
 
 async def linked(at, *names, **fields):
@@ -184,3 +185,106 @@ async def test_the_chart_of_a_failed_over_service_has_no_outage():
         marks = (await at.get("/services/shop/traffic/history"))["marks"]
 
     assert "outage" not in [one["kind"] for one in marks]
+
+
+async def set_policy(at, policy, name="shop"):
+    assert (await at.send("PUT", f"/services/{name}/policy", policy)).status == 200
+
+
+async def pick(at):
+    status = (await at.send("GET", "/route/shop")).status
+    await at.report()
+    return status
+
+
+@pytest.mark.parametrize("may_be_empty", [True, False])
+async def test_a_service_of_the_west_alone_is_down_if_all_picks_fail(may_be_empty):
+    async with bed() as at:
+        await linked(at, version="v2")
+        await set_policy(at, V1_ONLY)
+        if may_be_empty:
+            await at.send("PUT", "/services/shop/expectation", {"instances": 0})
+        assert await judged(at) == ("idle", [])
+        assert await pick(at) == 503
+        assert await at.down() == {"shop": "missed"}
+        assert (await at.send("POST", "/services/shop/dismiss")).status == 200
+        assert await judged(at) == ("dismissed", [])
+
+
+@pytest.mark.parametrize(
+    ("policy", "host", "status", "health"),
+    [
+        (V1_ONLY, "10.1.0.1", 200, "degraded"),
+        (V1_ONLY, "10.0.0.1", 503, "down"),
+        (TO_LEADER, "10.1.0.1", 503, "down"),
+    ],
+)
+async def test_a_policys_failover_counts_only_if_it_takes_the_calls(
+    policy, host, status, health
+):
+    async with bed() as at:
+        west = await Link(at.api).report()
+        await at.start("shop")
+        await set_policy(at, policy | {"failover": ["shop@west"]})
+        assert await judged(at) == ("down", ["unrouted"])
+        await west.put(host, tags=["leader"])
+        assert (await pick(at), await judged(at)) == (status, (health, ["unrouted"]))
+
+
+async def test_expecting_none_does_not_accept_a_failover_that_no_call_reaches():
+    async with bed() as at:
+        await set_policy(at, {"failover": ["spare"]})
+        await set_policy(at, V1_ONLY, "spare")
+        await pick(at)
+        assert await judged(at) == ("down", ["unrouted"])
+        await at.send("PUT", "/services/shop/expectation", {"instances": 0})
+        assert await judged(at) == ("idle", [])
+        await at.start("spare", version="v2")
+        assert "shop" in await at.down()
+        await at.start("spare", "10.1.0.2", version="v1")
+        assert await judged(at) == ("idle", [])
+
+
+@pytest.mark.parametrize("match", [{}, {"writes": "1"}])
+async def test_a_route_to_a_stopped_leader_is_an_outage(match):
+    async with bed() as at:
+        await linked(at, tags=["leader"])
+        await set_policy(at, {"routes": [TO_LEADER["routes"][0] | {"match": match}]})
+        await at.send("DELETE", f"/deregister/{await at.start('shop')}")
+        assert await at.down() == {}
+        await pick(at)
+        assert await judged(at) == ("down", ["unrouted", "failed_over"])
+
+
+@pytest.mark.parametrize(("host", "version"), [("10.0.0.1", "v1"), ("10.1.0.1", "v2")])
+async def test_crashes_page_if_the_west_could_take_no_call(host, version):
+    async with bed() as at:
+        west = await Link(at.api).report(failover=["*"])
+        await west.put(host, version=version)
+        await set_policy(at, V1_ONLY)
+        for _ in range(3):
+            await at.crash("shop")
+        await at.start("shop", version="v1")
+        assert await judged(at) == ("down", ["crashing"])
+
+
+async def test_a_rolled_back_version_does_not_count_as_expected():
+    pcts = {"v1": 100, "v2": 0}
+    split = [{"subset": {"version": v}, "pct": pct} for v, pct in pcts.items()]
+    async with bed() as at:
+        await at.start("shop", version="v1")
+        await at.start("shop", "10.0.0.2", version="v2")
+        await at.send("PUT", "/services/shop/expectation", {"instances": 2})
+        await set_policy(
+            at, {"routes": [{"split": [*split, {"subset": {}, "pct": 0}]}]}
+        )
+        assert await judged(at) == ("degraded", ["too_few"])
+        state, found = await at.state("shop"), await metrics(at)
+        await at.start("shop", "10.0.0.3", version="v3", weight=0)
+        assert await judged(at) == ("healthy", [])
+
+    assert state["summary"] == "1 listed of 2 expected, 1 more rolled back or retired"
+    assert (state["listed"], state["retired"]) == (2, 1)
+    for kind in ("listed", "retired"):
+        labels = f'service_name="shop",kind="{kind}"'
+        assert found[f"registry_service_instances{{{labels}}}"] == 1

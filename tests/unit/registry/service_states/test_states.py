@@ -139,6 +139,9 @@ STORIES = {
     "up policy:canary": "degraded unrouted",
     "up policy:split": "healthy",
     "up policy:v1 leave": "idle",
+    "up v1:b expect:2 policy:v1": "degraded too_few",
+    "up v1:b expect:2 policy:canary": "healthy",
+    "up v1:b expect:2 policy:split": "healthy",
     # Elections.
     "up lead": "healthy",
     "up up:b lead resign": "degraded no_leader",
@@ -261,8 +264,10 @@ def test_alike_instances_are_compared_with_the_routes_once():
     routes = (Route({"user": str(n)}, one) for n, one in enumerate(pinned))
     story.set_policy("web", Policy(routes=tuple(routes)))
 
-    with mock.patch("registry.service_states.verdict.is_in", wraps=is_in) as compared:
+    with mock.patch("registry.selection.destinations.is_in", wraps=is_in) as compared:
         (problem,) = story.verdict().problems
+        count = compared.call_count
+        story.verdict()
 
     assert problem.route.match == {"user": "1"}
-    assert compared.call_count < 10
+    assert compared.call_count == count < 30

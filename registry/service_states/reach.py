@@ -1,0 +1,138 @@
+"""What ``destinations`` says about a service's routes, cheap enough for each survey."""
+
+from collections import Counter
+from collections.abc import Hashable, Iterator
+from functools import cache
+from weakref import WeakKeyDictionary
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from registry.budgets.cache import Cache
+from registry.catalog.policies.policy import Policy, Route
+from registry.catalog.policies.policy_history import ReleasePhase
+from registry.catalog.records import view_of
+from registry.catalog.views import Catalog
+from registry.model import Instance
+from registry.selection.destinations import (
+    ORDINARY,
+    Callee,
+    CallKind,
+    destinations,
+    taker,
+)
+from registry.selection.lookups import callee_in
+from registry.selection.subsets import subsets_of
+
+# The results of so many services are kept, and each takes about so much memory.
+MAX_KEPT, KEPT_BYTES = 50_000, 600
+
+
+class Gap(Struct, frozen=True, gc=False):
+    """A route that leads to no instance of its service, nor to a stand-in."""
+
+    route: Route
+    is_for_leader: bool
+    # The service of the policy's failover that takes its calls; empty: they fail.
+    taken_by: str
+
+
+class Reach(Struct, frozen=True, gc=False):
+    """What the calls of a service do not reach."""
+
+    # In the order of the routes, so that of ordinary calls is last.
+    gaps: tuple[Gap, ...] = ()
+    # How many of its own listed instances have a rolled-back or retired version.
+    retired: int = 0
+
+
+# Each result with its inputs, by the store of instances: a restore replaces that.
+_kept = WeakKeyDictionary[object, Cache[str, tuple[object, Reach]]]()
+
+
+def policy_matters(catalog: Catalog, name: str) -> bool:
+    """True if a service's policy can affect its state."""
+    policy = catalog.policies.in_force(name)
+    if policy.routes or not policy.failover:
+        return bool(policy.routes)
+    own = catalog.instances.service(name)
+    return own is None or not own.lists_any
+
+
+def reach_of(catalog: Catalog, name: str) -> Reach:
+    """Read each instance only if the service, or one of its failover, has changed."""
+    if not policy_matters(catalog, name):
+        return Reach()
+    if (kept := _kept.get(catalog.instances)) is None:
+        kept = _kept[catalog.instances] = Cache(MAX_KEPT, unit_bytes=KEPT_BYTES)
+    policies = catalog.policies
+    others = policies.in_force(name).failover
+    services = [(catalog.service_index(n), policies.get(n)) for n in (name, *others)]
+    inputs = services, others and catalog.vacated(name)
+    if (found := kept.get(name)) is None or found[0] != inputs:
+        ours = callee_in(catalog, name)
+        found = inputs, Reach(tuple(_gaps(catalog, ours)), _retired(catalog, ours))
+        kept.put(name, found, 1)
+    return found[1]
+
+
+def would_reach(catalog: Catalog, name: str, source: str) -> bool:
+    """True if ordinary calls would reach a remote service's instances as stand-ins."""
+    ours = callee_in(catalog, name)
+    theirs = Callee(source, catalog.service(source), ours.policy)
+    taken = {*ours.addresses, *catalog.vacated(name)}
+    emptied = Callee(name, None, replace(ours.policy, failover=(source,)))
+    find = {source: _sample(theirs, ours.policy, taken)}.get
+    return taker(destinations(emptied, ORDINARY, find, taken)) is not None
+
+
+def _gaps(catalog: Catalog, ours: Callee) -> Iterator[Gap]:
+    policy = ours.policy
+    taken = {*ours.addresses, *catalog.vacated(ours.name)} if policy.failover else set()
+    sample = _sample(ours, policy, set())
+    find = cache(lambda name: _sample(callee_in(catalog, name), policy, taken))
+    for route in (*policy.routes, Route()):
+        call = CallKind(attributes=route.match)
+        if taker(destinations(sample, call, lambda _: None)) is None:
+            other = taker(destinations(sample, call, find, taken))
+            split = sample.split_for(call)
+            yield Gap(split.route, split.is_for_leader, other.name if other else "")
+        if not route.match:  # It takes all remaining calls.
+            return
+
+
+def _retired(catalog: Catalog, ours: Callee) -> int:
+    """A canary at 0 % is not retired, nor is a version with a route of its own."""
+    split, release = ours.split_for(ORDINARY), catalog.policies.release(ours.name)
+    routes = () if split.is_release else ours.policy.routes
+    used = {s.version for route in routes if route.match for s in subsets_of(route)}
+    if release is not None and release.phase is ReleasePhase.RUNNING:
+        used.add(release.version)
+    listed = [one.registration for one in ours.view.listed] if ours.view else []
+    counts = Counter([one.version for one in listed if not one.datacenter])
+    return sum(n for v, n in counts.items() if v not in used and split.retires(v))
+
+
+def _sample(service: Callee, origin: Policy, taken: set[tuple[str, int]]) -> Callee:
+    """Return a service with one instance of each kind that calls can tell apart.
+
+    A policy may have hundreds of subsets, too many to compare with each instance.
+    ``origin`` and ``taken`` are the policy and the addresses of the called service.
+    """
+    if (view := service.view) is None:
+        return service
+    subsets = [s for r in service.policy.routes + origin.routes for s in subsets_of(r)]
+    tags = frozenset(tag for subset in subsets for tag in subset.tags)
+    pairs = frozenset(pair for subset in subsets for pair in subset.metadata.items())
+    kinds: dict[Hashable, Instance] = {}
+    for one in view.every():
+        r = one.registration
+        # Python takes 1 for true, and a subset does not.
+        named = pairs and tuple(
+            (p, type(p[1])) for p in r.metadata.items() if p in pairs
+        )
+        labels = r.version, r.zone, tags and tags.intersection(r.tags), named
+        remote = r.datacenter and (r.is_held_back, (r.host, r.port) in taken)
+        kinds[labels, remote, one.status, one.breaker and one.breaker.state] = one
+    view = view_of(view.name, view.index, tuple(kinds.values()), {})
+    return Callee(service.name, view, service.policy, former=service)
