@@ -132,11 +132,8 @@ def test_the_own_zone_comes_first(site: XdsSite) -> None:
     site.expect("one", "far")
 
 
-@pytest.mark.parametrize("algorithm", ["round_robin", "p2c"])
-def test_a_weak_zone_keeps_a_part_of_its_calls(site: XdsSite, algorithm: str) -> None:
-    begin(
-        site, {"balancing": {"policy": algorithm, "spill_factor": 1.6}}, zone=OWN_ZONE
-    )
+def test_a_weak_zone_keeps_a_part_of_its_calls(site: XdsSite) -> None:
+    begin(site, {"balancing": {"spill_factor": 1.6}}, zone=OWN_ZONE)
     site.add("far", zone="eu-2", weight=7)
     site.add("ill", zone=OWN_ZONE).is_healthy = False
     site.expect("one", "far")

@@ -234,3 +234,21 @@ async def test_held_back_version_is_sent_only_without_any_other() -> None:
         assert ports_of(await stream.take()) == {"shop": [91]}
         await west.remove(old)
         assert ports_of(await stream.take()) == {"shop": [92]}
+
+
+async def test_failover_avoids_an_address_that_our_instance_has_vacated() -> None:
+    async with running_envoy() as envoy:
+        west = await Link(envoy.api).report()
+        await west.put(THERE)
+        await set_policy(envoy, failover=["shop@west"])
+        assert THERE.encode() in (await envoy.ask("endpoints", "shop")).body
+
+        ours = {"name": "shop", "service_id": "ours", "host": THERE, "port": 80}
+        await envoy.api.request("POST", "/register", body=ours)
+        await envoy.api.request("POST", "/instances/ours/drain", body={})
+        await envoy.api.request("DELETE", "/deregister/ours")
+        assert THERE.encode() not in (await envoy.ask("endpoints", "shop")).body
+
+        endpoints = await envoy.watching("endpoints", "shop")
+        await envoy.api.request("POST", f"/hosts/{THERE}/undrain", body={})
+        assert THERE.encode() in (await endpoints).body
