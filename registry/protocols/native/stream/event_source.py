@@ -169,8 +169,9 @@ class EventSource:
         tagged: dict[object, Instance] = {}
         async for instance in self._lane.paced(crowd):
             registration = instance.registration
-            kind = (registration.zone, *[is_in(registration, s) for s in subsets])
-            if policy:
+            fits = [is_in(registration, subset) for subset in subsets]
+            kind = (registration.zone, registration.is_held_back, *fits)
+            if policy or representative.registration.is_held_back:
                 _keep_best(best, kind, instance)
             if registration.tags:
                 _keep_best(tagged, (kind, registration.tags), instance)

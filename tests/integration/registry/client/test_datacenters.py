@@ -68,6 +68,9 @@ async def test_held_back_instance_gets_calls_only_if_nothing_else_is_there(polic
         await west.put(HOST, 1)
         await west.put(HOST, 2)
         assert await called({1: False, 2: False}) == [{1, 2}, {1, 2}]
+        # It does not hide another instance at its address.
+        await west.put(HOST, 2, id="beside", held_back=True)
+        assert await called({1: False, 2: True}) == [{1, 2}, {1, 2}]
 
 
 @pytest.mark.usefixtures("each_feed")

@@ -67,3 +67,14 @@ async def test_copy_of_a_former_cluster_keeps_its_mark_when_it_loses_the_lead():
 
         assert len(link.changes) == 1
         assert await marks(east) == {"v1": None, "v2": True}
+
+
+async def test_link_reads_the_whole_list_again_when_its_source_finalizes():
+    async with datacenters() as (sites, _, _):
+        west = await sites.add("w2", schema=12)
+        pages = [(await west.get("/export")).json]
+        for schema in (12, 13, 13):
+            west.cases.machine.agreed(schema)
+            pages.append((await west.get(f"/export?cursor={pages[-1]['cursor']}")).json)
+
+    assert [page["first"] for page in pages] == [True, False, True, False]
