@@ -13,6 +13,8 @@ from registry.catalog.commands import SetPolicy
 from registry.errors import CanaryRefused, RegistryError
 from registry.model import ServiceName
 from registry.replication.context import ReplicaContext
+from registry.selection.destinations import taker
+from registry.selection.lookups import callee_in, destinations_in
 
 EACH_S = 1.0
 # How long a needless split stays, as a retired version that crashed may come back.
@@ -75,8 +77,17 @@ class SplitKeeper:
         now_s = self._context.clock.now_s()
         return now_s - self._needless_since_s.get(name, now_s) >= NEEDLESS_S
 
+    def _is_failed_over(self, name: ServiceName) -> bool:
+        catalog = self._catalog
+        if catalog.policies.in_force(name).failover:
+            found = taker(destinations_in(catalog, callee_in(catalog, name)))
+            # If the calls fail, the failover takes them as soon as it has an instance.
+            if found is None or found.name != name:
+                return True
+        return catalog.failovers.get(name) is not None
+
     def _plan(self, name: ServiceName) -> Plan | None:
-        if self._catalog.failovers.get(name) is not None:
+        if self._is_failed_over(name):
             # The other datacenter may still run a version that is retired here.
             self._needless_since_s.pop(name, None)
             return None

@@ -1,16 +1,20 @@
 """The versions of a service as clients see them."""
 
 from collections import Counter
+from collections.abc import Collection
 from heapq import nlargest
 
 from registry.canaries.verdicts.comparisons import Comparisons
 from registry.canaries.verdicts.judging import ALONE_REASON, Judgement
 from registry.catalog.commands import VersionCounts
 from registry.catalog.policies.policy_history import ReleasePhase
+from registry.catalog.policies.policy_texts import routes_of
+from registry.names.remote_names import is_remote
 from registry.replication.context import ReplicaContext
-from registry.selection.destinations import ORDINARY, Callee, destinations, taker
+from registry.routing.policies.takers import paced_taker, within
+from registry.selection.destinations import Destination, taker
+from registry.selection.lookups import callee_in, destinations_in
 from registry.selection.shares import shares_of
-from registry.selection.subsets import is_in, subsets_of
 from registry.traffic.last_minute import Instances, LastMinute
 from registry.traffic.latencies import add_latencies, percentile_ms
 from registry.traffic.meter import Counted, TrafficMeter, summed
@@ -38,6 +42,7 @@ class Versions:
         """``strategy`` is the balancing for a policy that names none."""
         self._catalog = context.catalog
         self._clock = context.clock
+        self._pacer = context.pacer
         self.traffic = traffic
         self._strategy = strategy
         self.last_minute = LastMinute(context)
@@ -51,10 +56,11 @@ class Versions:
         *,
         instances: Instances,
         callers: tuple[list[CallerWithoutPolicies], int],
+        matched: Collection[str],
         etag: str,
     ) -> ServiceTraffic:
         """Return the traffic of a service."""
-        versions = self.versions(name)
+        versions = self.versions(name, matched)
         shown = self.foremost(name, versions, MAX_SHOWN)
         return ServiceTraffic(
             service_name=name,
@@ -69,25 +75,35 @@ class Versions:
             versions_left_out=len(versions) - len(shown),
         )
 
-    def versions(self, name: str) -> list[VersionTraffic]:
+    async def matched(self, name: str) -> set[str]:
+        """Return the versions that get calls from the routes with a match."""
+        service, lane = callee_in(self._catalog, name), self._pacer.lane("traffic")
+        versions: set[str] = set()
+        for conditions in filter(None, routes_of(service.policy)):
+            found = await paced_taker(self._catalog, service, conditions, lane)
+            versions.update(shares_of(within(name, found), self._strategy))
+        return versions
+
+    def versions(
+        self, name: str, matched: Collection[str] = ()
+    ) -> list[VersionTraffic]:
         """Return the versions that have an instance or calls, and the canary."""
+        if is_remote(name):
+            return []
         catalog, now_ms = self._catalog, self._clock.wall_ms()
         view, policy = catalog.own_service(name), catalog.policies.in_force(name)
-        every = Counter(i.registration.version for i in view.instances) if view else {}
-        listed = Counter(i.registration.version for i in view.listed) if view else {}
-        shares = shares_of(
-            taker(destinations(Callee(name, view, policy), ORDINARY, lambda _: None)),
-            self._strategy,
-        )
-        subsets = [
-            s for route in policy.routes if route.match for s in subsets_of(route)
-        ]
-        matched = {
+        taking = taker(destinations_in(catalog, callee_in(catalog, name)))
+        shares = shares_of(within(name, taking), self._strategy)
+        remote = _remote_instances(within(name, taking))
+        every = remote.copy()
+        every.update(i.registration.version for i in (view.instances if view else ()))
+        # A release must not go on with instances that a failover has replaced.
+        is_failed_over = bool(remote) or not shares
+        listed = Counter(
             one.registration.version
-            for one in (view.listed if view and subsets else ())
-            if one.registration.version not in shares
-            and any(is_in(one.registration, subset) for subset in subsets)
-        }
+            for one in (view.listed if view else ())
+            if not (is_failed_over and one.is_cut_off)
+        )
         rounds = self.last_minute.of_versions(name)
         judged = self.comparisons.of(name)
         release = catalog.policies.release(name)
@@ -95,7 +111,9 @@ class Versions:
         # The calls before a release do not count for it.
         is_released = release is not None and release.phase is ReleasePhase.RUNNING
         found = []
-        for version in sorted({*every, *rounds, *([canary] if canary else ())}):
+        for version in sorted(
+            {*every, *shares, *matched, *rounds, *([canary] if canary else ())}
+        ):
             own = rounds.get(version, [])
             is_alone = bool(own) and len(rounds) == 1 and not is_released
             verdict, reason, counts = judged.get(version) or (
@@ -115,7 +133,8 @@ class Versions:
                     p95_ms=percentile_ms(counts.latencies, 0.95),
                     verdict=verdict,
                     reason=reason,
-                    has_only_matched_calls=version in matched,
+                    has_only_matched_calls=version in matched and version not in shares,
+                    remote=remote[version],
                 )
             )
         return found
@@ -150,6 +169,13 @@ class Versions:
             return Canary(version, ReleasePhase.RUNNING, pct, None, None)
         age_s = max(0, self._clock.wall_ms() - release.step_ms) / 1000
         return Canary(version, release.phase, pct, time_of(release.step_ms), age_s)
+
+
+def _remote_instances(found: Destination | None) -> Counter[str]:
+    """Count by version the instances of other datacenters that get calls."""
+    groups = {next(found.groups(s)) for s in found.split.in_use} if found else ()
+    called = (one.registration for group in groups for one in group.instances)
+    return Counter({r.service_id: r.version for r in called if r.datacenter}.values())
 
 
 def _total(rounds: list[Counted]) -> VersionCounts:

@@ -1,19 +1,9 @@
 """Whether an instance is in a subset, or has the wanted tags. Pure."""
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable
 
 from registry.catalog.policies.policy import Route, Subset
 from registry.model import MetadataValue, Registration
-
-
-def is_routed(registration: Registration, routes: Sequence[Route]) -> bool:
-    """Tell whether the routes let any call reach this registration."""
-    for route in routes:
-        if any(is_in(registration, subset) for subset in subsets_of(route)):
-            return True
-        if not route.match:  # It takes all remaining calls.
-            return False
-    return True
 
 
 def subsets_of(route: Route) -> list[Subset]:

@@ -64,7 +64,7 @@ class RoutePreview(Struct):
     """Where the calls of one route go, for callers without a zone or a filter.
 
     If the route finds no instance, its calls go to the service `failover`, or it
-    `fails`.
+    `fails`. The `versions` are those of this service, in any datacenter.
     """
 
     match: Essential[dict[str, str]]

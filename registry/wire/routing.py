@@ -57,7 +57,13 @@ class PickedInstance(Struct, kw_only=True):
 
 
 class Candidate(Struct, kw_only=True):
-    """An instance, and why it could not have been picked."""
+    """An instance, and why it could not have been picked.
+
+    `reason` is its status, its breaker's state, `subset`, `filter`, `zone`, `weight`,
+    `excluded` or `skipped`. For an instance of another datacenter it may also be
+    `held_back` (its version is retired there), `remote` (the call is for the leader) or
+    `shared_address` (the service uses that address here).
+    """
 
     service_id: str
     host: str

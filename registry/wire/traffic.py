@@ -57,6 +57,8 @@ class VersionTraffic(Struct):
     `traffic` is that of the last minute. `calls`, `errors` and `p95_ms` are those
     behind the verdict: since its release began, or of the last ten minutes.
     `has_only_matched_calls`: its share is 0, but a route with a `match` leads to it.
+    `remote`: so many of its `instances` are in another datacenter, and get calls by a
+    failover. They never count as `listed`.
     """
 
     version: Essential[str]
@@ -70,6 +72,7 @@ class VersionTraffic(Struct):
     verdict: Annotated[VersionVerdict, if_missing("too_few_calls")]
     reason: str
     has_only_matched_calls: bool
+    remote: int = 0
 
 
 class Canary(Struct):

@@ -39,6 +39,9 @@ REASONS = {
     "open": "cut off by its breaker",
     "half_open": "on trial after failed calls",
     "forced_open": "cut off by an operator",
+    "held_back": "its datacenter has retired its version",
+    "remote": "calls for the leader stay in this datacenter",
+    "shared_address": "the service uses this address here",
 }
 
 

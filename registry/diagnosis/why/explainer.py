@@ -14,6 +14,7 @@ import msgspec
 from registry.catalog.causes.cause_kinds import LOSSES, kind_of
 from registry.catalog.commands import Key
 from registry.catalog.instances.tombstones import Gone
+from registry.catalog.policies.policy_texts import routes_of
 from registry.catalog.records import key_of
 from registry.diagnosis.advice import finding
 from registry.diagnosis.barred_names import barred_findings
@@ -52,11 +53,10 @@ from registry.names.remote_names import (
     plain_name,
 )
 from registry.replication.context import ReplicaContext
-from registry.selection.destinations import taker
+from registry.routing.policies.takers import within
+from registry.selection.destinations import SUBSET, CallKind, taker
 from registry.selection.lookups import callee_in, destinations_in
-from registry.selection.routes import ordinary_split
 from registry.selection.shares import shares_of
-from registry.selection.subsets import is_in, is_routed, subsets_of
 from registry.syncs.coordinator import has_problem, sync_findings
 from registry.wire.explanations import MAX_NAMES, ClientTrouble
 from registry.wire.findings import Finding
@@ -157,8 +157,10 @@ class Why:
 
     def _add_routing(self, known: Explanation, match: Match, sees: Sees) -> None:
         """Add why calls go elsewhere than the statuses suggest."""
-        known.unrouted = tuple(filter(self._is_unrouted, known.instances))
-        known.held_back = dict(self._held_back(known.instances))
+        healthy = [one for one in known.instances if one.status is Status.HEALTHY]
+        for name in dict.fromkeys(one.registration.name for one in healthy):
+            own = [one for one in healthy if one.registration.name == name]
+            self._add_uncalled(known, name, own)
         known.barred = barred_findings(self.catalog, _ours(match.found), sees)
         known.panicking = tuple(filter(self._is_panic, known.names))
         known.unresolved = tuple(islice(self._unresolved(match.found), MAX_UNRESOLVED))
@@ -347,26 +349,24 @@ class Why:
             if reason := self._look_up_failure(host):
                 yield host, reason
 
-    def _is_unrouted(self, instance: Instance) -> bool:
-        registration = instance.registration
-        routes = self.catalog.policies.in_force(registration.name).routes
-        return instance.status is Status.HEALTHY and not is_routed(registration, routes)
-
-    def _held_back(self, shown: Sequence[Instance]) -> Iterator[tuple[str, list[str]]]:
-        healthy = [one.registration for one in shown if one.status is Status.HEALTHY]
-        for name in _names(healthy):
-            own, catalog = [r for r in healthy if r.name == name], self.catalog
-            routes = catalog.policies.in_force(name).routes
-            split = ordinary_split(routes)
-            idle = [
-                s for s, pct in zip(split.subsets, split.pcts, strict=True) if not pct
-            ]
-            others = [s for route in routes[:-1] for s in subsets_of(route)]
-            versions = {r.version for r in own if any(is_in(r, s) for s in idle)}
-            versions -= {r.version for r in own if any(is_in(r, s) for s in others)}
-            found = destinations_in(catalog, callee_in(catalog, name))
-            if versions and (held := versions - shares_of(taker(found), "").keys()):
-                yield name, sorted(held)
+    def _add_uncalled(self, known: Explanation, name: str, own: list[Instance]) -> None:
+        """Add the healthy instances and versions of a service that get no calls."""
+        service = callee_in(self.catalog, name)
+        calls = (CallKind(attributes=dict(one)) for one in routes_of(service.policy))
+        *matched, usual = map(service.destination, calls)
+        # The versions that fit only a share of 0 %, and those that a match leads to.
+        idle, called = set[str](), set[str]()
+        for one in own:
+            if any(at.reason(one, at.split.substitutes) != SUBSET for at in matched):
+                called.add(one.registration.version)
+            elif usual.reason(one, usual.split.substitutes) == SUBSET:
+                known.unrouted += (one,)
+            elif usual.reason(one, usual.split.in_use) == SUBSET:
+                idle.add(one.registration.version)
+        if idle:
+            found = within(name, taker(destinations_in(self.catalog, service)))
+            if held := idle.difference(called, shares_of(found, "")):
+                known.held_back[name] = sorted(held)
 
     def _is_panic(self, name: str) -> bool:
         view = self.catalog.service(name)

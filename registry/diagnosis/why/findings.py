@@ -143,7 +143,7 @@ class Explanation(msgspec.Struct):
     # The healthy ones among ``instances`` that their policy gives no calls.
     unrouted: tuple[Instance, ...] = ()
     # By service: the versions of ``instances`` that get no calls on purpose.
-    held_back: Mapping[str, list[str]] = {}
+    held_back: dict[str, list[str]] = {}
     # The names that do not reach instances, as another token's service had them first.
     barred: tuple[Finding, ...] = ()
     # The datacenters whose links matter to the answer, and what is known through them.

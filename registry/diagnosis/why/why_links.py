@@ -23,6 +23,8 @@ from registry.names.remote_names import (
     plain_name,
     remote_name,
 )
+from registry.selection.destinations import taker
+from registry.selection.lookups import callee_in, destinations_in
 from registry.syncs.coordinator import age_s, state_of
 from registry.wire.explanations import LinkState
 from registry.wire.findings import Finding
@@ -69,6 +71,11 @@ def of_service(catalog: Catalog, name: str, sees: Sees) -> Iterator[Finding]:
         yield Finding("failed_over", f"{text}: it lists no instance of its own")
         yield from stand_in_findings(catalog, name, sees)
     elif own is None or not own.lists_any:
+        found = taker(destinations_in(catalog, callee_in(catalog, name)))
+        if found is not None and found.name != name and sees(found.name):
+            text = f"{name}: the failover of its policy sends calls to {found.name}"
+            yield Finding("policy_failover", text)
+            return
         for there in links_of(catalog, name):
             yield _not_failed_over(catalog, name, there, sees)
 

@@ -4,17 +4,13 @@ from collections import Counter
 from collections.abc import Iterator
 
 from registry.catalog.policies.policy import Policy, Route, Share, Subset
-from registry.catalog.policies.policy_texts import (
-    Conditions,
-    routes_of,
-    subset_text,
-)
+from registry.catalog.policies.policy_texts import calls_text, routes_of, subset_text
 from registry.names.remote_names import datacenter_of
 from registry.parsing.spelling import Names
 from registry.replication.context import ReplicaContext
 from registry.routing.policies import wording
-from registry.selection.destinations import Callee, CallKind, Destination
-from registry.selection.lookups import destinations_in
+from registry.routing.policies.takers import paced_taker, within
+from registry.selection.destinations import Callee
 from registry.selection.shares import fractions_of, shares_of
 from registry.selection.subsets import is_in
 from registry.wire.policies import PolicyPreview, RoutePreview, VersionShare
@@ -50,14 +46,16 @@ class Previewer:
             Callee(self._name, self._view, p) for p in (self._policy, self._present)
         )
         for conditions, route in routes_of(self._policy).items():
-            own, failover = await self._taker(new, conditions)
-            pcts, before = shares_of(own, self._strategy), None
+            found = await paced_taker(self._catalog, new, conditions, self._lane)
+            failover = found.name if found and found.name != self._name else None
+            own = None if failover else found
+            pcts, before = shares_of(within(self._name, found), self._strategy), None
             if conditions in present:
-                former, _ = await self._taker(old, conditions)
-                before = shares_of(former, self._strategy)
-            versions, fails = self._versions(pcts, before), not (pcts or failover)
-            routes.append(RoutePreview(route.match, versions, fails, failover))
-            unused -= pcts.keys()
+                former = await paced_taker(self._catalog, old, conditions, self._lane)
+                before = shares_of(within(self._name, former), self._strategy)
+            versions = self._versions(pcts, before)
+            routes.append(RoutePreview(route.match, versions, not found, failover))
+            unused.difference_update(pcts if own else ())
             for place, share in enumerate(_shares_in(route)):
                 is_said = len(warnings) >= MAX_WARNINGS or not self._listed
                 if share.pct and not is_said and not (own and own.group(place)):
@@ -65,25 +63,18 @@ class Previewer:
                     fate = _fate(taking, failover)
                     warnings.append(self._without_instance(route, share, fate))
                     await self._lane.pause()
-        if not self._listed and (routes[-1].fails or routes[-1].failover):
-            fate = _fate({}, routes[-1].failover)
-            warnings.append(f"No instance of {self._name} is listed, so calls {fate}.")
+        if not self._listed:
+            warnings += self._without_listed(routes)
         warnings += [*self._without_calls(unused), *self._unknown_failovers()]
         changes = wording.changes(self._present, self._policy)
         return PolicyPreview(self._name, changes, routes, warnings[:MAX_WARNINGS])
 
-    async def _taker(
-        self, service: Callee, conditions: Conditions
-    ) -> tuple[Destination | None, str | None]:
-        """Return the service's own destination for these calls, or else a failover."""
-        call = CallKind(attributes=dict(conditions))
-        for found in destinations_in(self._catalog, service, call):
-            for share in found.split.substitutes:
-                found.group(share)  # Looks at every instance, and keeps the result.
-                await self._lane.pause()
-            if not found.is_empty:
-                return (found, None) if found.name == self._name else (None, found.name)
-        return None, None
+    def _without_listed(self, routes: list[RoutePreview]) -> Iterator[str]:
+        """Say where the calls go, and then name the routes whose calls differ."""
+        usual = routes[-1]
+        for one in (usual, *(r for r in routes if r.failover != usual.failover)):
+            calls, fate = calls_text(Route(one.match)), _fate({}, one.failover)
+            yield f"No instance of {self._name} is listed, so {calls} {fate}."
 
     def _versions(
         self, pcts: dict[str, float], before: dict[str, float] | None

@@ -144,7 +144,11 @@ class Rollout:
             # The leader removes the split some time after a promotion.
             own = traffic.of(self._schedule.version)
             others = (one for one in traffic.versions if one is not own)
-            if own.share_pct and not any(one.instances for one in others):
+            if (
+                own.listed
+                and own.share_pct
+                and not any(one.instances for one in others)
+            ):
                 return Decision(End.PROMOTED, "no other version has an instance")
             return None
         if canary.phase == ReleasePhase.PROMOTED:
@@ -174,7 +178,7 @@ class Rollout:
         if own.verdict == VersionVerdict.WORSE:
             reason = f"it does worse than the others: {own.reason}"
             return self.give_up(reason, now_s)
-        if not own.listed and (self._has_come_up or not own.instances):
+        if not own.listed and (self._has_come_up or own.instances == own.remote):
             return self.give_up("none of its instances is listed any more", now_s)
         if self.pct < schedule.steps[0]:
             return self._advance()

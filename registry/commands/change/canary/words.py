@@ -25,7 +25,7 @@ def print_versions(traffic: ServiceTraffic) -> None:
     rows = [
         (
             one.version,
-            one.listed if one.listed == one.instances else _of(one),
+            _instances(one),
             f"{_pct(one)}%",
             one.calls,
             _share(one.errors, one.calls),
@@ -83,11 +83,15 @@ def warnings(traffic: ServiceTraffic) -> Iterator[str]:
     """Say what keeps the release from working as it seems to."""
     canary = traffic.canary
     has_ended = canary is not None and canary.phase != ReleasePhase.RUNNING
-    if not has_ended and not any(one.traffic for one in traffic.versions):
+    if any(one.remote for one in traffic.versions):
+        yield "the calls fail over to another datacenter, and count for no verdict"
+    elif not has_ended and not any(one.traffic for one in traffic.versions):
         yield NO_REPORTS
     if canary is not None and canary.phase != ReleasePhase.ROLLED_BACK:
         own = traffic.of(canary.version)
-        if not own.listed:
+        if own.share_pct > round(canary.pct, 3):
+            yield f"{own.version} gets more than its share: {shares_line(traffic)}"
+        elif not (own.listed or own.share_pct):
             yield f"{own.version} has no listed instance, so the others take its calls"
         if own.verdict == VersionVerdict.WORSE:
             undo = command_line(traffic.service_name, own.version, "--abort")
@@ -176,8 +180,10 @@ def _pct(one: VersionTraffic) -> str:
     return f"{round(one.share_pct, 1):g}"
 
 
-def _of(one: VersionTraffic) -> str:
-    return f"{one.listed}/{one.instances}"
+def _instances(one: VersionTraffic) -> int | str:
+    own = one.instances - one.remote
+    here = own if one.listed == own else f"{one.listed}/{own}"
+    return f"{here} + {one.remote} remote" if one.remote else here
 
 
 def _share(errors: int, calls: int) -> str | None:

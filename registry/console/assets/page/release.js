@@ -61,7 +61,7 @@ function promotionFacts(traffic, version) {
 }
 
 function rollBackFacts(traffic, version) {
-  const others = othersOf(traffic, version).filter((one) => one.listed);
+  const others = othersOf(traffic, version).filter((one) => one.listed || one.remote);
   const inUse = others.filter((one) => one.share_pct);
   // Taking a promotion back also revives the former versions, which only the registry knows.
   const isPromoted = traffic.canary?.phase === "promoted" && traffic.canary.version === version;

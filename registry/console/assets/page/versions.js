@@ -65,8 +65,10 @@ function releaseText({ version, phase, pct, step_age_seconds: age }, versions) {
 
 function Row({ one, style, isCurrent }) {
   const [level, word] = isCurrent ? verdictOf(one) : ["calm", "unknown"];
+  const own = one.instances - (one.remote ?? 0);
+  const here = one.listed === own ? own.toLocaleString("en") : `${one.listed} of ${own}`;
   const figures = {
-    Instances: one.listed === one.instances ? one.listed.toLocaleString("en") : `${one.listed} of ${one.instances}`,
+    Instances: one.remote ? `${here} + ${one.remote} remote` : here,
     Share: percent(one.share_pct / 100),
     Calls: one.calls.toLocaleString("en"),
     Errors: one.calls ? percent(one.errors / one.calls) : "–",

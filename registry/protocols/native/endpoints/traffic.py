@@ -56,5 +56,8 @@ async def traffic_answer(
     instances = await context.versions.last_minute.of_instances(name, max_instances)
     sees = seen_by(request)
     callers = await Dependencies(context, context.versions, sees).without_policies(name)
+    matched = await context.versions.matched(name)
     etag = present_etag(context, name)
-    return context.versions.of(name, instances=instances, callers=callers, etag=etag)
+    return context.versions.of(
+        name, instances=instances, callers=callers, matched=matched, etag=etag
+    )

@@ -232,7 +232,8 @@ async def test_a_failover_neither_changes_a_release_nor_strands_its_calls(monkey
             assert promoted.code == "unknown_version"
             assert (await at.get(POLICY), await hosts(at)) == (before, {THERE})
         versions = (await at.get("/services/shop/traffic"))["versions"]
-        assert [(one["version"], one["listed"]) for one in versions] == [("v2", 0)]
+        rows = [(one["version"], one["listed"], one["share_pct"]) for one in versions]
+        assert rows == [("v2", 0, 0), ("v3", 0, 100)]
 
         await at.send("POST", f"{CANARY}/abort")
         await at.west.put("10.1.0.2", version="v1")
