@@ -18,7 +18,9 @@ READ, WATCH, PICK, DNS = "read", "watch", "pick", "dns"
 FOUND = "found:"
 # A suffix: the caller's protocol, if that knows no policies. DNS needs none.
 BY_CONSUL, BY_EUREKA = "/consul", "/eureka"
-MAX_SAID_CHARS = 255
+# Then come the tags that the caller asks for, each after this character.
+TAG = "\0"
+MAX_SAID_CHARS = MAX_TAGGED_CHARS = 255
 # Further look-ups are not noted until the reporter has taken these.
 MAX_PENDING = 100_000
 # The sets of ``remember`` hold so many clients in all.
@@ -39,6 +41,12 @@ def said_name(text: str) -> str | None:
     if name == "-":
         return None
     return name if name.isprintable() else ""
+
+
+def with_tags(way: str, tags: Iterable[str]) -> str:
+    """Add the wanted tags to a way of asking, unless they are too long to keep."""
+    tagged = TAG.join((way, *tags))
+    return tagged if len(tagged) <= MAX_TAGGED_CHARS else way
 
 
 class Lookups:

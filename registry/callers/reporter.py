@@ -21,13 +21,14 @@ from math import inf
 
 import msgspec
 
-from registry.callers.lookups import DNS, FOUND, WATCH, Lookups, Seen
+from registry.callers.lacking_tags import LackingTags
+from registry.callers.lookups import DNS, FOUND, TAG, WATCH, Lookups, Seen
 from registry.callers.naming import Naming
 from registry.callers.protocols import stamp, without_stamps
 from registry.callers.spreading import COMMAND_STEPS, Sleep, Spreader
 from registry.catalog.commands import Dependency, DependencyKey, NoteCallers, NoteLooks
 from registry.catalog.limits import MAX_DEPENDENCIES
-from registry.catalog.outages.caller_handlers import missed_outage
+from registry.catalog.outages.caller_handlers import counts_in_failover, missed_outage
 from registry.catalog.outages.callers import EVERYTHING, OTHERS, all_ways
 from registry.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.catalog.outages.outages import Outage
@@ -166,10 +167,18 @@ class CallerReporter:
     async def _take(self, taken: Iterable[tuple[Seen, int]]) -> set[str]:
         """Record look-ups. Return the services of those that got no instance."""
         naming, empty = Naming(self._catalog), set()
+        stand_ins = LackingTags(self._catalog)
         has_stamps = self._catalog.rules.version_traffic
         async for part in self._spreader.steps(taken):
             for ((service, asked, said, token), address), index in part:
-                way, _, protocol = asked.partition("/")
+                how, *tags = asked.split(TAG)
+                way, _, protocol = how.partition("/")
+                wants_tags = tags and not way.startswith(FOUND)
+                if wants_tags and counts_in_failover(self._catalog, service):
+                    any_case = bool(protocol) or way == DNS
+                    if stand_ins.lacks(service, tags, ignores_case=any_case):
+                        self._note_look(ServiceName(service), index)
+                    await self._lane.pause()
                 if outage := missed_outage(self._catalog, service, index):
                     empty.add(service)
                 if outage and way == WATCH:
@@ -195,7 +204,10 @@ class CallerReporter:
         stays = way == WATCH and watched_s >= WATCH_GRACE_S
         if stays or is_known or not self._catalog.rules.service_states:
             self._missed[name] = max(index, self._missed.get(name, 0))
-            return
+        else:
+            self._note_look(name, index)
+
+    def _note_look(self, name: ServiceName, index: int) -> None:
         last = self._catalog.setbacks.looks.get(name)
         if last is None or last.position >> POSITION_BITS <= self._settled_index:
             self._looked[name] = max(index, self._looked.get(name, 0))

@@ -51,6 +51,7 @@ BRINGS = {
     " links to other datacenters",
     13: "Consul's sessions can end with their machine;"
     " a failover also replaces cut-off instances, and avoids vacated addresses;"
+    " callers that a failover does not serve make a service down;"
     " a lead ends when its id registers at another address",
 }
 # The schemas that commands and stored records need. What the catalog does once a schema

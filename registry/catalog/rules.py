@@ -98,6 +98,9 @@ class SchemaRules:
         self.vacated_addresses: Final = schema >= 13
         # Every replica tells links which instances are held back.
         self.exports_held_back: Final = schema >= 13
+        # Empty look-ups count during a failover, and after that of a service that has
+        # never run here.
+        self.misses_in_failover: Final = schema >= 13
 
 
 rules_of = lru_cache(maxsize=64)(SchemaRules)

@@ -5,6 +5,8 @@ The rules are in ``failovers``.
 
 from collections.abc import Iterable, Iterator
 
+from msgspec.structs import replace
+
 from registry.catalog import event_log
 from registry.catalog.causes import cause_texts
 from registry.catalog.commands import InstanceKey, Key
@@ -16,9 +18,12 @@ from registry.catalog.failovers.failovers import (
     copies_at,
 )
 from registry.catalog.instances.name_claims import barred_by
+from registry.catalog.outages.caller_handlers import outage_of
+from registry.catalog.outages.outage_kinds import ServiceState
+from registry.catalog.outages.outages import idle_since
 from registry.catalog.records import Service, When
 from registry.catalog.state import State
-from registry.model import ServiceId, ServiceName, Status
+from registry.model import ServiceId, ServiceName, Status, Transition
 from registry.names.remote_names import plain_name, remote_name
 
 # The lengths of a state's lists of changes before a command.
@@ -192,6 +197,23 @@ def _switch(state: State, name: ServiceName, there: str, when: When) -> None:
     before, after = (FAILED_OVER if one else AT_HOME for one in (former, there))
     line = state.history.note((name, "", 0), ServiceId(""), when, before, after, cause)
     state.events.add(event_log.FAILOVER, name, line)
+    if state.rules.misses_in_failover:
+        _restart_misses(state, name, line)
+
+
+def _restart_misses(state: State, name: ServiceName, line: Transition) -> None:
+    """Let callers miss a service that has run only elsewhere, between its failovers.
+
+    Its record has no address, as no instance has ended here.
+    """
+    outage = outage_of(state, name)
+    is_wanted = name in state.callers.of_service or state.expectation(name)
+    if line.after == FAILED_OVER:
+        state.setbacks.looks.drop(name)
+        if outage and not outage.address and outage.state is not ServiceState.DISMISSED:
+            state.outages.drop(name)
+    elif outage is None and name not in state.services and is_wanted:
+        state.outages.put(name, replace(idle_since(line), address=""))
 
 
 def _announce(

@@ -33,6 +33,8 @@ SUCCESSOR_WITHIN_MS, LAST_PART = Retention.TEN_MINUTES * 1_000, 5
 # Instances that begin within this time were started together, however soon one fails.
 SIBLINGS_WITHIN_MS = 2_000
 MAX_ADDRESSES = 16
+# So many look-ups that get nothing are a miss. A person who has a look makes fewer.
+LOOKS_OF_A_MISS = 4
 # The history also has lines about breakers.
 _STATUSES = frozenset(status.value for status in Status)
 
@@ -119,9 +121,14 @@ class Looks(_Stored, frozen=True, gc=False):
     since_ms: int
 
     @property
+    def is_miss(self) -> bool:
+        """True only in a failover. Otherwise an outage replaces so many look-ups."""
+        return self.count >= LOOKS_OF_A_MISS
+
+    @property
     def term(self) -> Retention:
         """Each look-up restarts the term."""
-        return Retention.HOUR
+        return Retention.MINUTES if self.is_miss else Retention.HOUR
 
 
 class Setbacks(Store):

@@ -4,16 +4,18 @@ from msgspec.structs import replace
 
 from registry.catalog.commands import Expect, Lapse, NoteLooks
 from registry.catalog.expiring import Retention
-from registry.catalog.outages.caller_handlers import miss, missed_outage
+from registry.catalog.outages.caller_handlers import (
+    counts_in_failover,
+    miss,
+    missed_outage,
+)
 from registry.catalog.outages.declarations import Expectation
-from registry.catalog.outages.setbacks import Looks
+from registry.catalog.outages.setbacks import LOOKS_OF_A_MISS, Looks
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import POSITION_BITS, When
 from registry.catalog.state import State
 from registry.names.remote_names import is_remote
 
-# So many look-ups that get nothing are a miss. A person who has a look makes fewer.
-LOOKS_OF_A_MISS = 4
 # How many records of each map one Lapse ends: a millisecond or two.
 EXPIRED_AT_ONCE = 500
 
@@ -46,10 +48,11 @@ def note_looks(state: State, position: int, command: NoteLooks) -> Outcome:
     for name, index in command.looks:
         outage = missed_outage(state, name, index)
         former = looks.get(name) or Looks(0, 0, command.at_ms)
+        counts = outage is not None or counts_in_failover(state, name)
         # Replicas that were asked at the same time count as one.
-        if outage is None or index < former.position >> POSITION_BITS:
+        if not counts or index < former.position >> POSITION_BITS:
             continue
-        if former.count + 1 < LOOKS_OF_A_MISS:
+        if outage is None or former.count + 1 < LOOKS_OF_A_MISS:
             looks.put(name, replace(former, position=position, count=former.count + 1))
         else:
             miss(state, name, outage, When(position, former.since_ms))

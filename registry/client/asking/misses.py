@@ -30,7 +30,7 @@ class Misses:
     def __init__(self, asker: Asker) -> None:
         self._asker = asker
         # Threads add to it without a lock, so the task iterates over a copy.
-        self._pending: set[str] = set()
+        self._pending: dict[str, tuple[str, ...]] = {}
         self._added = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
 
@@ -39,11 +39,11 @@ class Misses:
         if self._task is None:
             self._task = asyncio.create_task(self._run(), name="registry misses")
 
-    def add(self, name: str) -> None:
+    def add(self, name: str, tags: tuple[str, ...] = ()) -> None:
         """Record a miss, without blocking. Any thread may call it."""
         pending = self._pending
         if self._task and name not in pending and len(pending) < MAX_PENDING:
-            pending.add(name)
+            pending[name] = tags
             with suppress(RuntimeError):  # The loop is closed.
                 self._task.get_loop().call_soon_threadsafe(self._added.set)
 
@@ -65,13 +65,13 @@ class Misses:
             await asyncio.sleep(PAUSE_S)
 
     async def _send(self, *, wait_s: float) -> None:
-        for name in self._pending.copy():
+        for name, tags in self._pending.copy().items():
             await asyncio.sleep(wait_s)
             try:
-                await self._asker.read_extra(service_path(name))
+                await self._asker.read_extra(service_path(name, tag=tags))
             except RegistryError as error:
                 _log.debug("The miss of %s was not reported: %s", name, error)
             except Exception:
                 # A defect must not end this task, or no more misses would be reported.
                 _log.exception("The report of a miss failed unexpectedly")
-            self._pending.discard(name)
+            self._pending.pop(name, None)

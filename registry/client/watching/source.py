@@ -108,6 +108,7 @@ class ViewSource:
         listing = await self._read(name, is_cache=is_cache, is_unnoted=is_unnoted)
         view = self._feed.add(name, listing, is_cache=is_cache)
         view.fresh_until_s = time.monotonic() + FRESH_S
+        view.on_miss = self.misses.add
         self.misses.start()
         return view
 

@@ -2,9 +2,9 @@
 
 from collections.abc import Callable
 
-from registry.callers.lookups import DNS, Lookups
+from registry.callers.lookups import DNS, Lookups, with_tags
 from registry.protocols.dns.listings import TYPES
-from registry.protocols.dns.zone import Zone
+from registry.protocols.dns.zone import Lack, Zone
 
 # All protocols share the room for look-ups. A flood of invented names gets a tenth.
 MAX_UNKNOWN_PER_S = 1_000
@@ -31,7 +31,7 @@ class CallerNotes:
 
         The callers of present and vanished services are noted in a flood, too.
         """
-        zone, (name, kind, client, _) = self._zone, asked
+        zone, (name, kind, client, answer) = self._zone, asked
         if kind not in TYPES:
             return
         labels, claim = zone.tag_and_service(name)
@@ -42,7 +42,9 @@ class CallerNotes:
         elif labels and not services:
             self._lookups.dropped += 1
         for service in services:
-            self._lookups.note((service, DNS, "", ""), client.removeprefix("::ffff:"))
+            tag = answer is Lack and zone.tag_in(name, service)
+            way = with_tags(DNS, [tag]) if tag else DNS
+            self._lookups.note((service, way, "", ""), client.removeprefix("::ffff:"))
 
     def _admits_unknown(self) -> bool:
         if (second := int(self._now_s())) != self._second:

@@ -158,6 +158,14 @@ class Zone:
             return (labels[0][1:], *labels[1:-1]), SPELLING
         return labels if is_service else (), WHOLE
 
+    def tag_in(self, name: bytes, service: str) -> str:
+        """Return the tag that a name asks for, of one of its ``services_in``."""
+        labels, claim = self.tag_and_service(name)
+        if claim == WHOLE:
+            return ".".join(labels[: -1 - service.count(".")])
+        protocol = [one for one in self.labels(name) or () if one[:1] == "_"][-1]
+        return "" if protocol in _ANY_TAG else protocol[1:]
+
     def services_in(self, labels: tuple[str, ...], claim: str) -> Sequence[str]:
         """Return the services that a ``tag_and_service`` means, also vanished ones."""
         for cut in range(len(labels)):

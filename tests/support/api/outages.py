@@ -5,7 +5,7 @@ from dataclasses import replace
 
 from bench.fakes.clock import LoopClock
 from registry.callers.reporter import ROUND_S, CallerReporter
-from registry.catalog.outages.state_handlers import LOOKS_OF_A_MISS
+from registry.catalog.outages.setbacks import LOOKS_OF_A_MISS
 from tests.support.api.harness import running
 from tests.support.api.tokens import by, gate_of
 
@@ -65,6 +65,6 @@ class Bed:
 
 
 @asynccontextmanager
-async def bed(*tokens):
-    async with running(gate=gate_of(*tokens) if tokens else None) as api:
+async def bed(*tokens, **options):
+    async with running(gate=gate_of(*tokens) if tokens else None, **options) as api:
         yield Bed(api, by("ops") if tokens else {})

@@ -11,7 +11,7 @@ from functools import partial
 from math import inf
 
 from registry.budgets.cache import Cache
-from registry.callers.lookups import BY_CONSUL
+from registry.callers.lookups import BY_CONSUL, with_tags
 from registry.catalog.outages.callers import EVERYTHING
 from registry.http.callers import CALLER_HEADER, note
 from registry.http.request import Request
@@ -46,6 +46,8 @@ class Callers:
             return
         lookups, listing = self._context.lookups, query.listing
         way += BY_CONSUL
+        if query.tags:
+            way = with_tags(way, query.tags)
         is_go = request.headers.get("User-Agent", "").startswith(_GO_AGENTS)
         is_go = is_go and CALLER_HEADER not in request.headers
         if query.service and listing is not queries.CHECKS:

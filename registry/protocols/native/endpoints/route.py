@@ -13,7 +13,7 @@ from aiohttp import web
 from msgspec.structs import asdict
 
 from registry.budgets.cache import Cache
-from registry.callers.lookups import FOUND, PICK
+from registry.callers.lookups import FOUND, PICK, with_tags
 from registry.discovery.reads import EVERY, PLAIN, Consistency
 from registry.errors import NoAvailableInstance, RegistryError, UnknownService
 from registry.http.access.grants import Right
@@ -139,7 +139,7 @@ class RouteApi(Endpoints):
 
     def _pick(self, request: Request, wanted: PickRequest) -> Picked:
         """After a failover, the caller is noted for both services, and misses none."""
-        name = wanted.name
+        name, way = wanted.name, PICK
         try:
             picked = self._context.picker.pick(wanted)
             if picked.failover_from:
@@ -147,9 +147,10 @@ class RouteApi(Endpoints):
                 name = picked.service
         except (NoAvailableInstance, UnknownService):
             self._count_refusal(request, name)
+            way = with_tags(PICK, wanted.filters.tags)
             raise
         finally:
-            note(self._context.lookups, request, PICK, name)
+            note(self._context.lookups, request, way, name)
         return picked
 
     def _count_refusal(self, request: Request, name: str) -> None:

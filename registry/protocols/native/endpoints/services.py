@@ -6,7 +6,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from registry.callers.lookups import FOUND, READ, WATCH
+from registry.callers.lookups import FOUND, READ, WATCH, with_tags
 from registry.catalog.records import POSITION_BITS
 from registry.diagnosis.barred_names import barred_warnings
 from registry.discovery.reads import EVERY as EVERY_INSTANCE
@@ -170,7 +170,7 @@ class ServicesApi(Endpoints):
         wanted, consistency = options.service_options(url)
         blocking = options.blocking_options(url)
         if blocking and (held := await self._held(request, name, blocking)):
-            note(self._context.lookups, request, WATCH, name)
+            note(self._context.lookups, request, with_tags(WATCH, wanted.tags), name)
             return held
         deadline_s = self._context.deadline_s()
         provenance = await self._context.discovery.reach(
@@ -186,6 +186,8 @@ class ServicesApi(Endpoints):
             and self._context.catalog.policies.in_force(name).failover
         ):
             way = FOUND + READ
+        if wanted.tags:
+            way = with_tags(way, wanted.tags)
         note(self._context.lookups, request, way, name)
         index = self._context.discovery.service_index(name)
         headers = self._headers(name, wanted, index, blocking)

@@ -189,3 +189,12 @@ async def test_xds_subset_counts_for_its_service():
         body = {"node": {"id": "a-1", "cluster": "a"}, "resource_names": ["shop/0"]}
         await api.request("POST", "/v3/discovery:endpoints", body=body)
         assert [*api.context.lookups.take()] == [(("shop", "read", "a", ""), LOOPBACK)]
+
+
+def test_an_empty_dns_answer_is_noted_with_its_tag():
+    bed = DnsBed()
+    bed.add("10.0.0.1")
+    for name, tags in {"Leader.web": ["leader"], "_web._eu": ["eu"], "web": []}.items():
+        bed.found(f"{name}.service.consul")
+        ((lookup, _),) = bed.lookups.take()
+        assert lookup[:2] == ("web", lookups.with_tags("dns", tags))

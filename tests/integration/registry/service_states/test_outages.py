@@ -6,7 +6,7 @@ import aiohttp
 import pytest
 
 from registry.callers import suggestions
-from registry.catalog.outages.state_handlers import LOOKS_OF_A_MISS
+from registry.catalog.outages.setbacks import LOOKS_OF_A_MISS
 from registry.client import AsyncRegistry
 from tests.support.api.consul import running_consul
 from tests.support.api.outages import bed
