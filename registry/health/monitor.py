@@ -41,6 +41,7 @@ from registry.catalog.commands import InstanceKey, Key, Opinion, Renew, Suspect
 from registry.catalog.instances.named_checks import is_change
 from registry.catalog.machine import Listener
 from registry.catalog.records import Lease, Slot, is_machine
+from registry.catalog.syncs.syncs import START_S
 from registry.health.check_writes import (
     CheckRenewals,
     StaleStatuses,
@@ -54,7 +55,7 @@ from registry.health.scheduler import MAX_AT_ONCE, Scheduler
 from registry.health.second_opinion import SecondOpinion
 from registry.health.thresholds import SOON_S, Action, Judgement, Step
 from registry.leases.heartbeats import HeartbeatBatcher
-from registry.model import Status
+from registry.model import Registration, Status
 from registry.names.addresses import host_port
 from registry.ports import Prober, ProbeResult, ProbeTarget
 from registry.replication.context import ReplicaContext
@@ -251,6 +252,7 @@ class Leadership:
             plan = checked.plan
             # It may have never been probed, and its interval may be an hour.
             is_waiting = plan.is_strict and checked.judgement.status is Status.STARTING
+            is_waiting |= checked.judgement.may_still_start(now_s)
             self._enter(checked, share * (SOON_S if is_waiting else plan.interval_s))
 
     def _reconcile(self, key: InstanceKey) -> None:
@@ -304,6 +306,9 @@ class Leadership:
         for plan in plans_of(own, self._monitor.settings):
             judgement = judge(plan, stored_status(plan.check_id, slot, failing).status)
             judgement.is_expired = lease.expired
+            if judgement.status is Status.STARTING and self._is_new_container(own):
+                age_s = max(0, self._clock.wall_ms() - own.registered_at_ms) / 1000
+                judgement.starts_until_s = self._clock.now_s() + START_S - age_s
             checked = RunningCheck(key, own.service_id, own.generation, plan, judgement)
             self.lenient.follow(checked)
             checks.append(checked)
@@ -312,6 +317,16 @@ class Leadership:
             return ()
         self._checks[key] = tuple(checks)
         return self._checks[key]
+
+    def _is_new_container(self, own: Registration) -> bool:
+        """A copy that has waited behind its program's own registration is not new."""
+        syncs = self._catalog.syncs.records
+        if own.copy is None or syncs[own.copy.sync].report.kind != "docker":
+            return False
+        return not any(
+            line.position == own.generation and line.service_id != own.service_id
+            for line in self._catalog.history.of(own.name)
+        )
 
     def target(self, checked: RunningCheck) -> ProbeTarget | None:
         return checked.plan.target
@@ -481,6 +496,8 @@ class Leadership:
             return
         if dead:
             self.partly.pop(checked, None)
+            if checked.judgement.may_still_start(self._clock.now_s()):
+                return
             # The question may have come early, to get a proof of life for the lease.
             is_early = checked.judgement.must_wait
             if not is_early and self.lenient.may_delist(checked, slot):

@@ -12,6 +12,7 @@ proposal needs no further care.
 Time from the start of one probe to the start of the next:
 
     new registration             1 s until the first success, for at most a minute
+    new container                1 s while it may still start
     healthy, unreachable         1 s for the rest of `failures`, as they fail at once
     otherwise failed or passed   the interval
     unhealthy                    1, 2, 4 ... s up to the interval
@@ -49,6 +50,8 @@ ANSWERED_S = 2.0
 # How often the others are asked about an unhealthy instance. It may have recovered, and
 # only the leader cannot reach it.
 ASKED_AGAIN_S = 300.0
+# The same for a container that may still start.
+ASKED_AT_START_S = 30.0
 FLAPPING_CHANGES = 5
 FLAPPING_INTERVALS = 5
 _REMEMBERED_CHANGES = 16
@@ -114,6 +117,7 @@ class Judgement:
         "failures",
         "is_expired",
         "passes",
+        "starts_until_s",
         "status",
     )
 
@@ -129,6 +133,8 @@ class Judgement:
         self._plan = plan
         self.status = status
         self.is_expired = is_expired
+        # Until then, failed probes leave a starting instance as it is.
+        self.starts_until_s = 0.0
         self.failures = 0
         self.passes = 0
         self._ask_after = plan.failures
@@ -204,6 +210,10 @@ class Judgement:
         self._ask_after = self.failures + self._plan.failures
         self._asked_s = self._life_s = now_s
 
+    def may_still_start(self, now_s: float) -> bool:
+        """True if the check has never passed, and that is no failure yet."""
+        return self.status is Status.STARTING and now_s < self.starts_until_s
+
     @property
     def is_ailing(self) -> bool:
         """True if the next probe may well take its whole time-out."""
@@ -276,6 +286,10 @@ class Judgement:
             return Step(Action.SUSPECT, cause_texts.check_failed(result.cause), delay_s)
         is_enough = self.failures >= plan.failures
         is_quick = is_warm or (result.is_unreachable and not is_enough)
+        if self.may_still_start(now_s):
+            if not is_enough or now_s < self._asked_s + ASKED_AT_START_S:
+                return Step(Action.NOTHING, "", self.soon_s)
+            self._asked_s, is_quick = now_s, True
         delay_s = self.soon_s if is_quick else plan.interval_s
         if not is_ending and not (is_enough and self._asks(now_s)):
             return Step(Action.NOTHING, "", delay_s)

@@ -135,6 +135,23 @@ def test_a_kill_is_an_outage_and_a_forced_removal_is_none(bed):
     assert removed is None or removed["reason"] == "missed"  # This test is a caller.
 
 
+def test_a_container_that_starts_slowly_is_no_outage(bed):
+    def state():
+        return ask(bed.url, f"/services/{bed.name}/state")["health"]
+
+    def has_failed_often():
+        return web.logs().count(b'" 404') >= 5
+
+    labels = {"health-endpoint": "/up", "interval": "1s"}
+    web = bed.run("web", "python -m http.server", labels)
+    wait_until(has_failed_often, "failed checks")
+    assert state() == "idle"
+    web.exec_run("touch /up")
+    wait_until(lambda: state() == "healthy", "a passed check")
+    web.exec_run("rm /up")
+    wait_until(lambda: state() == "down", "an outage")
+
+
 def test_dockers_health_and_networks_are_followed(bed):
     network = bed.client.networks.create(bed.name, labels=engine.labels(bed.name))
     check = {"test": "test -e /up", "interval": 2 * 10**8, "start_period": 600 * 10**9}

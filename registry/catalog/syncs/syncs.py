@@ -34,6 +34,8 @@ REPORT_EACH_S = 5.0
 TAKE_OVER_S = 3 * REPORT_EACH_S
 # A sync counts as gone if no standby has taken over, either.
 GONE_S = TAKE_OVER_S + REPORT_EACH_S
+# A new pod or container may take so long to start before that counts as a failure.
+START_S = 300.0
 
 
 class SyncRecord(

@@ -22,12 +22,12 @@ from typing import NamedTuple
 from msgspec import UnsetType
 
 from registry.catalog.causes.cause_texts import POD_STARTS
+from registry.catalog.syncs.syncs import START_S
 from registry.copying.sync.kubernetes.objects import Slice
 
 MOVE_S = 0.5
 # The controller waits a second before it replaces a slice that was deleted.
 REPLACE_S = 2.0
-START_S = 300.0
 # The sidecars of a Job get so long to stop, by default.
 EXIT_S = 30.0
 # The deletion of a namespace may wait for its pods before it deletes the Services.

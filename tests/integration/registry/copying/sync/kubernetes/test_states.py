@@ -5,8 +5,9 @@ import asyncio
 import msgspec
 import pytest
 
+from registry.catalog.syncs.syncs import START_S
 from registry.copying.sync.kubernetes.api import Api
-from registry.copying.sync.kubernetes.lives import DELETED, LINGER_S, START_S
+from registry.copying.sync.kubernetes.lives import DELETED, LINGER_S
 from registry.copying.sync.kubernetes.objects import Service, Slice
 from registry.copying.sync.kubernetes.source import KubernetesSource
 from registry.copying.sync.reconciler import Reconciler
