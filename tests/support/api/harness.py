@@ -16,13 +16,14 @@ from multidict import CIMultiDict
 from bench.fakes.catalog import AgreedMachine
 from bench.fakes.clock import LoopClock
 from bench.launchers.ports import ReservedPorts
-from registry.catalog.commands import SCHEMA
+from registry.catalog.commands import SCHEMA, SetBreaker
 from registry.catalog.limits import LIMITS, Limits
 from registry.config.settings import Config
 from registry.http.access.gate import Gate
 from registry.http.connections.request_queue import SHARES, Priority
 from registry.http.connections.turn_queue import Share
 from registry.http.server import ApiServer
+from registry.model import BreakerState
 from registry.protocols.frontend import Context, Frontend
 from registry.registration.registrar import Settings
 from tests.support.api.surface import context_of, server_of
@@ -148,6 +149,17 @@ class Harness:
         answer = await self.register(usual | fields, headers)
         assert answer.status == 200, answer.body
         return answer
+
+    async def set_breakers(self, name: str, state: BreakerState) -> None:
+        """Move the breakers of all our instances of a service."""
+        for key, one in list(
+            self.context.catalog.instances.service(name).shown.items()
+        ):
+            command = SetBreaker(
+                key=key, generation=one.registration.generation, epoch=one.epoch,
+                state=state, cause="errors", limit_ms=600_000, at_ms=1,
+            )  # fmt: skip
+            await self.cases.context.propose(command)
 
 
 def prepare_for_protocols(cases: UseCases, context: Context) -> None:

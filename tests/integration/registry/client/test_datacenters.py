@@ -4,9 +4,11 @@ import pytest
 from aiohttp import web
 from yarl import URL
 
+from registry.catalog.commands import Deregister
 from registry.client import NoInstance, Refused
 from registry.client.integrations.aiohttp import ServiceSession
 from registry.client.watching import feed, polling, view
+from registry.model import BreakerState
 from tests.integration.registry.client.bed import HOST, bed
 from tests.support.api.harness import running
 from tests.support.api.links import Link
@@ -95,6 +97,26 @@ async def test_callers_reach_the_west_and_come_back():
         await at.start(1)
         await until(lambda: places(shop) == [(1, "")])
         assert await at.ports() == {1: 1}
+        await at.api.set_breakers("shop", BreakerState.HALF_OPEN)
+        await until(lambda: places(shop) == [(3, "west")])
+
+
+@pytest.mark.usefixtures("each_feed")
+async def test_a_policy_does_not_fail_over_to_a_vacated_address():
+    async with bed() as at:
+        west, own = await west_of(at), await at.start(1)
+        for port in (1, 2):
+            await west.put(HOST, port)
+        await at.put(failover=["shop@west"])
+        assert await at.ports() == {1: 1}
+        shop = at.client.calls.known("shop")
+
+        crash = Deregister(service_id=own, crashed="killed", at_ms=1)
+        await at.api.cases.context.propose(crash)
+        await until(lambda: not shop.instances)
+
+        assert await at.ports(20) == {2: 20}
+        assert {(await at.client.route("shop")).instance.port for _ in range(2)} == {2}
 
 
 @pytest.mark.parametrize("name", ["shop", "shop@west"])

@@ -5,6 +5,7 @@ import random
 import orjson
 import pytest
 
+from registry.model import BreakerState
 from tests.integration.registry.protocols.consul.reading.reader import (
     TTL,
     index_of,
@@ -273,3 +274,16 @@ async def test_agent_describes_itself_to_a_client_of_a_linked_datacenter():
         own = await consul.json("agent/self")
         assert await consul.json("agent/self?dc=West") == own
         assert (await consul.get("agent/self?dc=north")).status == 400
+
+
+@pytest.mark.parametrize("path", [PASSING, f"{PASSING}&tag=a"])
+async def test_stand_ins_replace_cut_off_instances(path):
+    async with reader() as consul:
+        await consul.register("shop-1", Name="shop", Tags=["a"])
+        await consul.api.set_breakers("shop", BreakerState.HALF_OPEN)
+        west = await Link(consul.api).report(failover=["*"])
+        assert await consul.ids(path) == ["shop-1"]
+        copy = await west.put("10.1.0.1", id="w", tags=["a"])
+        assert await consul.ids(path) == ["w.west"]
+        await west.remove(copy)
+        assert await consul.ids(path) == ["shop-1"]

@@ -1,5 +1,6 @@
 """DNS answers with the stand-ins of a failover, and for linked datacenters."""
 
+from registry.model import BreakerState
 from tests.integration.registry.protocols.dns.serving import serving
 from tests.support.api.links import Link
 from tests.support.dns_bed import DnsBed
@@ -36,6 +37,10 @@ async def test_names_of_a_service_fail_over_and_return():
         await consul.register(**own)
         assert found() == [[EAST]] * 3
         assert bed.found("green.shop.service.consul") == "NXDOMAIN"
+
+        await consul.api.set_breakers("shop", BreakerState.HALF_OPEN)
+        assert found() == [[WEST]] * 3
+        assert bed.found("leader.shop.service.consul") == [EAST]
 
 
 async def test_stand_ins_take_no_name_from_a_service_here():

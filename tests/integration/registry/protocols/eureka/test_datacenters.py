@@ -6,6 +6,7 @@ import orjson
 import pytest
 
 from registry.catalog.indexes import STANDS_FOR
+from registry.model import BreakerState
 from registry.protocols.eureka.conventions import CAUSE_HEADER
 from registry.protocols.eureka.stored import Original, as_annotation
 from tests.integration.registry.protocols.eureka.reading.asking import read, read_xml
@@ -100,6 +101,10 @@ async def test_callers_reach_the_west_and_come_back() -> None:
         assert (await read(api, "apps"))["apps__hashcode"] == "DOWN_1_UP_2_"
 
         await announce(api)
+        assert await callers.call() == [HERE]
+        await api.set_breakers("shop", BreakerState.HALF_OPEN)
+        assert await callers.call() == [THERE, "10.1.0.2"]
+        await api.set_breakers("shop", BreakerState.CLOSED)
         assert await callers.call() == [HERE]
         await cancel(api)
         assert await callers.call() == [THERE, "10.1.0.2"]

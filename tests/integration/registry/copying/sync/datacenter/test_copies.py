@@ -262,3 +262,18 @@ async def test_the_elected_leader_of_the_source_is_found_but_takes_no_failover()
 
         assert await found("shop@west?tag=leader") == await found("shop") == 1
         assert await found("shop?tag=leader") == 0
+
+
+async def test_two_datacenters_that_are_both_cut_off_do_not_flap():
+    async with datacenters() as (sites, east, west):
+        links = [
+            sites.link(east, "west", west, failover=["*"]),
+            sites.link(west, "east", east, failover=["*"]),
+        ]
+        for number, site in enumerate((east, west), 1):
+            await site.add("shop", number)
+            await site.set_breakers("shop", BreakerState.HALF_OPEN)
+        for link in links * 2:
+            await link.round()
+
+        assert all(site.context.catalog.failovers.get("shop") for site in (east, west))

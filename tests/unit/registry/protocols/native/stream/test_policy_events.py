@@ -11,6 +11,7 @@ from registry.catalog.policies.policy import (
     Route,
     Subset,
 )
+from registry.protocols.native.stream import policy_source
 from registry.protocols.native.stream.event_source import MAX_OTHERS, PIECE_BYTES
 from tests.support.oracles.event_picture import EventPicture
 from tests.support.simulation.virtual import virtually
@@ -166,3 +167,27 @@ async def test_the_routing_of_a_large_service_equals_its_events():
         "starting": {},
         "instances": list(client.picture.instances.values()),
     }
+
+
+@virtually
+async def test_vacated_addresses_come_in_the_block_of_the_loss_and_are_bounded(
+    monkeypatch,
+):
+    monkeypatch.setattr(policy_source, "MAX_VACATED_BYTES", 20)
+    replica = Replica()
+    replica.log.set_policy("web", FAILOVER)
+    for host in "ab":
+        replica.log.register(host, host=host)
+    picture = follow(replica, "web").picture
+    await settle()
+
+    replica.log.expire("a", "b")
+    await settle()
+    assert len(picture.ids) == 2
+    assert [event.kind for event in picture.events[-3:]] == ["gone", "gone", "policy"]
+    assert len(picture.events[-1].data["vacated"]) == 1
+
+    for host in "ab":
+        replica.log.deregister(host)
+    await settle()
+    assert picture.events[-1].data.keys() == {"service_name", "policy", "starting"}
