@@ -37,6 +37,7 @@ from registry.names.remote_names import plain_name
 from registry.selection.routes import (
     UNNAMED,
     UNROUTED,
+    Risk,
     RouteTable,
     Split,
     asks_for_leader,
@@ -115,8 +116,7 @@ class Group(Struct, frozen=True, eq=False, gc=False):
     instances: tuple[Instance, ...]
     # True if instances that are cut off are among them.
     is_panic: bool
-    # True for a canary, and for versions that are rolled back or retired.
-    is_unproven: bool
+    risk: Risk
     # The instances in the caller's zone and the others; empty unless both have some.
     near: tuple[Instance, ...] = ()
     far: tuple[Instance, ...] = ()
@@ -250,8 +250,8 @@ class Destination(Struct, eq=False):
         if not chosen:
             return None
         is_panic = any(i.is_cut_off for i in chosen if i.breaker is not None)
-        is_unproven = rank is Rank.HELD_BACK or self.split.is_unproven(share)
-        fields = (self._key, share, rank), share, tuple(chosen), is_panic, is_unproven
+        risk = Risk.RETIRED if rank is Rank.HELD_BACK else self.split.risk(share)
+        fields = (self._key, share, rank), share, tuple(chosen), is_panic, risk
         # In panic, the caller's zone cannot serve its calls alone.
         zone = "" if is_panic else self.zone
         near = tuple([i for i in chosen if i.registration.zone == zone]) if zone else ()

@@ -1,8 +1,8 @@
 """The order in which one try of a call goes through its destinations. Pure.
 
 A retry goes to an instance that has not been tried. But it does not move on to a canary
-or a retired version while a proven instance takes connections. Otherwise trouble in the
-old version would send all calls to the canary.
+or a retired version while an instance of a lower ``Risk`` takes connections. Otherwise
+trouble in the old version would send all calls to the canary.
 """
 
 from collections.abc import Callable, Iterable, Iterator
@@ -18,17 +18,15 @@ def groups_to_try(
     is_retry: bool,
 ) -> Iterator[tuple[Destination, Group, bool]]:
     """Yield the groups. With True, an instance that was reached may be tried again."""
-    proven: list[tuple[Destination, Group, bool]] = []
+    passed: list[tuple[Destination, Group]] = []
     for at in found:
-        share, postponed = at.split.draw(key, random), []
-        for group in at.groups(share):
-            # A key keeps its side of the split.
-            is_own = key and group.share == share and at.rank is Rank.READY
-            if is_retry and group.is_unproven and not is_own:
-                postponed.append((at, group, False))
-                continue
+        share = at.split.draw(key, random)
+        if not is_retry:
+            yield from ((at, group, False) for group in at.groups(share))
+            continue
+        if key and at.rank is Rank.READY:  # A key keeps its side of the split.
+            yield from ((at, g, False) for g in at.groups(share) if g.share == share)
+        for group in sorted(at.groups(share), key=lambda one: one.risk):
+            yield from ((to, g, True) for to, g in passed if g.risk < group.risk)
             yield at, group, False
-            if not group.is_unproven:
-                proven.append((at, group, True))
-        if postponed:
-            yield from proven + postponed
+            passed.append((at, group))

@@ -6,6 +6,7 @@ makes the same ones.
 
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from enum import IntEnum
 from hashlib import blake2b
 from itertools import accumulate
 from struct import Struct
@@ -22,6 +23,15 @@ _unpack = Struct(">Q").unpack
 
 # The share of the remote instances whose versions a release does not name.
 UNNAMED = -1
+
+
+class Risk(IntEnum):
+    """How likely the versions in a share are to be bad."""
+
+    PROVEN = 0
+    CANARY = 1
+    # Rolled back or retired, here or in their own datacenter.
+    RETIRED = 2
 
 
 class Split:
@@ -67,17 +77,17 @@ class Split:
             return False
         return not self.is_release or any(s.version == version for s in self.subsets)
 
-    def is_unproven(self, share: int) -> bool:
-        """True if a share has the canary, or may have a retired version."""
+    def risk(self, share: int) -> Risk:
+        """A split names no canary, so an old version beside another may seem one."""
         if share == UNNAMED:
-            return False
+            return Risk.PROVEN
         version = self.subsets[share].version
         others = [s for s in self.in_use if self.subsets[s].version != version]
         if not (self.pcts[share] and version and others):
-            return self.retires(version)
-        if self.is_release:
-            return share == self.in_use[-1]
-        return all(self.pcts[share] < self.pcts[other] for other in others)
+            return Risk.RETIRED if self.retires(version) else Risk.PROVEN
+        is_smallest = all(self.pcts[share] < self.pcts[other] for other in others)
+        is_canary = share == self.in_use[-1] if self.is_release else is_smallest
+        return Risk.CANARY if is_canary else Risk.PROVEN
 
 
 class RouteTable:

@@ -285,7 +285,7 @@ class View:
         is_retry = isinstance(exclude, Tried) and bool(exclude)
         unreached = exclude.unreached if isinstance(exclude, Tried) else ()
         # An instance that has failed, and then an excluded one, is better than none.
-        for left_out in (exclude, ()) if exclude else ((),):
+        for left_out in (*filter(None, (exclude, unreached)), ()):
             for avoids in (True, False):
                 for at, group, repeats in groups_to_try(
                     find(), str(key or ""), random.random, is_retry=is_retry

@@ -142,7 +142,7 @@ class Endpoints:
                 if group := await self._first_group(at, share):
                     served.add(at.name)
                     is_drawn = is_ours and group.share == own
-                    if not priorities or is_drawn or not group.is_unproven:
+                    if not priorities or is_drawn or not group.risk:
                         pcts[group] += 100 if is_ours else at.split.pcts[share]
             priorities += _by_zone(at, pcts)
         return priorities

@@ -4,6 +4,7 @@ from typing import Any
 from unittest.mock import Mock
 
 import pytest
+from msgspec.structs import replace
 
 from registry.catalog.policies.policy import Policy, Retry, Route, Share, Subset
 from registry.client import Instance, NoInstance
@@ -116,6 +117,24 @@ def test_a_retry_reaches_the_canary_only_if_no_old_instance_takes_connections(pc
         ports = tried(request(shop(release, attempts=5)), "connect_error")
         assert ({2, 4} <= set(ports[:3]), len(set(ports))) == (True, 5)
         assert shop(release).pick(exclude=["shop:2", "shop:4"]).version == "1"
+
+
+def test_a_retry_prefers_any_version_in_use_to_a_rolled_back_one():
+    shares = {"gone": 50, "0": 50, "1": 0, "": 0}
+    release = Route(split=tuple(Share(Subset(v), p) for v, p in shares.items()))
+    assert set(tried(request(shop(release, attempts=4)), 503)) == {2, 4}
+
+
+def test_a_retry_avoids_an_unreachable_stand_in_in_the_failover_service_too():
+    view, west = (View(name, Freshness(), lambda _: None) for name in ("a", "a@west"))
+    both = tuple(replace(one, datacenter="west") for one in FIVE[:2])
+    view.update(both[:1], Routing.of(both[:1], Policy(failover=("a@west",))))
+    west.update(both)
+    view.standbys = (west,)
+    with request(view, attempts=5) as attempts:
+        for outcome in ("connect_error", "reset", "reset", "reset"):
+            assert attempts.failed(outcome)
+            assert attempts.call.instance.port == 2
 
 
 def test_retries_stay_in_their_route() -> None:
