@@ -14,8 +14,9 @@ ZONES = ("a", "b", "c")
 BETA = {"header.x-beta": "1"}
 # With these settings, breakers may cut off every instance, and stay open.
 BREAKER = {"max_ejection_pct": 100, "min_healthy": 0, "open_ms": 300_000}
-# A crashed instance is no longer registered.
 CONDITIONS = ("healthy", "unhealthy", "drained", "crashed", "open", "forced_open")
+# Instances in these conditions are no longer registered.
+GONE = ("crashed", "stopped_in_drain")
 
 
 @dataclass(frozen=True)
@@ -71,6 +72,8 @@ class Call:
     zone: str = ""
     # True if it has the attributes BETA.
     is_beta: bool = False
+    # The caller's own balancing, in place of the policy's.
+    strategy: str = ""
 
 
 def draw_world(random: Random) -> World:
@@ -89,11 +92,35 @@ def draw_calls(random: Random) -> list[Call]:
     return [
         Call(),
         Call("shop@west"),
-        Call(zone=random.choice(ZONES)),
+        Call(zone="a"),
         Call(tag=random.choice(("blue", "leader"))),
         Call(is_beta=True),
         mixed,
     ]
+
+
+def draw_change(random: Random, world: World) -> World:
+    """Return the world after one event, which leaves most of it as it was."""
+    name = random.choice(("shop", "shop", "shop@west", *NAMES))
+    service = world.services[name]
+    kind = random.choice(("one", "one", "all", "policy", "policy", "leader", "link"))
+    if kind == "link":
+        return replace(world, fails_over=_fails_over(random))
+    if kind == "policy":
+        policy, release = _policy(random, name, service.holds_elections)
+        return world.having(name, policy=policy, release=release)
+    if not service.instances:
+        return world.having(name, **vars(_service(random, name)))
+    if kind == "leader" and service.holds_elections:
+        return world.having(name, instances=_elected(random, service.instances))
+    hit = service.instances if kind == "all" else [random.choice(service.instances)]
+    event = random.choice((*CONDITIONS, *GONE, "healthy", "upgraded", "stopped"))
+    fields = {"condition": event, "leads": False}
+    if event == "upgraded":
+        fields |= {"condition": "healthy", "version": random.choice(VERSIONS)}
+    changed = (replace(x, **fields) if x in hit else x for x in service.instances)
+    left = tuple(one for one in changed if one.condition != "stopped")
+    return world.having(name, instances=left)
 
 
 def _fails_over(random: Random) -> tuple[str, ...]:
@@ -171,7 +198,7 @@ def _policy(
 
 def _route(random: Random, holds_elections: bool) -> dict:
     subsets = [{"version": version} for version in VERSIONS]
-    subsets += [{"tags": ["blue"]}, {"zone": "a"}, {"version": "v1", "tags": ["blue"]}]
+    subsets += [{"tags": ["blue"]}, {"zone": "a"}, {"version": "v1", "zone": "b"}]
     if holds_elections:
         if random.random() < 0.4:
             return {"subset": {"tags": ["leader"]}}

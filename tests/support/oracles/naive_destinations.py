@@ -1,74 +1,141 @@
 """Says who gets a call in a world of ``random_worlds``, and with which share.
 
-It follows docs/reference/routing.md, imports nothing from the product, and works
-everything out again for each question.
+It follows the manual, imports nothing from the product, and works everything out again
+for each question. A ``client`` is "pick", "library" or "xds". Each condition on it
+stands for a difference that python-library.md or xds.md lists.
 """
 
 from collections import Counter
-from collections.abc import Iterator
-from dataclasses import replace
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, replace
 
-from tests.support.random_worlds import Call, Instance, Service, World
+from tests.support.random_worlds import GONE, Call, Instance, Release, Service, World
 
-# A subset, and its percentage of the calls.
-Share = tuple[dict, float]
-# The part of the calls that each instance gets, by id. The parts add up to 1.
-Shares = dict[str, float]
-
-
-def shares(world: World, call: Call, client: str = "pick") -> Shares:
-    """Return who gets the first tries; nothing if they fail.
-
-    ``client`` is "pick", "library" or "xds".
-    """
-    return next(filter(None, _in_order(world, call, client)), {})
+# Subsets, each with its percentage of the calls.
+Split = list[tuple[dict, float]]
+UNROUTED: Split = [({}, 100)]
 
 
-def _in_order(world: World, call: Call, client: str) -> Iterator[Shares]:
-    policy = policy_of(world, call.service)
-    own_split = _split(world, call.service, call)
+@dataclass
+class Group:
+    """The instances that fit one share of a split."""
+
+    pct: float
+    registered: list[Instance]
+    # Those that take the calls, and those that wait with weight 0.
+    active: list[Instance]
+    reserve: list[Instance]
+
+
+@dataclass
+class Place:
+    """The instances of one rank in one service."""
+
+    service: str
+    rank: str
+    split: Split
+    # In the order in which they take the calls of an empty share.
+    groups: list[Group]
+
+    def takers(self, without: Collection[int] = ()) -> list[tuple[float, Group]]:
+        """Return the group for each share above 0 %, if some addresses are left out."""
+        filled = [one for one in self.groups if _except(one.active, without)]
+        used = [one for one in self.groups if one.pct and filled]
+        return [(one.pct, one if one in filled else filled[0]) for one in used]
+
+    @property
+    def instances(self) -> list[Instance]:
+        return [one for group in self.groups for one in group.active + group.reserve]
+
+
+def places(world: World, call: Call, client: str = "pick") -> list[Place]:
+    """Return the places that have an instance for a call. The first one gets it."""
+    routes = policy_of(world, call.service).get("routes", ())
+    if client == "xds" and not any(route.get("match") for route in routes):
+        call = replace(call, is_beta=False)  # No cluster tells these calls apart.
+    ours = split_of(world, call.service, call)
+    found = []
     for rank in ("ready", "held back", "cut off"):
-        for name in (call.service, *policy.get("failover", ())):
-            split = _split(world, name, call)
-            found = [x for x in _ranked(world, name)[rank] if _has_tag(x, call.tag)]
-            is_for_leader = call.tag == "leader" or any(
-                map(_asks_for_leader, (own_split, split))
-            )
-            if is_for_leader and "@" not in call.service:
-                found = [one for one in found if not is_remote(one)]
-            balancing = policy_of(world, name).get("balancing", {})
-            if call.zone and balancing.get("zone") == "require":
-                found = [one for one in found if one.zone == call.zone]
-            if name == f"{call.service}@west":
-                found = _at_other_addresses(found, world.services[call.service])
-                if _is_of_release(own_split):
-                    split = own_split
-            yield _divided(world, name, call, client, split, found)
+        for name in (call.service, *policy_of(world, call.service).get("failover", ())):
+            split = split_of(world, name, call)
+            if name == f"{call.service}@west" and is_of_release(ours):
+                split = ours
+            candidates = _candidates(world, name, call)
+            groups = [
+                _group(world, name, rank, pct, members)
+                for pct, members in _divided(candidates, split)
+            ]
+            found.append(Place(name, rank, split, groups))
+    return [one for one in found if one.instances]
 
 
-def policy_of(world: World, name: str) -> dict:
-    return {} if "@" in name else world.services[name].policy
+def shares(world: World, call: Call, client: str = "pick") -> dict[str, float]:
+    """Return each id's part of the first tries; nothing if they fail."""
+    result = Counter()
+    for place in places(world, call, client)[:1]:
+        balancing = policy_of(world, place.service).get("balancing", {})
+        default = "weighted" if client == "xds" else "round_robin"
+        is_even = (call.strategy or balancing.get("policy", default)) == "round_robin"
+        for pct, group in place.takers():
+            for part, members in _by_zone(group, balancing, call, client):
+                weights = {x.id: 1 if is_even else x.weight or 1 for x in members}
+                for id, weight in weights.items():
+                    result[id] += pct / 100 * part * weight / sum(weights.values())
+    return dict(+result)
 
 
-def is_remote(instance: Instance) -> bool:
-    return "west" in instance.id
+def after_excluding(
+    found: list[Place], excluded: Collection[int], client: str
+) -> list[Instance]:
+    """Return who may get a call that excludes some addresses."""
+    for place in found:
+        if active := [x for _, group in place.takers(excluded) for x in group.active]:
+            return _except(active, excluded)
+        if client == "library" and (reserve := _except(place.instances, excluded)):
+            return reserve
+    return after_excluding(found, (), "pick") if client == "library" else []
 
 
-def retired_versions(service: Service) -> set[str]:
-    """Return the versions that a release has rolled back or retired."""
-    if service.release is None:
-        return set()
-    split = service.policy["routes"][-1]["split"]
-    return {share["subset"]["version"] for share in split[:-1] if not share["pct"]}
+def is_proven(world: World, place: Place, instance: Instance) -> bool | None:
+    """False for a canary, and for retired or held-back versions.
+
+    None where the manual does not say: in a split that was written by hand, and for a
+    version that has come after the release.
+    """
+    service, version = (
+        world.services[place.service.removesuffix("@west")],
+        instance.version,
+    )
+    if is_held_back(world, instance):
+        return False
+    if len(place.split) == 1:
+        return True
+    if not service.release or place.split != _split(service.policy["routes"][-1]):
+        return None
+    pcts = {subset.get("version"): pct for subset, pct in place.split}
+    if version not in pcts:
+        return is_remote(instance) or None
+    return pcts[version] > 0 and service.release != Release(version, "running")
 
 
-def _in(service: Service, *conditions: str) -> list[Instance]:
-    return [one for one in service.instances if one.condition in conditions]
+def must_be_down(world: World) -> bool:
+    """For `shop`, while callers keep asking. `expect 0` accepts only an empty list."""
+    is_accepted = world.services["shop"].expected == 0 and not listed(world, "shop")
+    return not shares(world, Call()) and not is_accepted
 
 
-def _at_other_addresses(remote: list[Instance], ours: Service) -> list[Instance]:
-    taken = {one.address for one in ours.instances}
-    return [one for one in remote if one.address not in taken]
+def may_be_down(world: World) -> bool:
+    """An empty list is an outage, even if a policy's failover serves some callers."""
+    shop, fails = world.services["shop"], not shares(world, Call())
+    if shop.expected != 0:
+        return fails or not listed(world, "shop")
+    names = ("shop", *shop.policy.get("failover", ()))
+    return fails and any(listed(world, name) for name in names)
+
+
+def listed(world: World, name: str) -> list[Instance]:
+    service = world.services[name]
+    return _in(service, "healthy") or stand_ins(world, name) or _in(service, "open")
 
 
 def stand_ins(world: World, name: str) -> list[Instance]:
@@ -76,45 +143,80 @@ def stand_ins(world: World, name: str) -> list[Instance]:
     service = world.services[name]
     if name not in world.fails_over or _in(service, "healthy"):
         return []
-    return _at_other_addresses(_in(world.services[f"{name}@west"], "healthy"), service)
+    return _except(listed(world, f"{name}@west"), _addresses(service))
 
 
-def _ranked(world: World, name: str) -> dict[str, list[Instance]]:
-    service = world.services[name]
-    if "@" in name:
-        ready, cut_off, remote, west = [], [], _in(service, "healthy"), service
-    else:
-        ready, cut_off = _in(service, "healthy"), _in(service, "open")
-        remote = [replace(one, leads=False) for one in stand_ins(world, name)]
-        west = world.services[f"{name}@west"]
-    panic_pct = policy_of(world, name).get("balancing", {}).get("panic_pct", 0)
-    if ready and 100 * len(ready) <= panic_pct * len(ready + cut_off):
-        ready += cut_off
-    retired = retired_versions(west)
-    return {
-        "ready": ready + [one for one in remote if one.version not in retired],
-        "held back": [one for one in remote if one.version in retired],
-        "cut off": cut_off,
-    }
+def policy_of(world: World, name: str) -> dict:
+    return {} if "@" in name else world.services[name].policy
 
 
-def _split(world: World, name: str, call: Call) -> list[Share]:
-    """Return the shares of the first route that fits the call."""
-    if call.tag != "leader":
-        for route in policy_of(world, name).get("routes", ()):
-            if call.is_beta or not route.get("match"):
-                split = route.get("split") or [{"subset": route["subset"], "pct": 100}]
-                return [(share["subset"], share["pct"]) for share in split]
-    return [({}, 100)]
+def split_of(world: World, name: str, call: Call) -> Split:
+    """Return the split of the first route that fits the call."""
+    for route in policy_of(world, name).get("routes", ()):
+        if call.tag != "leader" and (call.is_beta or not route.get("match")):
+            return _split(route)
+    return UNROUTED
 
 
-def _asks_for_leader(split: list[Share]) -> bool:
-    return all("leader" in subset.get("tags", ()) for subset, pct in split if pct)
-
-
-def _is_of_release(split: list[Share]) -> bool:
+def is_of_release(split: Split) -> bool:
     *named, last = split
     return last == ({}, 0) and all(set(subset) == {"version"} for subset, _ in named)
+
+
+def is_for_leader(world: World, name: str, call: Call) -> bool:
+    used = [subset for subset, pct in split_of(world, name, call) if pct]
+    return call.tag == "leader" or all("leader" in s.get("tags", ()) for s in used)
+
+
+def is_remote(instance: Instance) -> bool:
+    return "west" in instance.id
+
+
+def is_held_back(world: World, instance: Instance) -> bool:
+    """True if the west means to give this version none of its ordinary calls."""
+    west = world.services[instance.id.partition("-")[0] + "@west"]
+    routes = [one for one in west.policy.get("routes", ()) if not one.get("match")]
+    if not (is_remote(instance) and routes):
+        return False
+    split, version = _split(routes[0]), instance.version
+    if is_of_release(split):  # It will give a later version its share.
+        return not version or ({"version": version}, 0) in split
+    return all(
+        subset.get("version", version) != version for subset, pct in split if pct
+    )
+
+
+def _split(route: dict) -> Split:
+    split = route.get("split") or [{"subset": route["subset"], "pct": 100}]
+    return [(share["subset"], share["pct"]) for share in split]
+
+
+def _in(service: Service, condition: str) -> list[Instance]:
+    return [one for one in service.instances if one.condition == condition]
+
+
+def _addresses(service: Service) -> set[int]:
+    return {one.address for one in service.instances}
+
+
+def _except(instances: list[Instance], addresses: Collection[int]) -> list[Instance]:
+    return [one for one in instances if one.address not in addresses]
+
+
+def _candidates(world: World, name: str, call: Call) -> list[Instance]:
+    """Return the instances of a service that suit a call, whatever their health."""
+    found = [one for one in world.services[name].instances if one.condition not in GONE]
+    found += [replace(one, leads=False) for one in stand_ins(world, name)]
+    if name != call.service:
+        found = _except(found, _addresses(world.services[call.service]))
+    if "@" not in call.service and (
+        is_for_leader(world, call.service, call) or is_for_leader(world, name, call)
+    ):
+        found = [one for one in found if not is_remote(one)]
+    use = policy_of(world, name).get("balancing", {}).get("zone")
+    if call.zone and use == "require":
+        found = [one for one in found if one.zone == call.zone]
+    return [one for one in found if _has_tag(one, call.tag)]
 
 
 def _has_tag(instance: Instance, tag: str) -> bool:
@@ -129,51 +231,45 @@ def _fits(instance: Instance, subset: dict) -> bool:
     )
 
 
-def _divided(world, name, call, client, split, found) -> Shares:
-    groups = [(s, pct, [one for one in found if _fits(one, s)]) for s, pct in split]
-    if _is_of_release(split):
-        named = {subset.get("version") for subset, _ in split}
-        unnamed = [x for x in found if is_remote(x) and x.version not in named]
-        groups.insert(1, ({}, 0, unnamed))
-    filled = [group for group in groups if group[2]]
-    result = Counter()
-    for group in groups if filled else ():
-        subset, _, members = group if group[2] else filled[0]
-        balancing = policy_of(world, name).get("balancing", {})
-        source = name if "@" in name or not is_remote(members[0]) else f"{name}@west"
-        registered = [
-            one
-            for one in world.services[source].instances
-            if one.condition != "crashed"
-            and _fits(one, subset)
-            and _has_tag(one, call.tag)
-        ]
-        for part, zone in _by_zone(members, registered, balancing, call, client):
-            weights = _weights(zone, balancing, client)
-            for id, weight in weights.items():
-                result[id] += group[1] / 100 * part * weight / sum(weights.values())
-    return dict(+result)
+def _divided(found: list[Instance], split: Split) -> Iterator[tuple[float, list]]:
+    for number, (subset, pct) in enumerate(split):
+        yield pct, [one for one in found if _fits(one, subset)]
+        if number == 0 and is_of_release(split):
+            named = {subset.get("version") for subset, _ in split}
+            yield 0, [x for x in found if is_remote(x) and x.version not in named]
 
 
-def _by_zone(members, registered, balancing, call, client):
-    """Return groups of instances, each with its part of the calls."""
-    if any(one.weight for one in members):
-        members = [one for one in members if one.weight]
-        registered = [one for one in registered if one.weight]
-    near = [one for one in members if one.zone == call.zone]
-    far = [one for one in members if one.zone != call.zone]
-    if not (call.zone and near and far) or balancing.get("zone") == "ignore":
-        return [(1, members)]
+def _group(world: World, name: str, rank: str, pct: float, members: list) -> Group:
+    in_west = {one.id for one in listed(world, name.removesuffix("@west") + "@west")}
+    cut_off = [x for x in members if x.condition == "open" and not is_remote(x)]
+    healthy = [x for x in members if x.condition == "healthy" or x.id in in_west]
+    if rank == "cut off":
+        return Group(pct, members, [] if healthy else cut_off, [])
+    members = [x for x in members if is_held_back(world, x) == (rank == "held back")]
+    healthy = [one for one in healthy if one in members]
+    active = [one for one in healthy if one.weight] or healthy
+    reserve = [one for one in healthy if one not in active and rank == "ready"]
+    panic_pct = policy_of(world, name).get("balancing", {}).get("panic_pct", 0)
+    is_few = 0 < 100 * len(active) <= panic_pct * len(active + cut_off)
+    if is_few and not is_remote(active[0]):
+        active += cut_off
+    return Group(pct, members, active, reserve)
+
+
+def _by_zone(group: Group, balancing: dict, call: Call, client: str) -> list[tuple]:
+    """Return parts of a group's calls, each with the instances that get it."""
+    near = [one for one in group.active if one.zone == call.zone]
+    far = [one for one in group.active if one.zone != call.zone]
+    is_panic = any(x.condition == "open" and not is_remote(x) for x in group.active)
+    if (
+        not (call.zone and near and far)
+        or is_panic
+        or balancing.get("zone") == "ignore"
+    ):
+        return [(1, group.active)]
     if client == "library" and "spill_factor" not in balancing:
         return [(1, near)]
-    healthy = len(near) / sum(one.zone == call.zone for one in registered)
-    stays = min(1, healthy * balancing.get("spill_factor", 1.4))
-    if client == "xds" and stays < 1:
-        return [(1, members)]
+    in_zone = [one for one in group.registered if one.zone == call.zone]
+    needed = [one for one in in_zone if one.weight or not near[0].weight]
+    stays = min(1, balancing.get("spill_factor", 1.4) * len(near) / len(needed))
     return [(stays, near), (1 - stays, far)]
-
-
-def _weights(members: list[Instance], balancing: dict, client: str) -> dict[str, int]:
-    default = "weighted" if client == "xds" else "round_robin"
-    is_even = balancing.get("policy", default) == "round_robin"
-    return {one.id: 1 if is_even else one.weight or 1 for one in members}
