@@ -6,6 +6,9 @@ from functools import lru_cache
 
 # Enough for all IPv6 hosts that are busy at one time.
 MAX_REMEMBERED = 4_096
+# In a report, the instance of a call that found none. It is no valid id or address, so
+# it counts for no breaker, and replicas of every version accept it.
+NO_INSTANCE = "(none)"
 
 _PORT_DIGITS = 5
 

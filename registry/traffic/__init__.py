@@ -1,6 +1,6 @@
 """The rate, errors and latency of the calls that clients report.
 
-by caller:             reports -> meter ---> NoteTraffic (log) --> meter
+by caller:             reports -> meter ---> NoteTraffic (log) --> meter, failing_calls
 by version, instance:  reports -> counter -> NoteVersions (log) -> last_minute
 
 ``canaries.verdicts`` and ``service_states.charts`` read NoteVersions, too.

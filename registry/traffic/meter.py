@@ -22,6 +22,7 @@ from registry.catalog.outages.outage_kinds import ServiceState
 from registry.errors import RegistryError
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import encode
+from registry.traffic.failing_calls import FailingCalls
 from registry.traffic.latencies import (
     Latencies,
     add_latencies,
@@ -77,6 +78,7 @@ class TrafficMeter(Listener):
         self._heard: dict[str, dict[DependencyKey, list[Counted]]] = {}
         # The errors in ``_heard``, by service. No entry is 0.
         self._errors: dict[str, int] = {}
+        self.failing = FailingCalls()
         context.listen(self)
 
     def add(
@@ -87,6 +89,7 @@ class TrafficMeter(Listener):
         calls: int,
         errors: int,
         latencies_ms: Sequence[float] = (),
+        server_errors: int = 0,
     ) -> None:
         """Count calls that have just ended. ``latencies_ms`` is a sample of them."""
         if (counts := self._pending.get((service, client))) is None:
@@ -95,6 +98,7 @@ class TrafficMeter(Listener):
             counts = self._pending[service, client] = CallCounts((service, "", ""))
         counts.calls += calls
         counts.errors += errors
+        counts.server_errors += server_errors
         add_sample(counts.latencies, calls, latencies_ms)
 
     async def run(self) -> None:
@@ -162,6 +166,19 @@ class TrafficMeter(Listener):
         while len(self._kept) > MAX_KEPT or self._kept[0][0] not in recent:
             for rounds in filter(None, self._kept.popleft()[1]):
                 self._drop_oldest(rounds)
+        self._follow_streaks(command)
+
+    def _follow_streaks(self, command: NoteTraffic) -> None:
+        failing, catalog = self.failing, self._context.catalog
+        failing.expire(command.at_ms)
+        for counts in command.items:
+            name = counts.key[0]
+            if not counts.errors and name not in failing.streaks:
+                continue
+            if catalog.counts(name)[1]:
+                failing.add(command.at_ms, counts, self._heard[name].values())
+            else:  # These errors must not count against its next instance.
+                failing.streaks.pop(name, None)
 
     def _drop_oldest(self, rounds: list[Counted]) -> None:
         counts = rounds.pop(0).counts
@@ -251,6 +268,7 @@ def traffic_of(rate: float, error_ratio: float, latencies: Latencies) -> Traffic
 def _add_to(total: CallCounts, counts: CallCounts) -> None:
     total.calls += counts.calls
     total.errors += counts.errors
+    total.server_errors += counts.server_errors
     add_latencies(total.latencies, counts.latencies)
 
 

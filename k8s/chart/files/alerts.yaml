@@ -240,7 +240,8 @@ groups:
         # A change of a label would resolve the alert and begin another one. So this rule and the next four take `owner` from
         # their own alert once there is one, and name the problem only in the annotations. An alert that fires stays while no
         # replica can be read, but only for 15 minutes after the job has lost its last target. This one also stays for three
-        # minutes after the service is back, in case it crashes again.
+        # minutes after the service is back, in case it fails again. Failing calls count from any replica, as one that has just
+        # started needs a minute to see them.
         expr: >-
           max by (job, service_name, owner) (
             (ALERTS{job="service-registry", alertname="RegistryServiceDown"}
@@ -250,7 +251,9 @@ groups:
               or on (job, service_name) registry_service_down{job="service-registry"})
             and on (job, service_name) (registry_service_down{job="service-registry"} and on (job, instance) registry:chosen_replica)
             or ALERTS{job="service-registry", alertname="RegistryServiceDown", alertstate="firing"}
-              and on (job, service_name) (registry_service_was_down{job="service-registry"} and on (job, instance) registry:chosen_replica)
+              and on (job, service_name) (registry_service_was_down{job="service-registry"} and on (job, instance) registry:chosen_replica
+                or max_over_time(registry_service_problem{job="service-registry", state="down", problem="calls_fail"}[3m])
+                  unless on (job, service_name) registry_service_expected_instances{job="service-registry"} == 0)
             or ALERTS{job="service-registry", alertname="RegistryServiceDown", alertstate="firing"}
               unless on (job) (registry:chosen_replica and on (job, instance) registry_raft_caught_up{job="service-registry"} == 1)
               and on (job) count_over_time(up{job="service-registry"}[15m]))
@@ -268,6 +271,10 @@ groups:
             is down for callers that follow policies: its policy leads to no instance
             {{- else if query (printf "registry_service_problem{job=%q, service_name=%q, state='down', problem='failed_over'} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) -}}
             is down here, and the link to the datacenter that takes its calls is broken
+            {{- else if query (printf "registry_service_problem{job=%q, service_name=%q, state='down', problem='calls_fail'}" $labels.job $labels.service_name) -}}
+            is down: its instances are listed, but nearly all calls fail
+            {{- else if query (printf "max_over_time(registry_service_problem{job=%q, service_name=%q, state='down', problem='calls_fail'}[3m]) unless on (job, service_name) registry_service_down" $labels.job $labels.service_name) -}}
+            was down, as its calls failed; this alert resolves if that does not recur for three minutes
             {{- else -}}
             is down: callers get no instance
             {{- end }}
@@ -318,7 +325,7 @@ groups:
                 "owner", "$1", "exported_owner", "(.+)")
               or on (job, service_name) registry_service_problem{job="service-registry"})
             and on (job, service_name)
-              (max_over_time(registry_service_problem{job="service-registry", problem="calls_fail"}[3m]) and on (job, instance) registry:chosen_replica)
+              (max_over_time(registry_service_problem{job="service-registry", state="degraded", problem="calls_fail"}[3m]) and on (job, instance) registry:chosen_replica)
             unless on (job, service_name) ALERTS{job="service-registry", alertname="RegistryServiceDegraded", alertstate="firing"}
             or ALERTS{job="service-registry", alertname="RegistryServiceCallsFail", alertstate="firing"}
               unless on (job) (registry:chosen_replica and on (job, instance) registry_raft_caught_up{job="service-registry"} == 1)

@@ -16,17 +16,20 @@ from registry.client.calling.names import UrlName, alike, choose
 from registry.client.calling.outcomes import (
     CANCELLED,
     NOT_CONNECTED,
+    RESET,
     outcome_of,
     outcome_of_status,
+    status_in,
 )
 from registry.client.calling.picking import BY_POLICY, Headers, Tags
-from registry.client.calling.reporter import NO_INSTANCE, Reporter, name_of
+from registry.client.calling.reporter import Reporter, name_of
 from registry.client.calling.trials import Permit, Trials
 from registry.client.errors import NoInstance, Refused, Unavailable
 from registry.client.instance import Instance
 from registry.client.options import warn_of_unknown
 from registry.client.watching.source import ViewSource
 from registry.client.watching.view import View
+from registry.names.addresses import NO_INSTANCE
 from registry.names.remote_names import datacenter_of
 
 # A call that takes longer counts as slow. The registry has the same default.
@@ -61,7 +64,15 @@ class Choice(TypedDict, total=False):
 class Call:
     """One call in progress."""
 
-    __slots__ = ("answered_s", "began_s", "instance", "is_trial", "outcome", "service")
+    __slots__ = (
+        "answered_s",
+        "began_s",
+        "instance",
+        "is_trial",
+        "outcome",
+        "service",
+        "status",
+    )
 
     def __init__(self, instance: Instance, service: str = "") -> None:
         # After a failover, not the service that was asked for.
@@ -69,13 +80,13 @@ class Call:
         self.instance = instance
         # True if the instance is cut off, and so is not among the listed ones.
         self.is_trial = False
-        self.outcome = ""
+        self.outcome, self.status = "", 0
         self.began_s = time.monotonic()
         self.answered_s = 0.0
 
     def answered(self, status: int) -> None:
         """Record the HTTP status of the answer. Reading the body is not timed."""
-        self.outcome = outcome_of_status(status)
+        self.outcome, self.status = outcome_of_status(status), status
         self.answered_s = time.monotonic()
 
     @property
@@ -239,10 +250,13 @@ class Calls:
         try:
             yield call
         except BaseException as error:
+            call.status = call.status or status_in(error)
             call.outcome = call.outcome or outcome_of(error)
             raise
         finally:
             outcome = call.outcome or outcome_of(None)
+            if outcome == "error" and call.status < 500:
+                outcome = RESET  # It is a failure, too, but no 5xx answer.
             is_reached = None if outcome == CANCELLED else outcome != NOT_CONNECTED
             view.ended(instance, is_reached=is_reached)
             took_s = call.took_s

@@ -64,7 +64,7 @@ def outcome_of(error: BaseException | None) -> str:
     """
     if error is None:
         return SUCCESS
-    status = _status(error)
+    status = status_in(error)
     if status:
         return outcome_of_status(status)
     # For example no route to the host. File errors are subclasses.
@@ -92,7 +92,7 @@ def outcome_of_status(status: int) -> str:
     return "error" if status >= 500 else SUCCESS
 
 
-def _status(error: BaseException) -> int:
+def status_in(error: BaseException) -> int:
     """Return the HTTP status in an exception; 0 if it has none."""
     response = getattr(error, "response", None)
     for value in (getattr(error, "status", None), getattr(response, "status_code", 0)):

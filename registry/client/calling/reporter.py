@@ -19,10 +19,11 @@ from dataclasses import dataclass, field
 import msgspec
 
 from registry.client.asking.asker import Asker
-from registry.client.calling.outcomes import SUCCESS
+from registry.client.calling.outcomes import RESET, SUCCESS
 from registry.client.calling.picking import key_of
 from registry.client.errors import RegistryError
 from registry.client.instance import Instance
+from registry.names.addresses import NO_INSTANCE
 
 # A report is due this long after the first call, or after an instance's failure.
 SUCCESS_S = 5.0
@@ -40,9 +41,6 @@ _FIELDS = {
     "timeout": "timeout",
     "connect_error": "connect_error",
 }
-# Stands for the instance of a call that found none. It is no valid id or address, so
-# it counts for no breaker, and replicas of every version accept it.
-NO_INSTANCE = "(none)"
 # Time limit of the last report, when the client closes.
 CLOSE_S = 2.0
 
@@ -67,6 +65,7 @@ class Counts(msgspec.Struct, omit_defaults=True):
     ok: int = 0
     slow: int = 0
     error: int = 0
+    unanswered: int = 0
     timeout: int = 0
     connect_error: int = 0
     sample_ms: list[float] = []
@@ -76,6 +75,7 @@ class Counts(msgspec.Struct, omit_defaults=True):
         self.ok += other.ok
         self.slow += other.slow
         self.error += other.error
+        self.unanswered += other.unanswered
         self.timeout += other.timeout
         self.connect_error += other.connect_error
 
@@ -164,6 +164,7 @@ class Tally:
         if entry.since is None:
             entry.since = Counts(service, instance)
         setattr(entry.since, name, getattr(entry.since, name) + 1)
+        entry.since.unanswered += outcome == RESET
         is_new = (service, instance) not in self._reported
         is_urgent = is_made and not (is_single_error and is_new)
         return self._is_sooner(now_s + (FAILURE_S if is_urgent else SUCCESS_S))

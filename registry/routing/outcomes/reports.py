@@ -32,7 +32,7 @@ from registry.catalog.machine import Listener
 from registry.catalog.policies.policy import BreakerSettings, WindowType
 from registry.catalog.records import key_of
 from registry.model import Breaker, BreakerState, Instance, ServiceName
-from registry.names.addresses import canonical_host, split_host_port
+from registry.names.addresses import NO_INSTANCE, canonical_host, split_host_port
 from registry.names.remote_names import plain_name
 from registry.replication.context import ReplicaContext
 from registry.routing.outcomes.attribution import Attribution, Called
@@ -61,13 +61,15 @@ SETTLE_S, MAX_WAITING = 0.05, 128
 # After so many instances, the short way forgets those that it has found.
 MAX_TARGETS = 20_000
 
-# Takes a service, the numbers of calls and of errors, and a sample of latencies in ms.
-AddTraffic = Callable[[str, int, int, Sequence[float]], None]
+# Takes a service, the numbers of calls and of errors, a sample of latencies in ms, and
+# the number of 5xx answers among the errors.
+AddTraffic = Callable[[str, int, int, Sequence[float], int], None]
 # The time of its arrival, the instance as it was then, the reporter, where its
 # traffic goes, and its latency in ms.
 _Success = tuple[float, Target, str, AddTraffic | None, float]
 # Looking up a member of an enum takes long.
 _SUCCESS, _CLOSED = CallOutcome.SUCCESS.value, BreakerState.CLOSED
+_ERROR = CallOutcome.ERROR.value
 
 
 @dataclass(frozen=True, slots=True)
@@ -91,6 +93,8 @@ class Report:
     connect_error: int = 0
     # How many of ``ok``.
     slow: int = 0
+    # How many of ``error`` were no 5xx answers.
+    unanswered: int = 0
     # The calls ended within this time before the report; 0: just now.
     window_ms: int = 0
     # The latencies of some of the counted calls.
@@ -100,6 +104,14 @@ class Report:
     def took_ms(self) -> float:
         """The time from the start of the first call to the end of the last."""
         return self.window_ms + max(self.sample_ms, default=self.latency_ms)
+
+    @property
+    def server_errors(self) -> int:
+        """How many of the calls got a 5xx answer."""
+        if self.outcome:
+            return int(self.status >= 500 and self.outcome in (_SUCCESS, _ERROR))
+        is_made = self.instance != NO_INSTANCE
+        return max(0, self.error - self.unanswered) if is_made else 0
 
 
 class Reports(Listener):
@@ -261,7 +273,7 @@ class Reports(Listener):
                 groups[add, target.key[0], latency_ms > 0].append(latency_ms)
                 count(target.key, target.version, latency_ms)
         for (add, name, is_timed), latencies_ms in groups.items():
-            add(name, len(latencies_ms), 0, latencies_ms if is_timed else ())
+            add(name, len(latencies_ms), 0, latencies_ms if is_timed else (), 0)
         self._context.observer.observe_report(_SUCCESS, len(waiting))
 
     def service_of(self, report: Report) -> str | None:
@@ -311,7 +323,7 @@ class Reports(Listener):
             self._in_traffic[report.pick] = None
             if len(self._in_traffic) > ENDED_KEPT:
                 self._in_traffic.popitem(last=False)
-        is_telling = True
+        is_telling, share = True, 1.0
         if report.outcome:
             counts = self._counts(report, self._gatherer.settings(service))
             # A call that was cancelled or rejected says nothing good of its version.
@@ -326,7 +338,8 @@ class Reports(Listener):
             total, errors = round((report.ok + failed) * share), round(failed * share)
             sample_ms = report.sample_ms
         if total:
-            add(service, total, errors, sample_ms)
+            server_errors = errors and round(report.server_errors * share)
+            add(service, total, errors, sample_ms, server_errors)
             if is_telling and (called := self._called(report, service, named)):
                 self._counter.add(*called, total, errors, sample_ms)
 

@@ -122,13 +122,24 @@ class ReportApi(Endpoints):
 def _traffic_of(context: Context, client: Client) -> AddTraffic:
     said, token, address = client
 
-    def add(service: str, calls: int, errors: int, sample: Sequence[float]) -> None:
+    def add(
+        service: str,
+        calls: int,
+        errors: int,
+        sample: Sequence[float],
+        server_errors: int,
+    ) -> None:
         # A client that picks from its own list sends nothing but reports.
         context.lookups.note_found((service, PICK, said, token), address)
         if errors < calls:
             context.reports.note_success(service, client)
         context.traffic.add(
-            service, client, calls=calls, errors=errors, latencies_ms=sample
+            service,
+            client,
+            calls=calls,
+            errors=errors,
+            latencies_ms=sample,
+            server_errors=server_errors,
         )
 
     return add

@@ -139,6 +139,7 @@ _ONE_CALL: Table = (
 _MANY_CALLS: Table = (
     *(Field(name, _COUNT) for name in COUNTED if name != "slow"),
     Field("slow", Kind(_slow, _COUNT.schema), "How many of those in `ok` were slow"),
+    Field("unanswered", _COUNT, "How many of those in `error` were no 5xx answers"),
     Field("window_ms", integer(1, MAX_WINDOW_MS), unset=_EMPTY),
     # Not ``latencies_ms``: version 0.2.0 would warn that it is a typo of latency_ms.
     Field(

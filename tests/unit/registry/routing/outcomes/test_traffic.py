@@ -1,5 +1,7 @@
 """Each reported call counts once for rate, errors and latency."""
 
+import pytest
+
 from registry.catalog.commands import Deregister
 from registry.catalog.policies.policy import BreakerSettings
 from registry.model import BreakerState, ServiceId
@@ -23,14 +25,14 @@ def test_calls_count_without_breakers_and_for_cut_off_or_vanished_instances() ->
     world.apply(Deregister(service_id=ServiceId("id-80"), at_ms=2))
     added += traffic(world, SUMS)
 
-    assert added == [("web", 10, 3, (4, 9))] * 3
+    assert added == [("web", 10, 3, (4, 9), 0)] * 3
 
 
 def test_own_foreign_and_expired_picks_count_once() -> None:
     world = World()
     for pick in (world.pick().pick, "b.1:web.7", "a.1:web.99"):
         report = Report(pick=pick, outcome="timeout", latency_ms=5)
-        assert traffic(world, report, report) == [("web", 1, 1, (5,))]
+        assert traffic(world, report, report) == [("web", 1, 1, (5,), 0)]
 
 
 def test_policy_decides_what_is_an_error() -> None:
@@ -38,12 +40,30 @@ def test_policy_decides_what_is_an_error() -> None:
     world.set_policy(BreakerSettings(error_statuses=("404",), ignore_statuses=("503",)))
     for outcome, status, errors in (("success", 404, 1), ("error", 503, 0)):
         report = Report(service="web", instance="id-80", outcome=outcome, status=status)
-        assert traffic(world, report) == [("web", 1, errors, ())]
+        assert traffic(world, report) == [("web", 1, errors, (), 0)]
+
+
+@pytest.mark.parametrize(
+    ("fields", "server_errors"),
+    [
+        ({"outcome": "error", "status": 500}, 1),
+        ({"outcome": "success", "status": 503}, 1),
+        ({"outcome": "error"}, 0),
+        ({"outcome": "error", "status": 401}, 0),
+        ({"outcome": "timeout", "status": 504}, 0),
+        ({"error": 5, "unanswered": 2, "timeout": 1, "connect_error": 1}, 3),
+        ({"error": 1, "unanswered": 2}, 0),
+        ({"error": 5, "instance": "(none)"}, 0),
+    ],
+)
+def test_5xx_answers_are_told_from_other_failures(fields, server_errors) -> None:
+    report = Report(**{"service": "web", "instance": "id-80"} | fields)
+    assert traffic(World(), report)[0][-1] == server_errors
 
 
 def test_long_window_counts_with_its_last_minute() -> None:
     report = Report(service="web", instance="id-80", ok=90, error=10, window_ms=600_000)
-    assert traffic(World(), report) == [("web", 10, 1, ())]
+    assert traffic(World(), report) == [("web", 10, 1, (), 1)]
 
 
 def test_unknown_service_and_invalid_pick_do_not_count() -> None:
