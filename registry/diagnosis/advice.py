@@ -358,6 +358,11 @@ ADVICE = {
     " `--instances` shows if only one instance fails. Take a version's calls away with"
     " `--abort` only if the other versions have enough instances for all calls",
     "service_calls_fail": "`registry callers {service}` shows each caller's errors",
+    "service_all_calls_fail": "read its log, and check its last deployment and what it"
+    " depends on: `registry callers {service}`. If it should never page: `registry"
+    " expect {service} 0`",
+    "service_calls_fail_there": "its failover takes the calls: mend the instances"
+    " there, or start one here. To accept the outage: `registry dismiss {service}`",
     "service_failed_over": "bring an instance back here; the calls return by"
     " themselves. If it need not run here: `registry expect {service} 0`; then only a"
     " broken link pages for it",

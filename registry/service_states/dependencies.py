@@ -59,6 +59,11 @@ STOPPED_AFTER_MS = 60_000
 # A replica notes a look-up up to this much later than it came.
 NOTED_WITHIN_MS = 10_000
 NO_ADDRESS = "unknown address"
+# No instance is the cause of these outages, so their own text stands for it.
+_KINDS = {
+    ProblemCode.UNROUTED: CauseKind.POLICY,
+    ProblemCode.CALLS_FAIL: CauseKind.CALLS,
+}
 
 
 class Dependencies:
@@ -191,8 +196,8 @@ class Dependencies:
 
     def _advice(self, verdict: ServiceVerdict) -> str:
         catalog, name = self._catalog, verdict.name
-        own = (ProblemCode.CRASHING, ProblemCode.UNROUTED, ProblemCode.FAILED_OVER)
-        if verdict.problems[0].code in own:
+        empty = (ProblemCode.LOST, ProblemCode.UNHEALTHY, ProblemCode.MISSED)
+        if verdict.problems[0].code not in empty:
             return advice_of(verdict.problems[0], verdict)
         advice = ADVICE["down"].format(service=name)
         drained = (key for key, _ in catalog.drains.all() if key[0] == name)
@@ -226,8 +231,8 @@ class Dependencies:
         else:
             return None
         cause, kind = cause_for(problem.cause, self._sees), kind_of(problem.cause)
-        if problem.code is ProblemCode.UNROUTED:
-            cause, kind = text_of(problem, verdict, self._catalog), CauseKind.POLICY
+        if problem.code in _KINDS:
+            cause, kind = text_of(problem, verdict, self._catalog), _KINDS[problem.code]
         callers, caller_count = self._first(name)
         return DownService(
             service_name=name,

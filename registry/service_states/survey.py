@@ -48,9 +48,12 @@ async def survey_of(context: ReplicaContext, versions: Versions, sees: Sees) -> 
     """Judge each service. A plainly healthy one costs a microsecond or two."""
     catalog, lane = context.catalog, context.pacer.lane("states")
     setbacks, expectations = catalog.setbacks, catalog.expectations
-    suspects: set[str] = {*_may_be_down(catalog), *versions.traffic.with_errors()}
+    suspects: set[str] = {
+        *_may_be_down(catalog, versions),
+        *versions.traffic.with_errors(),
+    }
     suspects.update(setbacks.losses.entries, setbacks.failures.entries)
-    suspects.update(versions.comparisons.names())
+    suspects.update(versions.comparisons.names(), setbacks.flaps.of_service)
     suspects.update(expectations.by_operator, expectations.left.entries)
     suspects.update(catalog.failovers.entries)
     counts: Counter[HealthState] = Counter()
@@ -85,7 +88,7 @@ async def down_of(
 ) -> list[ServiceVerdict]:
     """Return the services that are down, newest first, without judging all others."""
     catalog, lane = context.catalog, context.pacer.lane("states")
-    names = lane.paced(filter(sees, _may_be_down(catalog)))
+    names = lane.paced(filter(sees, _may_be_down(catalog, versions)))
     now_ms = context.clock.wall_ms()
     judged = [verdict_of(catalog, versions, name, now_ms) async for name in names]
     down = [one for one in judged if one.health is HealthState.DOWN]
@@ -141,14 +144,18 @@ def since_ms(verdict: ServiceVerdict) -> int:
     return min(filter(None, (one.since_ms for one in verdict.problems)), default=0)
 
 
-def _may_be_down(catalog: Catalog) -> set[str]:
+def _may_be_down(catalog: Catalog, versions: Versions) -> set[str]:
     routed = (
         name for name in catalog.policies.names() if policy_matters(catalog, name)
     )
     crashing = (*catalog.setbacks.relapses.entries, *catalog.setbacks.crashes.entries)
     called, ours = catalog.callers.of_service, catalog.instances.services
     away = (n for n in catalog.failovers.entries if n in called or n in ours)
-    return {*catalog.outages.down, *crashing, *routed, *away}
+    if failing := set(versions.traffic.failing.streaks):
+        for name in catalog.policies.names():
+            if not failing.isdisjoint(catalog.policies.in_force(name).failover):
+                failing.add(name)
+    return {*failing, *catalog.outages.down, *crashing, *routed, *away}
 
 
 def _rank(catalog: Catalog, verdict: ServiceVerdict) -> tuple[int, bool, int, str]:

@@ -1,6 +1,6 @@
 """The one definition of a service's state. Whatever shows a state has it from here.
 
-    down       callers get no instance, or it keeps crashing
+    down       callers get no instance, nearly all calls fail, or it keeps crashing
     degraded   it has a problem, but is not down
     healthy    it lists an instance, and has no problem
     idle       it lists no instance, and that is no problem
@@ -33,6 +33,7 @@ from registry.catalog.views import Catalog
 from registry.model import Instance, LockEnd, ServiceName, Status
 from registry.names.addresses import host_port
 from registry.names.remote_names import is_remote
+from registry.service_states.failed_calls import failing_since_ms
 from registry.service_states.reach import Gap, reach_of
 from registry.service_states.standby import (
     has_standby,
@@ -120,6 +121,8 @@ class ServiceVerdict(Struct, frozen=True, gc=False):
     @property
     def reason(self) -> Reason:
         """The value of the field ``reason`` of a service that is down."""
+        if self.problems and self.problems[0].code is ProblemCode.CALLS_FAIL:
+            return Reason.FAILING
         if self.outage is not None:
             return self.outage.reason
         is_unrouted = self.problems[0].code is ProblemCode.UNROUTED
@@ -150,7 +153,8 @@ def verdict_of(
         for version, reason in versions.comparisons.worse(name)
     ]
     calls = versions.traffic.failed(name)
-    return _Judge(catalog, ServiceName(name), calls, worse, now_ms).verdict()
+    failing_ms = failing_since_ms(catalog, versions.traffic.failing, name, now_ms)
+    return _Judge(catalog, ServiceName(name), calls, worse, now_ms).verdict(failing_ms)
 
 
 def is_plain(catalog: Catalog, service: Service) -> bool:
@@ -190,7 +194,7 @@ class _Judge:
         # The instances that count for an expectation.
         self._counted = self._tally.listed - self._reach.retired
 
-    def verdict(self) -> ServiceVerdict:
+    def verdict(self, failing_ms: int) -> ServiceVerdict:
         outdated_ms = None
         if (failover := self._catalog.failovers.get(self._name)) is not None:
             there = failover.datacenter
@@ -200,6 +204,10 @@ class _Judge:
             health, problems = self._health()
             if health is HealthState.DOWN:  # The alert for a missing leader must stay.
                 problems += tuple(self._of_election())
+        if failing_ms and not self._ignores_failing_calls(health):
+            code, health = ProblemCode.CALLS_FAIL, HealthState.DOWN
+            others = (one for one in problems if one.code is not code)
+            problems = (Problem(code, failing_ms), *others)
         return ServiceVerdict(
             name=self._name,
             health=health,
@@ -213,6 +221,12 @@ class _Judge:
             is_outdated=outdated_ms is not None,
             retired=self._reach.retired,
         )
+
+    def _ignores_failing_calls(self, health: HealthState) -> bool:
+        """An expectation of 0 excuses its own instances, as it does for crashes."""
+        is_excused = self._may_be_empty and bool(self._tally.listed or self._cut_off)
+        is_settled = health in (HealthState.DOWN, HealthState.DISMISSED)
+        return is_excused or is_settled or is_remote(self._name)
 
     def _failed_over(
         self, failover: Failover, outdated_ms: int | None
@@ -341,6 +355,12 @@ class _Judge:
         )
 
     def _failing_address(self) -> Problem | None:
+        for one in reversed(self._catalog.setbacks.flaps.of(self._name)):
+            if one.count >= CRASHES:
+                return Problem(
+                    ProblemCode.CRASHING, 0, one.cause, one.address, one.count
+                )
+        # Before schema 13, or if ``flaps`` is full, only the last failures are known.
         if (failures := self._catalog.setbacks.failures.get(self._name)) is None:
             return None
         ((address, count),) = Counter(failures.addresses).most_common(1)

@@ -49,7 +49,7 @@ def summary_of(verdict: ServiceVerdict, lost_ago_ms: int) -> str:
 
 def text_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> str:
     """Say what is wrong, without the cause and the address."""
-    count, is_down = problem.count, verdict.health is HealthState.DOWN
+    count, is_down = problem.count, _is_outage(problem, verdict)
     some = "1 instance is" if count == 1 else f"{count} instances are"
     match problem.code:
         case ProblemCode.WORSE_VERSION:
@@ -86,12 +86,19 @@ def text_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> str:
         case ProblemCode.NO_LEADER:
             return "it holds elections, but has no leader"
         case ProblemCode.CALLS_FAIL:
+            if is_down:
+                return "instances are listed, but nearly all reported calls fail"
             share = verdict.calls.errors / verdict.calls.total
             return f"{100 * share:.0f} % of the reported calls fail"
         case ProblemCode.FAILED_OVER:
             text = f"failed over to {verdict.failed_over_to}: {_trouble_here(verdict)}"
             risk = "; the link is not current, so the instances from there may be dead"
             return text + risk * verdict.is_outdated
+
+
+def _is_outage(problem: Problem, verdict: ServiceVerdict) -> bool:
+    """A service that is down may have lesser problems, too."""
+    return verdict.health is HealthState.DOWN and problem == verdict.problems[0]
 
 
 def _trouble_here(verdict: ServiceVerdict) -> str:
@@ -110,13 +117,12 @@ def _trouble_here(verdict: ServiceVerdict) -> str:
 def advice_of(problem: Problem, verdict: ServiceVerdict) -> str:
     """Say what to try."""
     is_gone = problem.code in (ProblemCode.LOST, ProblemCode.MISSED)
-    key = (
-        "empty"
-        if is_gone and verdict.health is HealthState.DOWN
-        else problem.code.value
-    )
+    key = "empty" if is_gone and _is_outage(problem, verdict) else problem.code.value
     if problem.code is ProblemCode.FAILED_OVER and verdict.is_outdated:
         key = "link_outdated"
+    if problem.code is ProblemCode.CALLS_FAIL and _is_outage(problem, verdict):
+        is_here = verdict.tally.listed or verdict.tally.cut_off
+        key = "all_calls_fail" if is_here else "calls_fail_there"
     return ADVICE[f"service_{key}"].format(service=shlex.quote(verdict.name))
 
 

@@ -24,8 +24,8 @@ NOTES = (
 class DownService(Struct):
     """A service that is down. `cause` is that of the instance at `address`.
 
-    `problem` says more than `reason`: also that it keeps crashing, or that its policy
-    leads to no instance. In those two cases it may list an instance.
+    `problem` says more than `reason`: also that it keeps crashing, that its calls fail,
+    or that its policy leads to no instance. In those cases it may list an instance.
     """
 
     service_name: Essential[str]

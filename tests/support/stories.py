@@ -18,6 +18,7 @@ from registry.catalog.expiring import Retention
 from registry.catalog.policies.policy import Policy, Route, Share, Subset
 from registry.model import BreakerState, Status
 from registry.service_states.verdict import verdict_of
+from registry.traffic.failing_calls import FailingCalls
 from registry.traffic.meter import Calls
 from tests.support.catalog_driver import T0_MS, CatalogDriver
 from tests.support.leading import end_lead, lead
@@ -42,7 +43,9 @@ class Story(CatalogDriver):
         return verdict_of(
             self.catalog,
             SimpleNamespace(
-                traffic=SimpleNamespace(failed=lambda _: self.calls),
+                traffic=SimpleNamespace(
+                    failed=lambda _: self.calls, failing=FailingCalls()
+                ),
                 comparisons=SimpleNamespace(worse=lambda _: ()),
             ),
             "web",

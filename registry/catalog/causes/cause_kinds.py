@@ -52,6 +52,8 @@ class CauseKind(StrEnum):
     POLICY = auto()
     ELECTION = auto()
     FAILOVER = auto()
+    # Nearly all calls fail. No stored cause has this kind.
+    CALLS = auto()
     # The cause is empty.
     NONE = auto()
     # A newer version has written the cause.

@@ -13,6 +13,7 @@ from registry.catalog.policies.policy_history import PolicyChange, ReleasePhase
 from registry.catalog.records import POSITION_BITS
 from registry.catalog.views import Catalog
 from registry.model import ServiceName
+from registry.service_states.failed_calls import failing_since_ms
 from registry.service_states.reach import policy_matters
 from registry.service_states.verdict import Problem, problem_of, verdict_of
 from registry.traffic.splits import split_of
@@ -29,6 +30,7 @@ _OUTAGE_TEXTS = {
     ProblemCode.MISSED: "down: callers got no instance",
     ProblemCode.CRASHING: "down: it kept crashing",
     ProblemCode.UNROUTED: "down: its policy led to no instance",
+    ProblemCode.CALLS_FAIL: "down: nearly all calls failed",
 }
 # The outages that the catalog stores. They end when an instance is listed.
 _STORED = (ProblemCode.LOST, ProblemCode.UNHEALTHY, ProblemCode.MISSED)
@@ -116,7 +118,11 @@ class PastOutages(Listener):
         catalog = self._catalog
         if self._is_stored(name) and name in self.down:
             return
-        if name not in self.down and not _may_be_down(catalog, ServiceName(name)):
+        if not (
+            name in self.down
+            or _may_be_down(catalog, ServiceName(name))
+            or failing_since_ms(catalog, self._versions.traffic.failing, name, now_ms)
+        ):
             return
         verdict = verdict_of(catalog, self._versions, name, now_ms)
         if verdict.health is HealthState.DOWN:

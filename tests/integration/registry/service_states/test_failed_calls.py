@@ -1,0 +1,78 @@
+"""A service whose checks pass while its calls fail, as all answers show it."""
+
+import pytest
+
+from registry.catalog.commands import CallCounts, NoteTraffic
+from tests.support.api.links import Link
+from tests.support.api.outages import bed
+
+pytestmark = pytest.mark.slow
+
+
+async def fail_for_a_minute(at, name="shop"):
+    now_ms = at.api.context.clock.wall_ms()
+    counts = CallCounts((name, "itself", "web"), 10_000, 9, 9, server_errors=9)
+    for at_ms in range(now_ms - 60_000, now_ms + 1, 10_000):
+        await at.api.cases.propose(NoteTraffic(items=(counts,), at_ms=at_ms))
+
+
+async def judged(at):
+    state = await at.state("shop")
+    assert ("shop" in await at.down()) == (state["health"] == "down")
+    return " ".join([state["health"], *(one["code"] for one in state["problems"])])
+
+
+async def test_the_answers_say_that_calls_fail_and_how_to_accept_it():
+    async with bed() as at:
+        await at.start("shop")
+        await at.look_up("shop", "web")
+        await fail_for_a_minute(at)
+
+        found = await at.get("/services/shop/callers")
+        down, why = found["outage"], str(await at.get("/why?q=shop"))
+        assert await judged(at) == "down calls_fail"
+        assert (found["state"], down["reason"]) == ("down", "failing")
+        assert (down["cause_kind"], down["callers"][0]["name"]) == ("calls", "web")
+        assert "Cause: instances are listed, but nearly all" in why
+        assert "bring an instance back" not in why
+        assert "registry expect shop 0" in why
+        assert (await at.send("POST", "/services/shop/dismiss")).status == 409
+        await at.start("shop", "10.0.0.2", metadata={"registry-expect": "0"})
+        assert await judged(at) == "degraded calls_fail"
+
+
+async def test_stopping_the_service_ends_the_outage():
+    async with bed() as at:
+        service_id = await at.start("shop")
+        await fail_for_a_minute(at)
+        await at.send("DELETE", f"/deregister/{service_id}")
+
+        assert await judged(at) == "degraded calls_fail"
+
+
+@pytest.mark.parametrize(("expected", "more"), [("1", " failed_over"), ("0", "")])
+async def test_it_is_down_if_the_calls_to_its_stand_ins_fail(expected, more):
+    async with bed() as at:
+        west = await Link(at.api).report(failover=["*"])
+        await west.put("10.1.0.1", name="shop")
+        await at.crash("shop", metadata={"registry-expect": expected})
+        await fail_for_a_minute(at)
+
+        assert await judged(at) == f"down calls_fail{more}"
+        assert await at.down() == {"shop": "failing"}
+        await at.send("POST", "/services/shop/dismiss")
+        assert await judged(at) == "dismissed"
+
+
+async def test_while_a_policy_fails_over_only_the_calls_there_count():
+    async with bed() as at:
+        await at.start("shop", version="v2")
+        await at.start("spare", "10.0.0.2")
+        await at.look_up("shop", "web")
+        policy = {"routes": [{"subset": {"version": "v1"}}], "failover": ["spare"]}
+        await at.send("PUT", "/services/shop/policy", policy)
+
+        await fail_for_a_minute(at)
+        assert await judged(at) == "degraded unrouted calls_fail"
+        await fail_for_a_minute(at, "spare")
+        assert await judged(at) == "down calls_fail unrouted"
