@@ -652,6 +652,8 @@ class CallCounts(msgspec.Struct, gc=False, array_like=True):
     errors: int = 0
     # How many calls fell into each bucket of latency.
     latencies: dict[int, float] = {}
+    # The errors that were 5xx answers. Version 0.4.0 neither writes nor reads it.
+    server_errors: int = 0
 
 
 class NoteTraffic(Command, frozen=True, gc=False, tag="note_traffic", kw_only=True):
