@@ -50,6 +50,7 @@ BRINGS = {
     " Consul's keys, sessions and transactions; locks and elections;"
     " links to other datacenters",
     13: "Consul's sessions can end with their machine;"
+    " a service is `crashing` however many of its instances keep failing;"
     " a failover also replaces cut-off instances, and avoids vacated addresses;"
     " callers that a failover does not serve make a service down;"
     " a lead ends when its id registers at another address",
@@ -74,6 +75,7 @@ RELEASES = 12
 KEYS = 12
 ELECTIONS = 12
 LINKS = 12
+FLAPS = 13
 VACATED_ADDRESSES = 13
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)

@@ -82,13 +82,13 @@ class ExpiringMap(Generic[Record]):
         """Remove up to ``count`` records of a term from before a position."""
         taken: list[tuple[ServiceName, Record]] = []
         while len(taken) < count and 0 < self.oldest(term) < position:
-            taken.append(self._by_term[term].popitem(last=False))
-            del self.entries[taken[-1][0]]
+            taken.append(next(iter(self._by_term[term].items())))
+            self.drop(taken[-1][0])
         return taken
 
-    def section(self, tag: str, item: Any) -> Section:
+    def section(self, tag: str, item: Any, schema: int = SERVICE_STATES) -> Section:
         """Return the section of a snapshot that holds this map."""
-        return Section(tag, item, SERVICE_STATES, lambda: [*self.items()], self.put)
+        return Section(tag, item, schema, lambda: [*self.items()], self.put)
 
     def popitem(self) -> None:
         """Remove one entry, for ``free``."""

@@ -90,6 +90,8 @@ class SchemaRules:
         self.sessions_end_with_machine: Final = schema >= 13
         # A claim that can change the bars of stand-ins raises their service's index.
         self.index_follows_bars: Final = schema >= 13
+        # The failures of each address are counted, and not only a service's last 16.
+        self.failures_by_address: Final = schema >= 13
         # A lead ends when its registration moves to another address.
         self.lead_stays_at_address: Final = schema >= 13
         # A link's failover also begins when all healthy instances are cut off.

@@ -337,6 +337,31 @@ async def test_failing_calls_are_one_ticket_also_if_they_dip_below_the_limit(at)
     at.check()
 
 
+@pytest.mark.parametrize("is_failed_over", [False, True])
+async def test_calls_that_all_get_5xx_are_one_page_in_three_minutes(at, is_failed_over):
+    def calls(errors):
+        at.link("shop")
+        at.call(1, errors, server_errors=errors)
+
+    work, fail = partial(calls, 0), partial(calls, 1)
+    if not is_failed_over:
+        at.up()
+    await at.passes(2 * MINUTE, fires=[], each=work)
+    await at.passes(2 * MINUTE, each=fail)
+    await at.passes(16 * MINUTE, fires=[DOWN], each=fail)
+    down = "is down: its instances are listed, but nearly all calls fail"
+    at.says(DOWN, f"The service shop {down}", WHY)
+    await at.passes(MINUTE, fires=[DOWN], each=work)
+    back = (
+        "its calls failed; this alert resolves if that does not recur for three minutes"
+    )
+    at.says(DOWN, f"The service shop was down, as {back}", WHY)
+    await at.passes(3 * MINUTE, fires=[DOWN], each=fail)
+    await at.passes(4 * MINUTE, each=work)
+    await at.passes(MINUTE, fires=[], each=work)
+    at.check()
+
+
 async def test_a_worse_version_is_a_ticket_and_no_page(at):
     at.up(version="v1")
     at.up(one="b", version="v2")

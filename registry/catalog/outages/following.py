@@ -33,7 +33,9 @@ def follow_outage(
     name, outages, setbacks = service.name, state.outages, state.setbacks
     if before is not None:
         is_job = state.may_be_empty(name)
-        setbacks.follow_instance(service, line, before, alive_ms, is_job=is_job)
+        setbacks.follow_instance(
+            service, line, before, alive_ms, state.rules, is_job=is_job
+        )
     setbacks.follow_size(service, line.position)
     if service.lists_any:
         setbacks.follow_listed(name, outages.down.get(name), line.position)

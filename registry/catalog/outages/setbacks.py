@@ -1,7 +1,8 @@
 """What has lately gone wrong with each service. Pure; schema 12.
 
     losses     instances that ended without deregistering, until others replace them
-    failures   the addresses that have failed, one after the other
+    failures   the last addresses that have failed, one after the other
+    flaps      how often each address has failed; schema 13
     crashes    lost instances, each of which began after the one before had failed
     relapses   outages that followed each other
     looks      look-ups that got nothing, until there are enough for an outage
@@ -16,12 +17,13 @@ import msgspec
 from msgspec.structs import replace
 
 from registry.catalog.causes.cause_kinds import EXPIRIES, LOSSES, CauseKind, kind_of
-from registry.catalog.commands import Key
+from registry.catalog.commands import FLAPS, Key
 from registry.catalog.expiring import ExpiringMap, Retention
 from registry.catalog.instances.history import History
 from registry.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.catalog.outages.outages import Outage, fails
 from registry.catalog.records import Service, When
+from registry.catalog.rules import SchemaRules
 from registry.catalog.store import Section, Store, free
 from registry.model import Instance, Registration, ServiceName, Status, Transition
 from registry.names.addresses import host_port
@@ -79,6 +81,61 @@ class Failures(_Stored, frozen=True, gc=False):
         return Retention.MINUTES
 
 
+class Flap(_Stored, frozen=True, gc=False):
+    """The failures of one address, each soon after the one before."""
+
+    service: ServiceName
+    address: str
+    count: int
+    cause: str
+
+    @property
+    def term(self) -> Retention:
+        """Each failure of this address restarts the term."""
+        return Retention.MINUTES
+
+
+class Flaps(ExpiringMap[Flap]):
+    """A record for each address of a service that has failed lately.
+
+    A full map takes no new address. If it dropped the oldest, and more addresses than
+    it holds failed in turn, none would reach a second failure. ``Failures`` still
+    notices a few addresses of each service then.
+    """
+
+    def __init__(self, max_of_term: int) -> None:
+        super().__init__(max_of_term)
+        self.of_service: dict[ServiceName, dict[ServiceName, Flap]] = {}
+
+    def add(
+        self, service: ServiceName, position: int, address: str, cause: str
+    ) -> None:
+        """Count a failure."""
+        former = self.get(key := _flap_key(service, address))
+        if former or len(self) < self._max_of_term:
+            count = former.count + 1 if former else 1
+            self.put(key, Flap(position, service, address, count, cause))
+
+    def of(self, service: ServiceName) -> list[Flap]:
+        """Return the records of a service, oldest first."""
+        return list(self.of_service.get(service, {}).values())
+
+    def put(self, name: ServiceName, record: Flap) -> None:
+        super().put(name, record)
+        self.of_service.setdefault(record.service, {})[name] = record
+
+    def drop(self, name: ServiceName) -> None:
+        if (former := self.get(name)) is not None:
+            super().drop(name)
+            del self.of_service[former.service][name]
+            if not self.of_service[former.service]:
+                del self.of_service[former.service]
+
+
+def _flap_key(service: ServiceName, address: str) -> ServiceName:
+    return ServiceName(f"{service} {address}")
+
+
 class Crashes(_Stored, frozen=True, gc=False):
     """A program that is started again and again, perhaps at a new address each time.
 
@@ -132,12 +189,13 @@ class Looks(_Stored, frozen=True, gc=False):
 
 
 class Setbacks(Store):
-    """The five maps, by the name of the service."""
+    """The maps of setbacks. All but ``flaps`` go by the name of the service."""
 
     def __init__(self, max_of_term: int, history: History) -> None:
         self._history = history
         self.losses = ExpiringMap[Losses](max_of_term)
         self.failures = ExpiringMap[Failures](max_of_term)
+        self.flaps = Flaps(max_of_term)
         self.crashes = ExpiringMap[Crashes](max_of_term)
         self.relapses = ExpiringMap[Relapses](max_of_term)
         self.looks = ExpiringMap[Looks](max_of_term)
@@ -148,11 +206,15 @@ class Setbacks(Store):
             self.crashes,
             self.relapses,
         )
-        self.maps: tuple[ExpiringMap[Any], ...] = (*self._failed, self.looks)
+        self.maps: tuple[ExpiringMap[Any], ...] = (
+            *self._failed,
+            self.looks,
+            self.flaps,
+        )
 
     def follow_instance(
         self, service: Service, line: Transition, before: Instance, alive_ms: int,
-        *, is_job: bool,
+        rules: SchemaRules, *, is_job: bool,
     ) -> None:  # fmt: skip
         """Note a failure or a loss. ``is_job``: only a reported crash counts.
 
@@ -173,19 +235,20 @@ class Setbacks(Store):
         elif is_lost and kind in EXPIRIES:
             return  # Only ``follow_restart`` counts these.
         if not was_failing and (is_lost or fails(line.after, line.cause)):
-            self._fail(name, line.position, _address(line), line.cause)
+            self._fail(name, line.position, _address(line), line.cause, rules)
         elif not line.after and not is_lost:
             self._clear_failures(name, _address(line))
 
     def follow_restart(
-        self, service: Service, killed: Registration, when: When, cause: str
-    ) -> None:
+        self, service: Service, killed: Registration, when: When, cause: str,
+        rules: SchemaRules,
+    ) -> None:  # fmt: skip
         """Note a kill that no list has shown, as the address was registered again.
 
         If no other address is listed, the service had an outage.
         """
         address = host_port(killed.host, killed.port)
-        self._fail(service.name, when.position, address, cause)
+        self._fail(service.name, when.position, address, cause, rules)
         if service.healthy == 1:
             began = (when.position, when.at_ms, cause, address)
             outage = Outage(ServiceState.DOWN, *began, Reason.ENDED, when.position)
@@ -199,7 +262,12 @@ class Setbacks(Store):
                 return line.after == Status.DRAINING or fails(line.after, line.cause)
         return False
 
-    def _fail(self, name: ServiceName, position: int, address: str, cause: str) -> None:
+    def _fail(
+        self, name: ServiceName, position: int, address: str, cause: str,
+        rules: SchemaRules,
+    ) -> None:  # fmt: skip
+        if rules.failures_by_address:
+            self.flaps.add(name, position, address, cause)
         former = self.failures.get(name)
         addresses = (*(former.addresses if former else ()), address)
         self.failures.put(name, Failures(position, addresses[-MAX_ADDRESSES:], cause))
@@ -235,6 +303,8 @@ class Setbacks(Store):
 
     def _clear_failures(self, name: ServiceName, address: str) -> None:
         """Forget the failures of an address: many programs fail as they shut down."""
+        if name in self.flaps.of_service:
+            self.flaps.drop(_flap_key(name, address))
         if (former := self.failures.get(name)) is None:
             return
         if others := tuple([one for one in former.addresses if one != address]):
@@ -268,13 +338,15 @@ class Setbacks(Store):
 
     def last_failure(self, name: ServiceName) -> int:
         """Return the newest position of the records that ``dismiss`` ends; 0: none."""
-        records = (each.get(name) for each in self._failed)
+        records = [each.get(name) for each in self._failed] + self.flaps.of(name)[-1:]
         return max([one.position for one in records if one is not None], default=0)
 
     def dismiss(self, name: ServiceName) -> None:
         """Forget the losses, failures, crashes and relapses of a service."""
         for each in self._failed:
             each.drop(name)
+        for one in self.flaps.of(name):
+            self.flaps.drop(_flap_key(name, one.address))
 
     def sections(self) -> Iterator[Section]:
         yield self.losses.section("losses", tuple[ServiceName, Losses])
@@ -282,6 +354,7 @@ class Setbacks(Store):
         yield self.crashes.section("crashes", tuple[ServiceName, Crashes])
         yield self.relapses.section("relapses", tuple[ServiceName, Relapses])
         yield self.looks.section("looks", tuple[ServiceName, Looks])
+        yield self.flaps.section("flaps", tuple[ServiceName, Flap], FLAPS)
 
     def discard(self, count: int) -> bool:
         return free(count, *self.maps)

@@ -231,6 +231,11 @@ def _check_setbacks(state: State) -> None:
         _demand(not losses.count or size <= losses.level, "a loss is replaced", losses)
     for failures in setbacks.failures.entries.values():
         _demand(0 < len(failures.addresses) <= MAX_ADDRESSES, "addresses", failures)
+    flaps = [one for _, one in setbacks.flaps.items()]
+    _demand(state.rules.failures_by_address or not flaps, "a flap before its schema")
+    for name in {*setbacks.flaps.of_service, *(one.service for one in flaps)}:
+        own = [one for one in flaps if one.service == name]
+        _demand(own == setbacks.flaps.of(name) != [], "the index of flaps", name)
     for crashes in setbacks.crashes.entries.values():
         is_in_order = crashes.count > 0 and crashes.since_ms <= crashes.failed_ms
         _demand(is_in_order, "crashes", crashes)

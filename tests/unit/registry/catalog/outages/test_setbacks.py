@@ -2,6 +2,7 @@
 
 import asyncio
 import cProfile
+import random
 
 import pytest
 
@@ -140,6 +141,85 @@ def test_a_restored_cluster_keeps_its_records_for_one_more_term():
 
     assert story.said() == "down crashing"
     assert story.tell("minutes:3").said() == "degraded too_few"
+
+
+class Fleet(TimedStory):
+    """Instances fail beside a steady one. A naive model keeps all their failures."""
+
+    def __init__(self, size, **limits):
+        super().__init__(**limits)
+        self.times_ms = {f"host-{number}": [] for number in range(size)}
+        for one in ("steady", *self.times_ms):
+            self._up(one)
+
+    def flap(self, hosts):
+        for one in hosts:
+            self._fail(one)
+            self._pass(one)
+            self.times_ms[one] = [*self._in_a_row(one), self.now_ms]
+        return self
+
+    def wait(self, minutes):
+        self._minutes(minutes)
+        for _ in range(len(self.times_ms) // 500):  # One command ends so many records.
+            self._minutes(0)
+
+    def _in_a_row(self, one):
+        times_ms = self.times_ms[one]
+        return times_ms if times_ms and self.now_ms - times_ms[-1] < 180_000 else []
+
+    def expected(self):
+        most = max(len(self._in_a_row(one)) for one in self.times_ms)
+        return "degraded crashing" if most >= 3 else "healthy"
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("size", [1, 2, 7, 8, 9, 16, 17, 100, 3_000])
+def test_any_number_of_flapping_instances_is_crashing(size):
+    fleet, draw = Fleet(size), random.Random(size)
+    hosts = list(fleet.times_ms)
+    for said in ("healthy", "healthy", "degraded crashing"):
+        assert fleet.flap(hosts).said() == said
+        fleet.wait(2)
+    fleet.wait(1)
+    for _ in range(30):
+        # A service's last 16 failures count together, so a small one fails as a whole.
+        fleet.flap(draw.sample(hosts, min(size, max(16, size // 10))))
+        assert fleet.said() == fleet.expected()
+        fleet.wait(draw.choice((0, 1, 1, 2, 3)))
+        assert fleet.said() == fleet.expected()
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("steps", "said"),
+    [
+        ("restore", "degraded crashing"),
+        ("dismiss fail:host-0 pass:host-0", "healthy"),
+        ("leave:host-0", "healthy"),
+        (" ".join(f"leave:host-{n}" for n in range(1, 61)) + " dismiss", "healthy"),
+    ],
+    ids=["restored", "dismissed", "left", "dismissed after the others left"],
+)
+def test_one_flapping_instance_shows_among_many_that_fail_once(steps, said):
+    fleet = Fleet(61)
+    first, *others = fleet.times_ms
+    for turn in range(3):
+        fleet.flap([first, *others[turn::3]])
+
+    assert fleet.verdict().problems[0].address == "host-0:8500"
+    assert fleet.tell(steps).said() == said
+
+
+@pytest.mark.parametrize(("schema", "kept"), [(12, 0), (13, 5)])
+def test_more_flapping_instances_than_records_are_crashing(schema, kept):
+    fleet = Fleet(20, setbacks=5)
+    fleet.machine.agreed(schema)
+
+    fleet.flap([*fleet.times_ms] * 3)
+
+    assert fleet.said() == ("degraded crashing" if kept else "healthy")
+    assert len(fleet.catalog.setbacks.flaps) == kept
 
 
 def calls_of(size, before, steps):
