@@ -110,7 +110,8 @@ def _judge(streak: _Streak, callers: Iterable[Rounds], at_ms: int) -> bool:
         has_5xx = sum(one.server_errors for one in samples) >= MIN_5XX_SHARE * errors
         has_worked = at_ms - streak.worked_ms < WORKED_WITHIN_MS
         if is_long and (has_others or (has_5xx and not has_worked)):
-            streak.outage_ms = max(streak.first_ms, streak.worked_ms)
+            # One caller may have been broken long before the others failed.
+            streak.outage_ms = max(streak.first_ms, min(streak.worked_ms, began_ms))
     return True
 
 

@@ -38,7 +38,7 @@ KEPT_FOR_S, MAX_KEPT_S = 0.000_1, 30.0
 MAX_KEPT = 100
 
 _NOTHING_TO_DISMISS = {
-    HealthState.DOWN: "lists an instance: `registry why` says what to mend instead",
+    HealthState.DOWN: "lists an instance: mend its policy or its failing calls instead",
     HealthState.DEGRADED: "is not down, and has lost no instance: `registry why` says"
     " what to do about its problems",
     HealthState.HEALTHY: "is not down: it lists an instance",

@@ -118,10 +118,10 @@ async def test_a_cancelled_trial_call_is_not_reported() -> None:
 async def test_closing_leaves_the_last_outcome_to_the_reporter() -> None:
     client = Client()
     await client.ports(1)
-    client.call("error")
+    client.call("reset")
     await client.calls.close()
 
-    assert client.reporter.count.call_args.args == ("shop", "shop:2", "error")
+    assert client.reporter.count.call_args.args == ("shop", "shop:2", "reset")
 
 
 @pytest.mark.parametrize(("answer", "asks"), [({}, 4), (Refused("not found"), 1)])
