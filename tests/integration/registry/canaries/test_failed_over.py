@@ -7,6 +7,7 @@ import pytest
 
 from registry.canaries import keeper
 from registry.catalog.commands import SetBreaker
+from registry.commands.look.route import REASONS
 from registry.model import BreakerState
 from tests.support.api.links import Link
 from tests.support.api.outages import bed
@@ -165,3 +166,14 @@ async def test_the_versions_of_another_service_are_not_shown():
         assert (await at.get("/services/cafe/traffic"))["versions"] == []
         assert "to vault" in (await findings(at, "cafe"))["policy_failover"]
         assert "policy_failover" not in await findings(at, "cafe", **by("guest"))
+
+
+async def test_route_has_words_for_the_remote_instances_that_it_leaves_out():
+    async with failed_over("policy") as at:
+        await at.start("shop", "10.1.0.1", initial_status="starting")
+        await at.west.put("10.1.0.2", version="v0", held_back=True)
+        await at.send("POST", f"{CANARY}/abort")
+        pick = await at.get("/route/shop?explain=1")
+
+    reasons = {one["reason"] for one in pick["candidates"] if not one["kept"]}
+    assert reasons & REASONS.keys() == {"shared_address", "held_back", "subset"}
