@@ -245,6 +245,9 @@ class Destination(Struct, eq=False):
         ]
 
     def _sift(self, share: int, rank: Rank) -> Group | None:
+        every = self.view.every() if self.view and rank > Rank.RESERVE else None
+        if every and not any(i.breaker or i.registration.datacenter for i in every):
+            return None  # This only saves time: none is cut off or held back.
         members, balancing = self._members(share), self.policy.balancing
         chosen = _of_rank(members, rank, balancing.panic_pct)
         if not chosen:

@@ -236,7 +236,7 @@ class _Judge:
         if outage is not None and outage.state is ServiceState.DISMISSED:
             return HealthState.DISMISSED, ()
         gaps = self._reach.gaps
-        # No datacenter stands in for the leader of a service.
+        # Calls for the leader count like ordinary ones, as no failover takes them.
         vital = (gap for gap in gaps if gap.is_for_leader or not gap.route.match)
         failing = filter(self._fails, vital)
         unrouted = [self._unrouted(gap, failover.since_ms) for gap in failing][-1:]
@@ -257,6 +257,9 @@ class _Judge:
             return HealthState.DOWN, (replace(own, since_ms=since_ms), *leader)
         if unrouted and (has_failed or self._is_called()):
             return HealthState.DOWN, (*unrouted, own, *leader)
+        if (looks := catalog.setbacks.looks.get(name)) and looks.is_miss:
+            missed = Problem(ProblemCode.MISSED, looks.since_ms, cause, address)
+            return HealthState.DOWN, (missed, own, *leader)
         # Without callers, it is no problem that ordinary calls would fail.
         shown = gaps[:-1] if self._all_fail() else gaps
         others = (*leader, *map(self._unrouted, shown[:1]), *self._of_calls())

@@ -70,6 +70,8 @@ def text_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> str:
         case ProblemCode.UNHEALTHY:
             return "no instance is healthy" if is_down else f"{some} unhealthy"
         case ProblemCode.MISSED:
+            if there := verdict.failed_over_to:
+                return f"callers keep asking for a tag that {there} does not serve"
             return "callers keep asking for it, and get no instance"
         case ProblemCode.UNROUTED:
             assert problem.route is not None

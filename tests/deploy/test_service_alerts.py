@@ -5,7 +5,13 @@ from functools import partial
 import pytest
 
 from registry.catalog.commands import SetMaintenance, SetPolicy
-from registry.catalog.policies.policy import Policy, Route, Share, Subset
+from registry.catalog.policies.policy import (
+    BreakerSettings,
+    Policy,
+    Route,
+    Share,
+    Subset,
+)
 from registry.catalog.policies.policy_history import Release, ReleasePhase
 from registry.model import BreakerState
 from registry.service_states.series import MAX_DOWN
@@ -532,10 +538,53 @@ async def test_a_failover_is_a_ticket_and_pages_when_its_link_falls_silent(at):
     at.check()
 
 
+async def test_a_failover_pages_while_callers_get_nothing(at):
+    def ask():
+        at.link()
+        at.look()
+
+    at.link("shop")
+    at.up()
+    at.leave()
+    await at.passes(MINUTE, each=ask)
+    await at.passes(5 * MINUTE, fires=[DOWN], each=ask)
+    await at.passes(3 * MINUTE + SCRAPE_S, each=at.link)
+    await at.passes(MINUTE, fires=[], each=at.link)
+    at.check()
+
+
+async def test_a_promotion_leaves_time_to_replace_the_retired_instances(at):
+    at.expect(2)
+    at.up(version="v1")
+    at.up(one="b", version="v2")
+    pcts = {"v2": 100, "v1": 0, "": 0}
+    split = tuple(Share(Subset(version=v), pct) for v, pct in pcts.items())
+    at.set_policy("shop", Policy(routes=(Route(split=split),)))
+    await at.passes(15 * MINUTE, fires=[])
+    await at.passes(SCRAPE_S, fires=[DEGRADED])
+    at.up(one="c", version="v2")
+    await at.passes(SCRAPE_S, fires=[])
+    at.check()
+
+
 async def test_many_failovers_share_one_ticket(at):
     names = ["shop", *(f"other{n}" for n in range(19))]
     at.link(*names)
     at.die(*names)
     await at.passes(5 * MINUTE, each=at.link)
     await at.passes(SCRAPE_S, fires=["RegistryManyFailedOver"], each=at.link)
+    at.check()
+
+
+async def test_a_failover_of_cut_off_instances_pages_only_with_a_silent_link(at):
+    at.link("shop")
+    at.up()
+    breaker = BreakerSettings(max_ejection_pct=100, min_healthy=0)
+    at.set_policy("shop", Policy(breaker=breaker))
+    at.set_breaker(("shop", "shop-a", 8500), BreakerState.OPEN)
+    found, series = await at.scrape(), 'registry_service_instances{service_name="shop"'
+    assert [found[f'{series},kind="{k}"}}'] for k in ("listed", "cut_off")] == [0, 1]
+    await at.passes(5 * MINUTE, fires=[], each=at.link)
+    await at.passes(2 * MINUTE)
+    await at.passes(SCRAPE_S, fires=[DOWN, FAILED_OVER])
     at.check()

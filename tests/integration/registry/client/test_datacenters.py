@@ -4,8 +4,10 @@ import pytest
 from aiohttp import web
 from yarl import URL
 
+from registry.callers.lookups import READ, with_tags
 from registry.catalog.commands import Deregister
 from registry.client import NoInstance, Refused
+from registry.client.asking import misses
 from registry.client.integrations.aiohttp import ServiceSession
 from registry.client.watching import feed, polling, view
 from registry.model import BreakerState
@@ -181,3 +183,14 @@ async def test_a_narrow_token_gets_the_hint_with_its_refusal():
         with pytest.raises(Refused, match="write registry://NAME%40west/"):
             async with services.get(URL("registry://shop@west/")):
                 pass
+
+
+async def test_the_registry_hears_of_a_tag_that_no_stand_in_has(monkeypatch):
+    monkeypatch.setattr(misses, "BEFORE_READ_S", 0.0)
+    async with bed() as at:
+        await (await west_of(at, failover=["*"])).put(HOST, 1, tags=["leader"])
+        watched, noted = await at.client.watch("shop"), at.api.context.lookups
+        with pytest.raises(NoInstance):
+            watched.pick(tag="leader")
+        miss = "shop", with_tags(READ, ["leader"])
+        await until(lambda: miss in [lookup[:2] for lookup, _ in noted.pending])

@@ -3,6 +3,7 @@
 import pytest
 
 from registry.catalog.syncs.syncs import GONE_S
+from registry.protocols.consul.frontend import ConsulFrontend
 from tests.support.api.links import Link
 from tests.support.api.outages import bed
 from tests.support.api.syncs import Bed
@@ -288,3 +289,44 @@ async def test_a_rolled_back_version_does_not_count_as_expected():
     for kind in ("listed", "retired"):
         labels = f'service_name="shop",kind="{kind}"'
         assert found[f"registry_service_instances{{{labels}}}"] == 1
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("path", "is_missed"),
+    [
+        ("/route/shop?tag=leader", True),
+        ("/services/shop?tag=eu&tag=GPU", True),
+        ("/v1/health/service/shop?tag=leader", True),
+        ("/v1/health/service/shop?tag=gpu", False),
+        ("/services/shop?tag=eu,new", False),
+        ("/services/shop?tag=leader&status=all", False),
+    ],
+)
+async def test_it_is_down_while_callers_ask_for_tags_that_the_west_lacks(
+    path, is_missed
+):
+    async with bed(protocols=[ConsulFrontend]) as at:
+        west = await linked(at, tags=["leader", "eu", "new"])
+        await west.put("10.1.0.2", tags=["GPU"])
+        await at.send("DELETE", f"/deregister/{await at.start('shop')}")
+        for _ in range(4):
+            assert await at.down() == {}
+            await at.send("GET", path)
+            await at.report()
+        assert await at.down() == ({"shop": "missed"} if is_missed else {})
+        await at.start("shop")
+        assert await judged(at) == ("healthy", [])
+
+
+async def test_a_service_of_the_west_alone_is_missed_when_the_west_loses_it():
+    async with bed() as at:
+        west = await linked(at, id="a")
+        await at.look_up("shop", "web")
+        await west.remove("a@west")
+        await at.keep_asking("shop", "web")
+        assert await judged(at) == ("down", ["missed"])
+        await west.put("10.1.0.1")
+        (problem,) = (await at.state("shop"))["problems"]
+
+    assert problem["text"] == "failed over to west: it has no instance here"
