@@ -480,9 +480,9 @@ ADVICE = {
     "not_copied": "see that it has an instance in that datacenter, and that the link's"
     " `--service` and its token there include it",
     "none_healthy_there": "`registry why {remote}` shows the causes",
-    "addresses_overlap": "calls to these addresses would reach the instances here."
-    " Deregister those if they are gone; callers here must be able to reach the"
-    " addresses of the other datacenter",
+    "addresses_overlap": "calls to these addresses would arrive in this datacenter."
+    " If an address has moved to the other one, undrain it here, and deregister its"
+    " instance. If that has crashed, register it once more first",
     "remote_twin": "`registry why {id}` shows it. Only its own datacenter can change"
     " it, and it may be another machine than one with this address here",
     "remote_instance": "only its own datacenter can change it: run `registry why"

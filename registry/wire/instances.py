@@ -117,14 +117,14 @@ class Routing(Struct):
     """The policy has neither `breaker` nor defaults, and is null if nothing is left.
 
     `starting` has the milliseconds since each address in slow start became available.
-    `vacated` has the hosts and ports at which a failover must call no remote instance.
+    `vacated` has each `[host, port]` at which a failover must call no remote instance.
     """
 
     service_name: str
     policy: dict[str, Any] | None
     starting: dict[str, int]
     instances: list[RoutedInstance]
-    vacated: list[tuple[str, int]] | UnsetType = UNSET
+    vacated: list[list[str | int]] | UnsetType = UNSET
 
 
 class Explained(Shown, kw_only=True):

@@ -198,6 +198,7 @@ BOUNDS = {
     # Registrations
     "registrations that form": f"{limits.MAX_REGISTRATIONS_PER_INSTANCE}",
     "drained addresses, kept": f"{limits.MAX_DRAINS:,}",
+    "vacated addresses": f"{limits.MAX_VACATED:,}",
     "registrations that one `exclusive_address:": (
         f"{limits.MAX_CLEARED} of the {limits.MAX_LOOKED_AT_TO_CLEAR:,} oldest"
     ),

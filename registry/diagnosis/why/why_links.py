@@ -98,7 +98,7 @@ def _not_failed_over(catalog: Catalog, name: str, there: str, sees: Sees) -> Fin
             shown = other if sees(other) else "a service"
             text = f"{start}: {shown} lists instances here under the same name"
             return Finding("listed_in_other_case", f"{text}, in another letter case")
-    text = f"{start}: each healthy instance there has the address of one of its own"
+    text = f"{start}: each healthy instance there has an address that was in use here"
     return finding("addresses_overlap", text)
 
 

@@ -141,7 +141,8 @@ async def test_late_reports_spare_our_instance_at_the_same_address(monkeypatch):
 
 async def test_calls_to_the_west_do_not_count_for_our_ended_instance_there():
     async with linked() as at:
-        await at.crash("shop", HERE, version="v2")
+        await at.start("shop", HERE, version="v2", service_id="own")
+        await at.send("DELETE", "/deregister/own")
         service_id = await at.west.put(HERE, version="v2")
         await reported(at, "shop", f"{HERE}:80")
         await at.west.remove(service_id)
