@@ -13,9 +13,10 @@ from contextlib import ExitStack, contextmanager
 
 from bench.launchers.cluster import process_cluster
 from bench.launchers.http import ask
-from bench.launchers.ports import LOOPBACK
+from bench.launchers.ports import LOOPBACK, ReservedPorts
 from bench.launchers.programs import Program
 from bench.launchers.waiting import LOOK_EVERY_S
+from tests.clients import xds_callers
 from tests.clients.site import Shop
 from tests.support.machine.lan import lan
 from tests.support.pages import TOP
@@ -42,10 +43,10 @@ class Datacenter:
         self.programs = []
         names = (f"all={self.address}", "--name=localhost", f"--name={LOOPBACK}")
         self._registry("certificate", "create", *names)
-        self._token("ops", "--admin")
-        self._token("caller", "--discover", "*", "--register", "front")
-        self._token("for-other", "--discover", "shop*")
-        self._token("link", "--link", self.other)
+        self.add_token("ops", "--admin")
+        self.add_token("caller", "--discover", "*", "--register", "front")
+        self.add_token("for-other", "--discover", "shop*")
+        self.add_token("link", "--link", self.other)
 
     def _registry(self, *words):
         environment = {"PYTHONPATH": str(TOP)}
@@ -53,7 +54,7 @@ class Datacenter:
             (*REGISTRY, *words), cwd=self.folder, env=environment, timeout=60.0
         )
 
-    def _token(self, name, *rights):
+    def add_token(self, name, *rights):
         made = self._registry("token", "create", "tokens.toml", "--name", name, *rights)
         self.token_file(name).write_bytes(made)
         self.token_file(name).chmod(0o600)
@@ -112,13 +113,25 @@ class Datacenter:
             "SERVICE_REGISTRY_TOKEN_FILE": str(self.token_file(token)),
         }
 
-    def link_to(self, source):
+    def link_to(self, source, *options):
         return self.run(
-            *(*REGISTRY, "sync", "datacenter", source.name, "--failover"),
+            *(*REGISTRY, "sync", "datacenter", source.name, *options),
             *("--from", source.urls(source.address), "--from-ca-file", source.ca_file),
             *("--from-token-file", source.token_file("for-other")),
             **self.settings_of("link"),
         )
+
+    def envoy(self, zone=xds_callers.OWN_ZONE):
+        """Start an Envoy that can call all services."""
+        known = (self.ports, list(OWN_HOSTS.values()), XDS_PORT, "localhost", "")
+        registry = xds_callers.Registry(*known, self.token("caller"), self.ca_file)
+        config, ports = xds_callers.envoy_config("ads", registry), ReservedPorts()
+        config["node"]["locality"]["zone"] = zone
+        self.stack.callback(ports.close)
+        with self.host.entered():
+            envoy = xds_callers.Envoy(f"envoy-{zone}", self.folder, ports, config)
+        self.stack.callback(envoy.kill)
+        return envoy
 
     def ask(self, method, path, body=None, replica=None):
         replica = replica or next(one for one in self.cluster if one.is_running)
@@ -166,9 +179,8 @@ def cut_between(*sides):
 
 
 @contextmanager
-def linked_datacenters(folder, monkeypatch):
-    """Yield the east and the west. The calling thread is in the east meanwhile."""
-    assert shutil.which("iptables"), "iptables is not installed"
+def datacenters(folder, monkeypatch):
+    """Yield the east and the west, not started. The calling thread is in the east."""
     with ExitStack() as stack:
         network = {name: (address,) for name, address in ADDRESSES.items()}
         hosts = stack.enter_context(lan(folder, network, names=f"{LOOPBACK} localhost"))
@@ -178,6 +190,21 @@ def linked_datacenters(folder, monkeypatch):
         monkeypatch.setenv("SSL_CERT_FILE", str(both))  # The test asks both sides.
         for side in sides:
             stack.callback(side.host.kill_all)
+        east, west = sides
+        try:
+            with east.host.entered():
+                yield east, west
+        finally:
+            for program in (*east.programs, *west.programs):
+                print(f"-- {program.log}\n{program.output}")  # noqa: T201
+
+
+@contextmanager
+def linked_datacenters(folder, monkeypatch):
+    """Yield the two, far apart and running. Each fails over to the other."""
+    assert shutil.which("iptables"), "iptables is not installed"
+    with datacenters(folder, monkeypatch) as sides:
+        for side in sides:
             delay = (_DELAY, "--queue", "7", "--delay-ms", str(ONE_WAY_MS))
             assert side.host.run(sys.executable, *map(str, delay))
             side.iptables(
@@ -185,11 +212,6 @@ def linked_datacenters(folder, monkeypatch):
             )
             side.start()
         east, west = sides
-        east.link_to(west)
-        west.link_to(east)
-        try:
-            with east.host.entered():
-                yield east, west
-        finally:
-            for program in (*east.programs, *west.programs):
-                print(f"-- {program.log}\n{program.output}")  # noqa: T201
+        east.link_to(west, "--failover")
+        west.link_to(east, "--failover")
+        yield sides

@@ -9,16 +9,14 @@ import pytest
 import yaml
 
 from bench.launchers.deadlines import expect_within
-from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.ports import LOOPBACK
 from bench.launchers.programs import spring_command
 from bench.launchers.waiting import at_best_s, wait_until
 from registry.client import Registry, RegistryError
-from tests.clients import xds_callers
 from tests.clients.datacenters import (
     DNS_PORT,
     ONE_WAY_MS,
     OWN_HOSTS,
-    XDS_PORT,
     cut_between,
     linked_datacenters,
 )
@@ -103,12 +101,7 @@ def by_spring(east):
 
 
 def by_envoy(east):
-    known = (east.ports, list(OWN_HOSTS.values()), XDS_PORT, "localhost", "")
-    registry = xds_callers.Registry(*known, east.token("caller"), east.ca_file)
-    config, ports = xds_callers.envoy_config("ads", registry), ReservedPorts()
-    east.stack.callback(ports.close)
-    envoy = xds_callers.Envoy("envoy", east.folder, ports, config)
-    east.stack.callback(envoy.kill)
+    envoy = east.envoy()
     return answering(int(envoy.url.rpartition(":")[2]), "/", {"Host": "shop"})
 
 
