@@ -9,13 +9,16 @@ import shutil
 import subprocess
 import sys
 import threading
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, chdir, contextmanager
+
+from click.testing import CliRunner
 
 from bench.launchers.cluster import process_cluster
 from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK, ReservedPorts
 from bench.launchers.programs import Program
 from bench.launchers.waiting import LOOK_EVERY_S
+from registry.commands.root import root
 from tests.clients import xds_callers
 from tests.clients.site import Shop
 from tests.support.machine.lan import lan
@@ -49,10 +52,10 @@ class Datacenter:
         self.add_token("link", "--link", self.other)
 
     def _registry(self, *words):
-        environment = {"PYTHONPATH": str(TOP)}
-        return subprocess.check_output(
-            (*REGISTRY, *words), cwd=self.folder, env=environment, timeout=60.0
-        )
+        with chdir(self.folder):
+            done = CliRunner().invoke(root, words)
+        assert done.exit_code == 0, done.output
+        return done.stdout_bytes
 
     def add_token(self, name, *rights):
         made = self._registry("token", "create", "tokens.toml", "--name", name, *rights)
@@ -121,16 +124,17 @@ class Datacenter:
             **self.settings_of("link"),
         )
 
-    def envoy(self, zone=xds_callers.OWN_ZONE):
-        """Start an Envoy that can call all services."""
+    def envoy(self, zone=xds_callers.OWN_ZONE, **metadata):
+        """Start an Envoy that can call all services. The caller must kill it."""
         known = (self.ports, list(OWN_HOSTS.values()), XDS_PORT, "localhost", "")
         registry = xds_callers.Registry(*known, self.token("caller"), self.ca_file)
         config, ports = xds_callers.envoy_config("ads", registry), ReservedPorts()
         config["node"]["locality"]["zone"] = zone
+        config["node"]["metadata"] |= metadata
+        name = "-".join(("envoy", zone, *metadata))
         self.stack.callback(ports.close)
         with self.host.entered():
-            envoy = xds_callers.Envoy(f"envoy-{zone}", self.folder, ports, config)
-        self.stack.callback(envoy.kill)
+            envoy = xds_callers.Envoy(name, self.folder, ports, config)
         return envoy
 
     def ask(self, method, path, body=None, replica=None):
@@ -139,7 +143,7 @@ class Datacenter:
             reply = ask(
                 replica.url, path, method=method, body=body, headers=replica.headers
             )
-        assert reply.status == 200, reply.body
+        assert reply.status in (200, 202), reply.body
         return reply
 
     def instances(self, name):

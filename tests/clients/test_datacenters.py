@@ -102,6 +102,7 @@ def by_spring(east):
 
 def by_envoy(east):
     envoy = east.envoy()
+    east.stack.callback(envoy.kill)
     return answering(int(envoy.url.rpartition(":")[2]), "/", {"Host": "shop"})
 
 
