@@ -27,6 +27,7 @@ from registry.catalog.records import POSITION_BITS
 from registry.catalog.views import Catalog
 from registry.model import Status
 from registry.service_states.verdict import verdict_of
+from registry.traffic.failing_calls import FailingCalls
 from registry.traffic.meter import Calls
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.lease_judge import Decision, LeaseJudge
@@ -51,7 +52,7 @@ CRASHES_STAY_S, CRASHES_LAPSE_S = 150.0, 200.0
 SIBLINGS_S = 1.5
 
 _NO_CALLS = SimpleNamespace(
-    traffic=SimpleNamespace(failed=lambda _: Calls()),
+    traffic=SimpleNamespace(failed=lambda _: Calls(), failing=FailingCalls()),
     comparisons=SimpleNamespace(worse=lambda _: ()),
 )
 

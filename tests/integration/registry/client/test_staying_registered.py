@@ -376,6 +376,7 @@ async def test_reports_go_to_a_working_replica() -> None:
             "service": "billing",
             "instance": "10.0.0.1:1",
             "error": 3,
+            "unanswered": 3,
             "sample_ms": [ANY] * 3,
         }
         assert replica.bodies[replica.asked.index("POST /report")] == {

@@ -91,7 +91,12 @@ async def test_calls_count_as_traffic_of_their_caller() -> None:
             await surface.post([sums], headers={"X-Registry-Caller": caller})
 
     traffic.add.assert_called_once_with(
-        "web", ("shop", "", LOOPBACK), calls=10, errors=1, latencies_ms=(7,)
+        "web",
+        ("shop", "", LOOPBACK),
+        calls=10,
+        errors=1,
+        latencies_ms=(7,),
+        server_errors=1,
     )
 
 

@@ -73,7 +73,7 @@ STORED = {
 
 def test_stored_texts_keep_their_kinds():
     assert {cause: kind_of(cause) for cause in STORED} == STORED
-    assert set(STORED.values()) == set(CauseKind)
+    assert set(STORED.values()) == set(CauseKind) - {CauseKind.CALLS}
 
 
 def causes_with(words):

@@ -104,7 +104,7 @@ def test_failures_in_a_row_are_a_separate_entry() -> None:
 
     assert tally.take() == [
         Counts("billing", A, ok=1, error=1, sample_ms=[1, 1]),
-        Counts("billing", A, error=2, connect_error=1, sample_ms=[1, 1, 1]),
+        Counts("billing", A, error=2, unanswered=1, connect_error=1, sample_ms=[1] * 3),
     ]
 
 
