@@ -4,8 +4,7 @@ from collections import defaultdict
 from collections.abc import Iterable
 from functools import cache, partial
 
-from registry.catalog.views import Catalog
-from registry.model import Status
+from registry.catalog.views import Catalog, is_listed
 
 
 class LackingTags:
@@ -15,7 +14,7 @@ class LackingTags:
         self._holders = cache(partial(_holders, catalog))
 
     def lacks(self, name: str, tags: Iterable[str], *, ignores_case: bool) -> bool:
-        """True if no healthy instance has all these tags; see ``has_tags``."""
+        """True if no listed instance has all these tags; see ``has_tags``."""
         holders, wanted = self._holders(name, ignores_case), []
         for tag in tags:
             wanted += [tag] if tag in holders else [p.strip() for p in tag.split(",")]
@@ -25,7 +24,7 @@ class LackingTags:
 def _holders(catalog: Catalog, name: str, ignores_case: bool) -> dict[str, set[int]]:
     """Number the different sets of tags, and return those that have each tag."""
     every = view.every() if (view := catalog.service(name)) else ()
-    kinds = {one.registration.tags for one in every if one.status is Status.HEALTHY}
+    kinds = {one.registration.tags for one in every if is_listed(one, is_panic=False)}
     holders = defaultdict(set)
     for number, tags in enumerate(kinds):
         for tag in tags:
