@@ -103,7 +103,10 @@ def draw_change(random: Random, world: World) -> World:
     """Return the world after one event, which leaves most of it as it was."""
     name = random.choice(("shop", "shop", "shop@west", *NAMES))
     service = world.services[name]
-    kind = random.choice(("one", "one", "all", "policy", "policy", "leader", "link"))
+    kind = random.choice(("one", "policy") * 2 + ("all", "leader", "link", "strategy"))
+    if kind == "strategy":
+        balancing = {"policy": random.choice(("p2c", "least_connections"))}
+        return world.having(name, policy=service.policy | {"balancing": balancing})
     if kind == "link":
         return replace(world, fails_over=_fails_over(random))
     if kind == "policy":

@@ -75,13 +75,31 @@ def shares(world: World, call: Call, client: str = "pick") -> dict[str, float]:
     for place in places(world, call, client)[:1]:
         balancing = policy_of(world, place.service).get("balancing", {})
         default = "weighted" if client == "xds" else "round_robin"
-        is_even = (call.strategy or balancing.get("policy", default)) == "round_robin"
+        even = ["round_robin"] + ["least_connections"] * (client != "xds")
+        is_even = (call.strategy or balancing.get("policy", default)) in even
         for pct, group in place.takers():
             for part, members in _by_zone(group, balancing, call, client):
                 weights = {x.id: 1 if is_even else x.weight or 1 for x in members}
                 for id, weight in weights.items():
                     result[id] += pct / 100 * part * weight / sum(weights.values())
     return dict(+result)
+
+
+def by_id(world: World) -> dict[str, Instance]:
+    return {x.id: x for service in world.services.values() for x in service.instances}
+
+
+def summed(world: World, parts: dict[str, float], field: str) -> Counter:
+    sums, instances = Counter(), by_id(world)
+    for id, part in parts.items():
+        sums[getattr(instances[id], field)] += part
+    return sums
+
+
+def version_pcts(world: World, call: Call) -> dict[str, float]:
+    """The versions of another service are not those of `shop`."""
+    ours = {i: p for i, p in shares(world, call).items() if i.startswith("shop")}
+    return {v: 100 * part for v, part in summed(world, ours, "version").items()}
 
 
 def after_excluding(
@@ -127,6 +145,9 @@ def must_be_down(world: World) -> bool:
 def may_be_down(world: World) -> bool:
     """An empty list is an outage, even if a policy's failover serves some callers."""
     shop, fails = world.services["shop"], not shares(world, Call())
+    beta = Call(is_beta=True)
+    if stand_ins(world, "shop") and is_for_leader(world, "shop", beta):
+        fails |= not shares(world, beta)
     if shop.expected != 0:
         return fails or not listed(world, "shop")
     names = ("shop", *shop.policy.get("failover", ()))
