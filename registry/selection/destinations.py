@@ -210,7 +210,7 @@ class Destination(Struct, eq=False):
             return ZONE
         if not one.datacenter:
             return ""
-        if origin.stays_local:
+        if origin.stays_local or self.split.is_for_leader:
             return REMOTE
         address = one.host, one.port
         if address in origin.addresses or address in origin.vacated:

@@ -266,8 +266,9 @@ def _group(world: World, name: str, rank: str, pct: float, members: list) -> Gro
     healthy = [x for x in members if x.condition == "healthy" or x.id in in_west]
     if rank == "cut off":
         return Group(pct, members, [] if healthy else cut_off, [])
-    members = [x for x in members if is_held_back(world, x) == (rank == "held back")]
-    healthy = [one for one in healthy if one in members]
+    if rank == "ready":
+        members = [one for one in members if not is_held_back(world, one)]
+    healthy = [x for x in healthy if is_held_back(world, x) == (rank == "held back")]
     active = [one for one in healthy if one.weight] or healthy
     reserve = [one for one in healthy if one not in active and rank == "ready"]
     panic_pct = policy_of(world, name).get("balancing", {}).get("panic_pct", 0)

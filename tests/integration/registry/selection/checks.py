@@ -339,7 +339,7 @@ async def state(stage: Stage) -> None:
     health, codes = await _state_after_picks(stage)
     if health == "down":
         assert model.may_be_down(stage.world), codes
-    elif any(map(_has_shop, stage.history)):  # Otherwise the name may be a typo.
+    elif _is_known(stage):
         assert not model.must_be_down(stage.world), (health, codes)
 
 
@@ -360,8 +360,12 @@ async def page_for_tags(stage: Stage) -> None:
             return
 
 
-def _has_shop(world: World) -> bool:
-    return bool(world.services["shop"].instances or model.shares(world, Call()))
+def _is_known(stage: Stage) -> bool:
+    """A name that has never had an instance may be a typo, and pages nobody."""
+    return "failover" in model.policy_of(stage.world, "shop") or any(
+        world.services["shop"].instances or model.stand_ins(world, "shop")
+        for world in stage.history
+    )
 
 
 OF_A_CALL = (first_tries, exclusions, keys, retries, xds)

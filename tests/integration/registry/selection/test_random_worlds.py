@@ -21,7 +21,7 @@ pytestmark = pytest.mark.slow
 
 SEEDS_PER_SITUATION = 30 if ALL_EXAMPLES else 2
 CHANGES = 3
-FAILED_ONCE = (1124, 10200278, 11100241)
+FAILED_ONCE = (1124, 10200278, 11100241, 30608180)
 
 
 async def check_seed(seed: int) -> None:
