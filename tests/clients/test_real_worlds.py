@@ -2,7 +2,7 @@
 
 import math
 from collections import Counter
-from contextlib import contextmanager
+from itertools import islice
 from pprint import pformat
 from random import Random
 
@@ -12,6 +12,7 @@ import pytest
 from bench.launchers.waiting import wait_until
 from tests.clients.real_worlds import HANG_UP, Stage, host_of, running_bed
 from tests.clients.xds_callers import FAILED
+from tests.integration.registry.selection import situations
 from tests.support.oracles import naive_destinations as naive
 from tests.support.random_worlds import (
     BREAKER,
@@ -28,6 +29,7 @@ from tests.support.seeds import run_seed
 
 pytestmark = pytest.mark.clients
 
+WORLDS_PER_SITUATION = 4
 PICKS, CALLS, RETRIED_CALLS = 100, 40, 5
 # A count is wrong if chance would give it less often than this.
 LEAST_CHANCE = 1e-12
@@ -52,27 +54,12 @@ def stage(bed):
 # -- comparing a world with the model
 
 
-def instances_of(world):
-    return [one for service in world.services.values() for one in service.instances]
-
-
-def shares_by(key, world, call, client="pick"):
-    shares, found = naive.shares(world, call, client), Counter()
-    for one in instances_of(world):
-        found[key(one)] += shares.get(one.id, 0)
-    return +found
-
-
-def pcts_by_version(world):
-    shares = shares_by(lambda one: one.version, world, Call())
-    return {version: 100 * part for version, part in shares.items()}
-
-
 def hosts(*addresses):
     return set(map(host_of, addresses))
 
 
 def check_first_tries(real, call):
+    world = real.world
     answers = {
         "pick": real.by_picks(call, PICKS),
         "library": real.by_library(call, CALLS),
@@ -80,7 +67,8 @@ def check_first_tries(real, call):
     if not call.tag:  # Envoy cannot ask for one.
         answers["xds"] = real.by_envoy(call, CALLS)
     for client, reached in answers.items():
-        shares = shares_by(lambda one: host_of(one.address), real.world, call, client)
+        parts = naive.summed(world, naive.shares(world, call, client), "address")
+        shares = {host_of(address): part for address, part in parts.items()}
         counts, calls = Counter(reached), len(reached)
         seen = f"{client}, {call}: {counts} instead of {shares}"
         assert set(counts) <= set(shares or [FAILED]), seen
@@ -99,7 +87,9 @@ def check_retries(real, call):
         for place in reversed(naive.places(world, call, "library"))
         for one in place.instances
     }
-    with real.bed.failing((one.address for one in instances_of(world)), HANG_UP):
+    with real.bed.failing(
+        (one.address for one in naive.by_id(world).values()), HANG_UP
+    ):
         for _ in range(RETRIED_CALLS if is_proven else 0):
             tries = real.tries_of_library(call)
             seen = f"{call} has tried {tries} of {is_proven}"
@@ -127,26 +117,21 @@ def printed_pcts(document):
     return pytest.approx(pcts, abs=0.01)
 
 
-def pcts_of_shop(world):
-    """The versions of `spare` are not those of `shop`, whatever their names."""
-    takers = naive.shares(world, Call())
-    return {} if any("spare" in id for id in takers) else pcts_by_version(world)
-
-
 def check_commands(real):
-    pcts = pcts_by_version(real.world)
+    fails = not naive.shares(real.world, Call())
+    pcts = naive.version_pcts(real.world, Call())
     route = real.command("route", "shop", "--key", "user")
-    assert route.exit_code in ((0,) if pcts else (1, 3)), route.output
+    assert route.exit_code in ((1, 3) if fails else (0,)), route.output
 
     policy = orjson.dumps(real.policy("shop"))
     preview = real.command("policy", "shop", "set", "-", "--dry-run", input=policy)
     ordinary = orjson.loads(preview.stdout)["routes"][-1]
-    assert ordinary["fails"] == (not pcts)
-    assert printed_pcts(ordinary) == pcts_of_shop(real.world), preview.output
+    assert ordinary["fails"] == fails
+    assert printed_pcts(ordinary) == pcts, preview.output
 
     table = real.command("canary", "shop")
     shown = {} if table.exit_code else printed_pcts(orjson.loads(table.stdout))
-    assert shown == pcts_of_shop(real.world), table.output
+    assert shown == pcts, table.output
 
 
 def check_rollback(real):
@@ -154,28 +139,20 @@ def check_rollback(real):
     if release and release.phase != "promoted":
         done = real.command("canary", "shop", release.version, "--abort")
         real.read_release("shop", Release(release.version, "rolled_back"))
-        keeps_calls = release.version in pcts_of_shop(real.world)
+        keeps_calls = release.version in naive.version_pcts(real.world, Call())
         assert done.exit_code == int(keeps_calls), done.output
-
-
-@contextmanager
-def noting(failures, label, real):
-    try:
-        yield
-    except AssertionError as error:
-        error.add_note(f"in the world {label}:\n{pformat(real.world, width=200)}")
-        failures.append(error)
 
 
 def check_worlds(stage, cases):
     """Take worlds and their calls by label. They wait for the real timers together."""
     worlds = stage.set_up(*(world for world, _ in cases.values()))
     reals, failures = dict(zip(cases, worlds, strict=True)), []
+    # This starts the waits for a hand-over, and for the outage of an empty service.
     for label, real in reals.items():
         for name in {call.service for call in cases[label][1]}:
             real.by_library(Call(name), 1)
     for label, real in reals.items():
-        with noting(failures, label, real):
+        try:
             # The state comes first, because failed calls for a tag can change it.
             check_state(real)
             check_commands(real)
@@ -183,6 +160,9 @@ def check_worlds(stage, cases):
                 check_first_tries(real, call)
                 check_retries(real, call)
             check_rollback(real)
+        except AssertionError as error:
+            error.add_note(f"in the world {label}:\n{pformat(real.world, width=200)}")
+            failures.append(error)
     if failures:
         raise ExceptionGroup("the clusters differ from the model", failures)
     return reals
@@ -198,13 +178,20 @@ def drawn(seeds):
 
 @pytest.mark.gate
 def test_a_few_random_worlds_agree_with_the_model(stage):
-    check_worlds(stage, drawn(range(4)))
+    # The chosen worlds below lack these.
+    wanted = (
+        situations.a_weak_zone_spills_over,
+        situations.a_failover_service_has_its_own_split,
+        situations.only_cut_off_instances_are_left,
+    )
+    check_worlds(stage, drawn(next(situations.seeds_in(one, 0)) for one in wanted))
 
 
-@pytest.mark.parametrize("batch", range(10))
-def test_fresh_random_worlds_agree_with_the_model(stage, batch):
-    first = run_seed() + 5 * batch
-    check_worlds(stage, drawn(range(first, first + 5)))
+@pytest.mark.parametrize("situation", situations.ALL)
+def test_fresh_random_worlds_agree_with_the_model(stage, situation):
+    first = Random(f"{run_seed()} {situation.__name__}").getrandbits(32)
+    seeds = islice(situations.seeds_in(situation, first), WORLDS_PER_SITUATION)
+    check_worlds(stage, drawn(seeds))
 
 
 # -- chosen worlds
@@ -242,7 +229,7 @@ def chosen_worlds(failover):
         both = (theirs(200, condition=condition), theirs(201, "v2"))
         west = Service(both, release=Release("v2", "rolled_back"))
         yield (
-            f"the west is back at a {condition} v1",
+            f"the west has rolled back, and v1 is {condition}",
             world_of(Service(), west, failover),
             reached,
         )
@@ -266,19 +253,13 @@ def test_failovers_respect_releases_leaders_and_shared_addresses(stage):
         for failover in FAILOVERS
         for label, *rest in chosen_worlds(failover)
     }
-    cases = {
-        label: (
-            world,
-            [Call(), Call("shop@west")]
-            if world.services["shop@west"].release
-            else [Call()],
-        )
-        for label, (world, _) in chosen.items()
-    }
+    cases = {label: (world, [Call()]) for label, (world, _) in chosen.items()}
     for label, real in check_worlds(stage, cases).items():
-        assert set(real.by_picks(Call(), PICKS)) <= (
-            hosts(*chosen[label][1]) or {FAILED}
-        ), label
+        world, addresses = chosen[label]
+        allowed = hosts(*addresses) or {FAILED}
+        assert set(real.by_picks(Call(), PICKS)) <= allowed, label
+        if world.services["shop@west"].release:
+            check_first_tries(real, Call("shop@west"))
 
 
 def state_of(real):
