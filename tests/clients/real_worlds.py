@@ -10,17 +10,18 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
-from functools import cache
+from functools import cache, partial
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from urllib.parse import quote
 
 import httpx
+from anyio.from_thread import start_blocking_portal
 from click.testing import CliRunner
 
 from bench.launchers.http import ask
 from bench.launchers.waiting import LOOK_EVERY_S, MAX_WAIT_S, wait_until
-from registry.client import NoInstance, Registry
-from registry.client.integrations.httpx import RegistryTransport
+from registry.client import AsyncRegistry, NoInstance
+from registry.client.integrations.httpx import AsyncRegistryTransport
 from registry.commands.root import root
 from registry.protocols.xds.former_policies import RECENT_S
 from registry.protocols.xds.resources import REMOTE_SERVICES_KEY
@@ -68,6 +69,10 @@ class Bed:
 
     def start(self):
         east, west = self.east, self.west
+        # The library runs on this loop. The thread of the blocking client will not do:
+        # an earlier test may have started it outside our namespace, and it may end
+        # before a TLS connection has closed.
+        self.portal = east.stack.enter_context(start_blocking_portal())
         east.add_token("reporter", "--discover", "shop*")
         # Its failed calls open no breakers, so they leave a world as it is.
         east.add_token("silent", "--discover", "shop*", "--report", "nothing")
@@ -127,11 +132,14 @@ class Stage(ExitStack):
     def __init__(self, bed, token):
         super().__init__()
         self.bed, self.token = bed, bed.east.token(token)
-        self.registry = self.enter_context(Registry(bed.east.urls(), token=self.token))
+        self.registry = self._enter(AsyncRegistry(bed.east.urls(), token=self.token))
         self.session, self.envoy = cache(self._session), cache(self._envoy)
         self.locks = []
         self._routes_settle_s = 0.0
         self.repeat(self._renew_locks, every_s=10)
+
+    def _enter(self, client):
+        return self.enter_context(self.bed.portal.wrap_async_context_manager(client))
 
     def repeat(self, step, every_s):
         """Repeat a step in the background. Its error is raised when the stage ends."""
@@ -156,9 +164,9 @@ class Stage(ExitStack):
         return made
 
     def _session(self, zone):
-        plain = httpx.HTTPTransport(verify=False)  # Spares loading all authorities.
-        transport = RegistryTransport(self.registry, plain, zone=zone)
-        return self.enter_context(httpx.Client(transport=transport, timeout=MAX_WAIT_S))
+        plain = httpx.AsyncHTTPTransport()
+        transport = AsyncRegistryTransport(self.registry, plain, zone=zone)
+        return self._enter(httpx.AsyncClient(transport=transport, timeout=MAX_WAIT_S))
 
     def _envoy(self, zone, is_remote):
         # Until then, xDS may fill an empty cluster by the former policy.
@@ -314,9 +322,9 @@ class RealWorld:
 
     def _get(self, call):
         name = quote(self.name(call.service)) + (call.tag and f";tag={call.tag}")
-        session = self.stage.session(call.zone)
+        get = partial(self.stage.session(call.zone).get, headers=_headers(call))
         try:
-            return session.get(f"registry://{name}/", headers=_headers(call)).text
+            return self.bed.portal.call(get, f"registry://{name}/").text
         except NoInstance:
             return FAILED
 
