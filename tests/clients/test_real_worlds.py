@@ -13,6 +13,7 @@ from bench.launchers.waiting import wait_until
 from tests.clients.real_worlds import HANG_UP, Stage, host_of, running_bed
 from tests.clients.xds_callers import FAILED
 from tests.integration.registry.selection import situations
+from tests.support.examples import examples
 from tests.support.oracles import naive_destinations as naive
 from tests.support.random_worlds import (
     BREAKER,
@@ -30,7 +31,7 @@ from tests.support.seeds import run_seed
 pytestmark = pytest.mark.clients
 
 WORLDS_PER_SITUATION = 4
-PICKS, CALLS, RETRIED_CALLS = 100, 40, 5
+PICKS, CALLS, RETRIED_CALLS = 100, examples(60), examples(8)
 # A count is wrong if chance would give it less often than this.
 LEAST_CHANCE = 1e-12
 FAILOVERS = ("link", "policy")
