@@ -26,13 +26,14 @@ Threads may share one: at worst, two of them compute the same result.
 from collections.abc import Callable, Collection, Hashable, Iterable, Iterator, Mapping
 from enum import IntEnum
 from functools import cached_property
-from typing import NamedTuple, Protocol
+from typing import Protocol
 
 from msgspec import Struct
 
 from registry.catalog.policies.policy import Policy, ZoneUse, attribute_name
 from registry.catalog.records import ServiceView, is_forced_open
 from registry.model import Instance, Registration, Status
+from registry.names.addresses import canonical_host
 from registry.names.remote_names import plain_name
 from registry.selection.routes import (
     UNNAMED,
@@ -124,16 +125,16 @@ class Group(Struct, frozen=True, eq=False, gc=False):
     near_fraction: float = 1.0
 
 
-class _Origin(NamedTuple):
-    """The service whose policy has sent a call to another service."""
+class _Origin(Struct, frozen=True, gc=False):
+    """Which remote instances the failover of a service must leave out."""
 
     name: str = ""
     stays_local: bool = False
-    addresses: Addresses = ()
-    vacated: Addresses = ()
+    shared: frozenset[tuple[str, int]] = frozenset()
 
 
-_DIRECT = _Origin()
+# These have no name, so any number of services can share their destinations.
+_DIRECT, _LOCAL = _Origin(), _Origin(stays_local=True)
 
 
 class Destination(Struct, eq=False):
@@ -151,11 +152,12 @@ class Destination(Struct, eq=False):
     _origin: _Origin
     _uses_reserve: bool
     _groups: dict[tuple[int, Rank], Group | None] = {}
+    _first_groups: dict[int, Group | None] = {}
 
     @property
     def is_empty(self) -> bool:
         """True if it has no instance, for any share."""
-        return not any(self.groups(0))
+        return self.first_group(0) is None
 
     def groups(self, share: int) -> Iterator[Group]:
         """Yield the groups for the calls of a share, the preferred one first."""
@@ -163,6 +165,12 @@ class Destination(Struct, eq=False):
         yield from filter(None, map(self.group, order))
         if self._uses_reserve and self.rank is Rank.READY:
             yield from filter(None, (self.group(one, Rank.RESERVE) for one in order))
+
+    def first_group(self, share: int) -> Group | None:
+        """Return the group that gets the calls of a share."""
+        if share not in self._first_groups:
+            self._first_groups[share] = next(self.groups(share), None)
+        return self._first_groups[share]
 
     def group(self, share: int, rank: Rank | None = None) -> Group | None:
         """Return a share's own instances. The first call looks at every instance."""
@@ -190,8 +198,10 @@ class Destination(Struct, eq=False):
         """Return why these shares prefer other instances; empty if one does not."""
         if instance.status is not Status.HEALTHY:
             return instance.status.value
-        misfits = (self._misfit(instance, share) for share in shares)
-        misfit = next((one for one in misfits if one != SUBSET), SUBSET)
+        misfit = SUBSET
+        for share in shares:
+            if (misfit := self._misfit(instance, share)) != SUBSET:
+                break
         if misfit in ("", ZONE):
             if instance.breaker is not None and instance.is_cut_off:
                 return instance.breaker.state.value
@@ -212,8 +222,7 @@ class Destination(Struct, eq=False):
             return ""
         if origin.stays_local or self.split.is_for_leader:
             return REMOTE
-        address = one.host, one.port
-        if address in origin.addresses or address in origin.vacated:
+        if (one.host, one.port) in origin.shared:
             return SHARED_ADDRESS
         return HELD_BACK if one.is_held_back and self.rank < Rank.HELD_BACK else ""
 
@@ -315,12 +324,30 @@ class Callee:
             else RouteTable(name, policy.routes)
         )
         self.kept: dict[Hashable, Destination] = {}
+        # By failover service: the sets that each was computed from, and the result.
+        self._origins: dict[str, tuple[Addresses, Addresses, _Origin]] = {}
 
     @cached_property
     def addresses(self) -> Addresses:
         """The addresses of its instances in this datacenter."""
         every = (instance.registration for instance in self._every())
-        return {(one.host, one.port) for one in every if not one.datacenter}
+        return {(canonical_host(r.host), r.port) for r in every if not r.datacenter}
+
+    @cached_property
+    def _remote_addresses(self) -> frozenset[tuple[str, int]]:
+        every = (instance.registration for instance in self._every())
+        return frozenset([(r.host, r.port) for r in every if r.datacenter])
+
+    def origin_for(self, other: "Callee", vacated: Addresses) -> _Origin:
+        """Return what a failover to another service must leave out."""
+        if not (theirs := other._remote_addresses):
+            return _DIRECT
+        kept = self._origins.get(other.name)
+        if kept is None or kept[0] is not theirs or kept[1] is not vacated:
+            shared = theirs.intersection([*self.addresses, *vacated])
+            origin = _Origin(self.name, shared=shared) if shared else _DIRECT
+            kept = self._origins[other.name] = theirs, vacated, origin
+        return kept[2]
 
     @cached_property
     def _zones(self) -> set[str]:
@@ -356,14 +383,11 @@ class Callee:
         """Return one of the ``destinations``; with the defaults, the first."""
         split = split or (self.split_for(call) if self.policy.routes else UNROUTED)
         zone = call.zone and self._zone_for(call.zone)
-        key = (split.number, call.filters, zone, rank, origin[:2])
+        key = (split.number, call.filters, zone, rank, origin.name, origin.stays_local)
         found = self.kept.get(key)
-        if found is not None and found.split.route is split.route:
-            if found._origin is origin:
-                return found
-            if found._origin == origin:
-                found._origin = origin  # So the next comparison finds the same sets.
-                return found
+        if found and found.split.route is split.route and found._origin == origin:
+            found._origin = origin  # Comparing an object with itself takes no time.
+            return found
         if len(self.kept) >= MAX_KEPT:
             self.kept.clear()
         found = self.kept[key] = Destination(
@@ -392,10 +416,23 @@ def destinations(
     If all are empty, ``reason`` of the first says why.
     """
     yield (first := service.destination(call))
-    ours = first.split
+    yield from destinations_after(first, service, call, find, vacated)
+
+
+def destinations_after(
+    first: Destination,
+    service: Callee,
+    call: CallKind,
+    find: Callable[[str], Callee | None],
+    vacated: Addresses,
+) -> Iterator[Destination]:
+    """Yield the other ``destinations``, for a caller that has tried the first."""
+    ours, is_local = first.split, stays_local(first)
     visited = [(service, ours, _DIRECT)]
-    for other in filter(None, map(find, service.policy.failover)):
-        origin = _Origin(service.name, stays_local(first), service.addresses, vacated)
+    for name in service.policy.failover:
+        if (other := find(name)) is None:
+            continue
+        origin = _LOCAL if is_local else service.origin_for(other, vacated)
         splits = [other.split_for(call)]
         if ours.is_release and plain_name(other.name) == service.name:
             splits.insert(0, ours)
@@ -409,7 +446,8 @@ def destinations(
 
 def stays_local(first: Destination) -> bool:
     """True if the calls with this first destination never go to another datacenter."""
-    return first.split.is_for_leader or asks_for_leader(first.filters.tags)
+    tags = first.filters.tags
+    return first.split.is_for_leader or (bool(tags) and asks_for_leader(tags))
 
 
 def taker(found: Iterable[Destination]) -> Destination | None:

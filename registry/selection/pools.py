@@ -187,6 +187,11 @@ class ServicePools:
         self.callee.kept.clear()
         self.count(-size)
 
+    def close(self) -> None:
+        """Stop reporting sizes. A pick in progress may still add pools."""
+        self.clear()
+        self._resized = lambda *_: None
+
     def count(self, more_candidates: int = 0) -> None:
         """Report the present size. A destination without a pool counts as a pool."""
         before, self._count = self._count, max(len(self._pools), len(self.callee.kept))

@@ -21,8 +21,11 @@ def groups_to_try(
     passed: list[tuple[Destination, Group]] = []
     for at in found:
         share = at.split.draw(key, random)
+        if (first := at.first_group(share)) is None:
+            continue
         if not is_retry:
-            yield from ((at, group, False) for group in at.groups(share))
+            yield at, first, False
+            yield from ((at, g, False) for g in at.groups(share) if g is not first)
             continue
         if key and at.rank is Rank.READY:  # A key keeps its side of the split.
             yield from ((at, g, False) for g in at.groups(share) if g.share == share)

@@ -31,7 +31,7 @@ def fractions_of(
 ) -> dict[str, float]:
     """Return the fraction of one share's calls that each version gets."""
     strategy = destination.policy.balancing.policy or strategy
-    group = next(destination.groups(share), None)
+    group = destination.first_group(share)
     weights: dict[str, float] = defaultdict(float)
     for instance in group.instances if group else ():
         one = instance.registration

@@ -3,13 +3,14 @@
     call --destinations--> groups --Chooser--> pool --balancer--> instance
         '-------------------- _Lane ------------------'
 
-While no instance is left out, the same share of a split leads to the same pool. A lane
-remembers that way until the service changes, so most picks do not need the chooser.
+A lane remembers the pool for a share of a split, without the unreachable instances. It
+lasts until these or the service change, so most picks do not need the chooser.
 """
 
 import math
 import time
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
+from itertools import compress
 from typing import cast
 
 import msgspec
@@ -100,12 +101,14 @@ class Router:
         )
         # By the split and its share, the balancing policy, the zone and the tags.
         self._lanes: dict[tuple[Split, int, str, str, Tags], _Lane] = {}
+        # The same by group and policy, as a balancer must always get the same pool.
+        self._group_lanes: dict[tuple[Group, str], _Lane] = {}
         self._keys: dict[tuple[Destination, ...], set[str]] = {}
         self._entries: dict[str, Entry] = {}
         # By the identity of each entry: itself, its address, and its instances.
         self._models: dict[int, tuple[Entry, str, tuple[model.Instance, ...]]] = {}
         self._failed: list[Instance] = []
-        self._failed_keys = _NOBODY
+        self._avoided = _NOBODY
         # The attribute for each header in a route, by its name in lower case.
         self.headers: dict[str, str] = {}
         self._with_key = self._without_key = ROUND_ROBIN
@@ -125,19 +128,26 @@ class Router:
         policy: str,
         key: str,
         zone: str,
+        exclude: Collection[str],
         headers: Headers | None,
         attributes: Mapping[str, object] | None,
         tags: Tags,
     ) -> Instance | None:
-        """Pick from a call's first group; None if ``pick_from`` must decide."""
-        if self._unreachable.avoided:
-            return None
+        """Pick from a call's first destination; None if ``pick_from`` must decide."""
         if not self._is_current:
             self._adopt()
         if policy is not BY_POLICY or key:
             policy, key = self._policy_for(policy, key), str(key or "")
         else:
             policy = self._without_key
+        if self._unreachable.avoided or self._avoided:
+            self._update_avoided()
+        if exclude or (self._avoided and policy in NEED_KEYS):
+            is_plain = self._routing.policy is DEFAULT and not tags
+            if not (is_plain and policy in NEED_KEYS):
+                return None
+            if exclude:
+                return self._next_on_ring(policy, key, zone, exclude)
         known, callee = _NO_ATTRIBUTES, self._pools.callee
         if attributes or (self.headers and headers is not None):
             known = attributes_of(self.headers, headers, attributes)
@@ -150,10 +160,11 @@ class Router:
             share = split.draw(key, self._random)
         lane = self._lanes.get((split, share, policy, zone, tags))
         if lane is None or (lane.until_s and lane.until_s <= time.monotonic()):
-            if len(self._lanes) >= MAX_LANES:
-                self._lanes.clear()
+            if max(len(self._lanes), len(self._group_lanes)) >= MAX_LANES:
+                self._drop_lanes()
             first = callee.destination(CallKind(TagFilter(tags), zone, known))
-            lane = self._lane(next(first.groups(share), None), policy)
+            lanes = (self._lane(group, policy) for group in first.groups(share))
+            lane = next((one for one in lanes if one.near), _Lane())
             self._lanes[split, share, policy, zone, tags] = lane
         side = lane.near
         if side is None:
@@ -192,7 +203,7 @@ class Router:
             groups = (group for one in found for group in one.groups(0))
             keys = {key_of(_instance(i)) for group in groups for i in group.instances}
             self._keys[found] = keys
-        return len(keys) - len(keys & self._excluded(exclude, False))
+        return len(keys) - len(keys & self._excluded(exclude, False) if exclude else ())
 
     def suitable_for_trial(
         self, policy: str, key: str, call: CallKind
@@ -238,7 +249,7 @@ class Router:
         self._pools.released(key)
         self._retry_pools.released(key)
         # The pools of a large service keep fewer balancers than there may be lanes.
-        for lane in self._lanes.values():
+        for lane in self._group_lanes.values():
             for side in (lane.near, lane.far):
                 if side is not None:
                     side[0].released(key)
@@ -256,39 +267,67 @@ class Router:
 
     def _excluded(self, exclude: Collection[str], avoids: bool) -> frozenset[str]:
         """Return the keys of the instances to leave out."""
-        avoided = self._avoided() if avoids else _NOBODY
+        if avoids:
+            self._update_avoided()
+        avoided = self._avoided if avoids else _NOBODY
         if not exclude:
             return avoided
         entries = map(self._entries.get, addresses_of(exclude))
         return avoided | {key_of(entry.instance) for entry in entries if entry}
 
-    def _avoided(self) -> frozenset[str]:
-        """Return the keys of the unreachable instances that have not changed since."""
+    def _update_avoided(self) -> None:
+        """Find the keys of the unreachable instances that have not changed since."""
         failed = self._unreachable.present(time.monotonic())
         if failed is not self._failed:
-            self._failed = failed
-            self._failed_keys = frozenset(
+            self._failed, before = failed, self._avoided
+            self._avoided = frozenset(
                 key_of(one)
                 for one in failed
                 if (entry := self._entries.get(one.address))
                 and one in (entry.instance, *entry.others)
             )
-        return self._failed_keys
+            if self._avoided != before:
+                self._drop_lanes()
 
-    def _lane(self, group: Group | None, policy: str) -> _Lane:
-        if group is None:
-            return _Lane()
-        pool = self._pools.pool(group, time.monotonic())
+    def _next_on_ring(
+        self, policy: str, key: str, zone: str, exclude: Collection[str]
+    ) -> Instance | None:
+        """Without a policy, a key goes where it would if the excluded ones had left."""
+        for group in self.callee().destination(CallKind(zone=zone)).groups(0):
+            pool = self._pools.pool(group, time.monotonic())
+            for side in self._sides(pool, policy, self._excluded(exclude, True)):
+                balancer, candidates, instances = side
+                return instances[balancer.pick(candidates, key=key, load=self._load)]
+        return None
 
-        def side(of: PickPool) -> _Side:
-            return *self._pools.balancer(of, policy), [*map(_instance, of.instances)]
+    def _lane(self, group: Group, policy: str) -> _Lane:
+        lane, now_s = self._group_lanes.get((group, policy)), time.monotonic()
+        if lane is None or 0 < lane.until_s <= now_s:
+            pool = self._pools.pool(group, now_s)
+            sides = self._sides(pool, policy, self._avoided)
+            lane = self._group_lanes[group, policy] = _Lane(
+                next(sides, None),
+                next(sides, None) if group.near_fraction < 1 else None,
+                group.near_fraction,
+                pool.weighed_at_s + WEIGHED_EACH_S if pool.since_s else 0.0,
+            )
+        return lane
 
-        return _Lane(
-            side(pool.near or pool),
-            side(pool.far) if pool.far and group.near_fraction < 1 else None,
-            group.near_fraction,
-            pool.weighed_at_s + WEIGHED_EACH_S if pool.since_s else 0.0,
-        )
+    def _sides(
+        self, pool: PickPool, policy: str, left_out: frozenset[str]
+    ) -> Iterator[_Side]:
+        """Yield the caller's zone and then the others, if they have instances left."""
+        for side in filter(None, (pool.near or pool, pool.far)):
+            balancer, candidates = self._pools.balancer(side, policy)
+            stays = [one.id not in left_out for one in candidates.candidates]
+            if instances := [*map(_instance, compress(side.instances, stays))]:
+                if not all(stays):
+                    candidates = Pool(compress(candidates.candidates, stays))
+                yield balancer, candidates, instances
+
+    def _drop_lanes(self) -> None:
+        self._lanes.clear()
+        self._group_lanes.clear()
 
     def _since_s(self, key: tuple[model.ServiceName, str, int]) -> float | None:
         return self._routing.since_s.get(address_of(key))
@@ -305,7 +344,7 @@ class Router:
         )
         for pools in (self._pools, self._retry_pools):
             pools.update(callee, time.monotonic())
-        self._lanes.clear()
+        self._drop_lanes()
         self._keys.clear()
         names = (name for name in callee.routes.names if name.startswith(_HEADER))
         self.headers = {name.removeprefix(_HEADER): name for name in names}

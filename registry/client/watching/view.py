@@ -6,29 +6,17 @@ import math
 import random
 import threading
 import time
-from collections.abc import (
-    AsyncIterator,
-    Callable,
-    Collection,
-    Iterator,
-    Mapping,
-    Sequence,
-)
+from collections.abc import AsyncIterator, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
-from functools import lru_cache, partial
-from typing import Self
+from functools import lru_cache
+from typing import NamedTuple, Self
 
 from msgspec.structs import replace
 
 from registry.catalog.policies.policy import DEFAULT, Policy, Retry
 from registry.client.asking.queries import Words, tags_of
-from registry.client.calling.picking import (
-    BY_POLICY,
-    Headers,
-    Tags,
-    Tried,
-)
+from registry.client.calling.picking import BY_POLICY, Headers, Tags, Tried
 from registry.client.calling.retry_budget import RetryBudget
 from registry.client.calling.router import Router, attributes_of
 from registry.client.errors import NoInstance
@@ -97,6 +85,14 @@ def _tags_in(entries: Sequence[Entry]) -> set[Tags]:
 def _finder(known: set[Tags]) -> Callable[[Tags], bool]:
     """Return a test: whether one instance has all the wanted tags."""
     return lru_cache(16)(lambda wanted: any(has_tags(own, wanted) for own in known))
+
+
+class _Plan(NamedTuple):
+    """The destinations of a call, in order and by service."""
+
+    inputs: object
+    destinations: list[Destination]
+    by_name: dict[str, tuple["View", tuple[Destination, ...]]]
 
 
 class Freshness:
@@ -172,6 +168,7 @@ class View:
         self.is_closed = False
         self._changed = asyncio.Event()
         self._router = Router(name, random.random)
+        self._last_plan: _Plan | None = None
         # Reentrant: the garbage collector may end an abandoned call at any moment.
         self._lock = threading.RLock()
         # The tags of each healthy instance.
@@ -277,20 +274,19 @@ class View:
         with self._lock:
             if tags and (wait_s := min(wait_s, self._hand_over_left_s())) > 0:
                 self._retagged.wait_for(lambda: self._has(tags), wait_s)
-            if not exclude and (
-                found := self._router.pick(policy, key, zone, headers, attributes, tags)
-            ):
+            pick = self._router.pick
+            if found := pick(policy, key, zone, exclude, headers, attributes, tags):
                 return self, found
-        views, find = self._destinations(zone, headers, attributes, tags)
+        plan = self._plan_for(zone, headers, attributes, tags)
         is_retry = isinstance(exclude, Tried) and bool(exclude)
         unreached = exclude.unreached if isinstance(exclude, Tried) else ()
         # An instance that has failed, and then an excluded one, is better than none.
         for left_out in (*filter(None, (exclude, unreached)), ()):
             for avoids in (True, False):
                 for at, group, repeats in groups_to_try(
-                    find(), str(key or ""), random.random, is_retry=is_retry
+                    plan.destinations, str(key or ""), random.random, is_retry=is_retry
                 ):
-                    view = views[at.name]
+                    view, _ = plan.by_name[at.name]
                     self.has_run_out |= at.rank is not Rank.READY
                     with view._lock:
                         found = view._router.pick_from(
@@ -308,37 +304,36 @@ class View:
         has_stand_ins = any(one.datacenter for one in self.instances[:1])
         if tags and has_stand_ins and not is_remote(self.name):
             self.on_miss(self.name, tags)
-        raise NoInstance(self._why_none(next(find()), zone), code="no_instance")
+        raise NoInstance(self._why_none(plan.destinations[0], zone), code="no_instance")
 
-    def _destinations(
+    def _plan_for(
         self,
         zone: str,
         headers: Headers | None,
         attributes: Mapping[str, object] | None,
         tags: Tags,
-    ) -> tuple[dict[str, "View"], Callable[[], Iterator[Destination]]]:
-        """Return the views by name, and a function that gives a call's destinations."""
-        views, callees = {}, {}
-        wanted: dict[str, str] = {}
-
-        def add(view: View) -> None:
-            with view._lock:
-                views[view.name], callees[view.name] = view, view._router.callee()
-                wanted.update(view._router.headers)
-
+    ) -> _Plan:
         with self._lock:  # The standbys must be those of this policy.
-            add(self)
+            callees, wanted = [self._router.callee()], self._router.headers
             standbys, routing = self.standbys, self._latest[1]
         # Only one lock is held at a time, as two services may name each other.
         for standby in standbys:
-            add(standby)
-        call = CallKind(
-            TagFilter(tags), zone, attributes_of(wanted, headers, attributes)
-        )
-        vacated = routing.vacated if routing else ()
-        return views, partial(
-            destinations, callees[self.name], call, callees.get, vacated
-        )
+            with standby._lock:
+                callees.append(standby._router.callee())
+                wanted = wanted | standby._router.headers
+        known = attributes_of(wanted, headers, attributes)
+        inputs, plan = (callees, tags, zone, known), self._last_plan
+        if plan is None or plan.inputs != inputs:
+            call = CallKind(TagFilter(tags), zone, known)
+            find = {callee.name: callee for callee in callees}.get
+            vacated = routing.vacated if routing else ()
+            found = list(destinations(callees[0], call, find, vacated))
+            by_name = {
+                view.name: (view, tuple([at for at in found if at.name == view.name]))
+                for view in (self, *standbys)
+            }
+            plan = self._last_plan = _Plan(inputs, found, by_name)
+        return plan
 
     async def await_hand_over(self, tags: Tags, wait_s: float) -> None:
         """Wait as ``choose`` does, but on the loop of the view."""
@@ -382,13 +377,10 @@ class View:
         """Return how many instances could take such a call, failover included."""
         if self.policy is None and not (tags or exclude):
             return len(self.instances)
-        views, find = self._destinations(zone, headers, attributes, tags)
-        count, found = 0, list(find())
-        for name, view in views.items():
+        count, plan = 0, self._plan_for(zone, headers, attributes, tags)
+        for view, found in plan.by_name.values():
             with view._lock:
-                count += view._router.count(
-                    tuple([d for d in found if d.name == name]), exclude
-                )
+                count += view._router.count(found, exclude)
         return count
 
     def _why_none(self, first: Destination, zone: str) -> str:

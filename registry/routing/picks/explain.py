@@ -11,7 +11,7 @@ from registry.catalog.records import key_of
 from registry.model import Status
 from registry.routing.picks.request import Candidacy
 from registry.selection.choosing import Choice
-from registry.selection.destinations import FILTER, SUBSET, ZONE, Destination
+from registry.selection.destinations import FILTER, REMOTE, SUBSET, ZONE, Destination
 from registry.selection.pools import address_of
 
 MAX_EXPLAINED = 1_000
@@ -22,6 +22,7 @@ IN_WORDS = {
     SUBSET: "outside the subset that a route of the policy asks for",
     FILTER: "without what the request asks for (tag, version, metadata)",
     ZONE: "in another zone",
+    REMOTE: "in another datacenter, which has a leader of its own",
     "open": "cut off by their breakers",
     "half_open": "on trial after failed calls",
     "forced_open": "cut off by an operator",

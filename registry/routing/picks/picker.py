@@ -40,7 +40,7 @@ from registry.selection.destinations import (
     CallKind,
     Destination,
     Rank,
-    destinations,
+    destinations_after,
 )
 from registry.selection.pools import ROUND_ROBIN, PickPool, ServicePools, address_of
 
@@ -159,11 +159,16 @@ class Picker:
         call = CallKind(wanted.filters, wanted.zone, wanted.attributes)
         first = own.callee.destination(call)
         return self._choose_at(own, first, wanted, now_s) or self._choose_further(
-            own, call, wanted, now_s
+            own, first, call, wanted, now_s
         )
 
     def _choose_further(
-        self, own: ServicePools, call: CallKind, wanted: PickRequest, now_s: float
+        self,
+        own: ServicePools,
+        first: Destination,
+        call: CallKind,
+        wanted: PickRequest,
+        now_s: float,
     ) -> Choice:
         """Choose from the destinations after the first, or raise why there is none."""
         is_fresh, services = wanted.is_fresh or wanted.is_explained, {own.name: own}
@@ -175,15 +180,14 @@ class Picker:
             return found.callee
 
         service, vacated = own, self._catalog.vacated(own.name)
-        further = destinations(own.callee, call, find, vacated)
-        first = next(further)
-        for destination in further:
+        own.count()
+        for destination in destinations_after(first, own.callee, call, find, vacated):
             if service.is_stale:  # Its present instances might have taken the call.
                 return self._choose(replace(wanted, is_fresh=True))
             service = services[destination.name]
-            service.count()
             if choice := self._choose_at(service, destination, wanted, now_s):
                 return choice
+            service.count()
         raise self._no_instance(wanted, first)
 
     def _choose_at(
@@ -203,15 +207,18 @@ class Picker:
             trial = self._trial(service, at, share, key, policy, excluded, now_s)
             if trial is not None:
                 return trial
-        choose, usual = self._chooser.choose, at.group(share)
-        # Stale pools serve only the usual case.
-        if usual is not None and not (service.is_stale and usual.is_panic):
-            choice = choose(service, at, usual, policy, key, excluded, now_s)
-            if choice is not None:
-                return choice
-        for group in (
-            () if service.is_stale else islice(at.groups(share), bool(usual), None)
-        ):
+        choose, usual = self._chooser.choose, at.first_group(share)
+        if usual is None:
+            return None
+        if service.is_stale:
+            # Stale pools serve only the drawn share, or a release's proven versions.
+            is_meant = usual.share == share or (at.split.is_release and not usual.risk)
+            if usual.is_panic or not is_meant:
+                return None
+        choice = choose(service, at, usual, policy, key, excluded, now_s)
+        if choice is not None or service.is_stale:
+            return choice
+        for group in islice(at.groups(share), 1, None):
             if choice := choose(service, at, group, policy, key, excluded, now_s):
                 return choice
         return None

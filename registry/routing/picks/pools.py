@@ -63,10 +63,8 @@ class Pools:
             is_resting = now_s < service.rest_until_s and not is_fresh
             if is_resting and service.policy is self._catalog.policies.in_force(name):
                 return service
-        view, policy = (
-            self._catalog.service(name),
-            self._catalog.policies.in_force(name),
-        )
+        view = self._catalog.service(name)
+        policy = self._catalog.policies.in_force(name)
         if view is None and not policy.failover:
             if service is not None:
                 service.clear()
@@ -115,4 +113,4 @@ class Pools:
             self.pools > self._max_pools or self.candidates > self._max_candidates
         ):
             _, oldest = self._services.popitem(last=False)
-            oldest.clear()
+            oldest.close()

@@ -4,10 +4,12 @@ from unittest.mock import Mock
 
 import pytest
 
+from registry.catalog.policies.policy import Policy
 from registry.client.calling.calls import Calls
 from registry.client.calling.picking import AVOIDED_S, MAX_AVOIDED, Unreachable
 from registry.client.calling.reporter import Reporter
 from registry.client.instance import Instance
+from registry.client.watching.listing import Routing
 from registry.client.watching.view import Freshness, View
 from tests.unit.registry.client.instances import instances, view_of
 
@@ -58,6 +60,37 @@ def test_calls_take_turns_while_all_instances_are_left_out(count) -> None:
     for one in view.instances:
         view.ended(one, is_reached=False)
     assert len({view.pick().port for _ in every}) == count
+
+
+def test_the_others_keep_their_weights_beside_a_heavy_avoided_instance() -> None:
+    heavy = instance("heavy", weight=1_000)
+    view = view_of((heavy, instance("a", weight=2), instance("b")))
+    view.ended(heavy, is_reached=False)
+
+    hosts = [view.pick("weighted").host for _ in range(90)]
+    assert hosts.count("b") == pytest.approx(30, abs=1)
+
+
+def test_without_a_policy_a_key_moves_once_when_its_instance_fails_and_leaves() -> None:
+    dead, *others = every = instances(5)
+    view, later = view_of(every), view_of(tuple(others))
+
+    def owners(of, **options):
+        return [of.pick("consistent_hash", key=f"k{n}", **options) for n in range(40)]
+
+    assert owners(view, exclude=[dead.address]) == owners(later)
+    view.ended(dead, is_reached=False)
+    assert owners(view) == owners(later)
+
+
+def test_a_failover_leaves_out_our_address_in_any_spelling() -> None:
+    view, west = view_of(()), View("shop@west", Freshness(), lambda _: None)
+    west.update(tuple(instance(host, datacenter="west") for host in ("one", "two")))
+    view.standbys, policy = (west,), Policy(failover=(west.name,))
+
+    for ours, left in (("ONE", {"two"}), ("two", {"one"}), ("three", {"one", "two"})):
+        view.update((), Routing.of([instance(ours, status="unhealthy")], policy))
+        assert picked(view) == left
 
 
 def test_a_new_registration_is_picked_at_once() -> None:

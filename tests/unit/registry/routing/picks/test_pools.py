@@ -3,7 +3,7 @@
 import pytest
 
 from registry.balancing import POLICIES
-from registry.catalog.policies.policy import Balancing, Subset, ZoneUse
+from registry.catalog.policies.policy import Balancing, Share, Subset, ZoneUse
 from registry.catalog.policies.policy import Route as RouteOf
 from registry.discovery.reads import InstanceFilter
 from registry.errors import NoAvailableInstance
@@ -100,6 +100,30 @@ def test_the_pools_of_all_services_are_bounded() -> None:
     _pool(pools, "large")
 
     assert (pools.pools, pools.candidates) == (3, 5)
+
+
+def test_services_share_the_pool_of_their_failover() -> None:
+    world = World()
+    world.add(1, 2, 3)
+    for name in "abc":
+        world.driver.set_policy(name, policy_of(failover=("web",)))
+
+    assert {port_of(world.pick(name=name)) for name in "abc"} == {1, 2, 3}
+    assert world.picker.pools.candidates == 3
+
+
+def test_a_service_that_is_evicted_during_a_pick_counts_no_longer() -> None:
+    world = World()
+    world.add(1)
+    world.add(2, 3, name="spare")
+    world.driver.set_policy("web", policy_of(failover=("spare",)))
+    world.breaker(1, BreakerState.OPEN)
+    pools = world.picker.pools = _pools(world, max_candidates=1)
+
+    assert port_of(world.pick(exclude=frozenset(("h:2", "h:3")))) == 1
+    for name in pools.names():
+        pools.forget(name)
+    assert pools.memory_bytes == 0
 
 
 def test_balancers_are_bounded_and_those_in_use_hear_of_ended_calls() -> None:
@@ -306,6 +330,18 @@ def test_a_new_instance_of_a_large_service_waits_a_moment() -> None:
     world.clock.advance(OLD_S)
     assert world.pick().index == index
     assert COUNT + 1 in world.ports(COUNT + 1)
+
+
+def test_an_empty_share_of_a_release_does_not_renew_stale_pools() -> None:
+    world = World()
+    pcts = {"v1": 50, "v2": 50, "": 0}
+    split = tuple(Share(Subset(version=v), pct) for v, pct in pcts.items())
+    world.driver.set_policy("web", policy_of(routes=(RouteOf(split=split),)))
+    world.add(*range(1, COUNT + 1), version="v1")
+    index = world.pick().index
+    world.add(COUNT + 1, version="v1")
+
+    assert {world.pick().index for _ in range(20)} == {index}
 
 
 def test_fresh_and_explained_picks_see_all_instances() -> None:
