@@ -265,14 +265,14 @@ groups:
             The service {{ $labels.service_name }}
             {{ if query (printf "registry_service_was_down{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) -}}
             was down, and is back; this alert resolves if it stays up for three minutes
+            {{- else if query (printf "registry_service_problem{job=%q, service_name=%q, state='down', problem='calls_fail'}" $labels.job $labels.service_name) -}}
+            is down: its instances are listed, but nearly all calls fail
             {{- else if query (printf "registry_service_problem{job=%q, service_name=%q, problem='crashing'} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) -}}
             keeps crashing
             {{- else if query (printf "registry_service_problem{job=%q, service_name=%q, problem='unrouted'} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) -}}
             is down for callers that follow policies: its policy leads to no instance
-            {{- else if query (printf "registry_service_problem{job=%q, service_name=%q, state='down', problem='failed_over'} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) -}}
+            {{- else if query (printf "registry_service_problem{job=%q, service_name=%q, state='down', problem='failed_over'} and on (job, instance) registry:chosen_replica unless on (job, instance, service_name) registry_service_problem{problem='missed'}" $labels.job $labels.service_name) -}}
             is down here, and the link to the datacenter that takes its calls is broken
-            {{- else if query (printf "registry_service_problem{job=%q, service_name=%q, state='down', problem='calls_fail'}" $labels.job $labels.service_name) -}}
-            is down: its instances are listed, but nearly all calls fail
             {{- else if query (printf "max_over_time(registry_service_problem{job=%q, service_name=%q, state='down', problem='calls_fail'}[3m]) unless on (job, service_name) registry_service_down" $labels.job $labels.service_name) -}}
             was down, as its calls failed; this alert resolves if that does not recur for three minutes
             {{- else -}}

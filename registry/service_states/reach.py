@@ -1,7 +1,7 @@
 """What ``destinations`` says about a service's routes, cheap enough for each survey."""
 
 from collections import Counter
-from collections.abc import Hashable, Iterator
+from collections.abc import Hashable
 from functools import cache
 from weakref import WeakKeyDictionary
 
@@ -38,15 +38,18 @@ class Gap(Struct, frozen=True, gc=False):
 
 
 class Reach(Struct, frozen=True, gc=False):
-    """What the calls of a service do not reach."""
+    """Where the calls of a service go, and what they do not reach."""
 
+    # The service that gets its ordinary calls: itself or a failover; empty: none.
+    taken_by: str
     # In the order of the routes, so that of ordinary calls is last.
     gaps: tuple[Gap, ...] = ()
     # How many of its own listed instances have a rolled-back or retired version.
     retired: int = 0
 
 
-# Each result with its inputs, by the store of instances: a restore replaces that.
+# Each result with the indexes of its inputs. A restore may repeat an index, so there is
+# one cache for each store of instances, which a restore replaces.
 _kept = WeakKeyDictionary[object, Cache[str, tuple[object, Reach]]]()
 
 
@@ -56,22 +59,23 @@ def policy_matters(catalog: Catalog, name: str) -> bool:
     if policy.routes or not policy.failover:
         return bool(policy.routes)
     own = catalog.instances.service(name)
-    return own is None or not own.lists_any
+    return own is None or not own.has_available
 
 
 def reach_of(catalog: Catalog, name: str) -> Reach:
-    """Read each instance only if the service, or one of its failover, has changed."""
+    """Return the reach of a service. It reads instances only after a change."""
     if not policy_matters(catalog, name):
-        return Reach()
+        return Reach(name if catalog.counts(name)[1] else "")
     if (kept := _kept.get(catalog.instances)) is None:
         kept = _kept[catalog.instances] = Cache(MAX_KEPT, unit_bytes=KEPT_BYTES)
     policies = catalog.policies
     others = policies.in_force(name).failover
-    services = [(catalog.service_index(n), policies.get(n)) for n in (name, *others)]
+    # A position stands for each policy, so that no entry keeps a deleted one alive.
+    records = [(one, policies.get(one)) for one in (name, *others)]
+    services = [(catalog.service_index(one), r and r.position) for one, r in records]
     inputs = services, others and catalog.vacated(name)
     if (found := kept.get(name)) is None or found[0] != inputs:
-        ours = callee_in(catalog, name)
-        found = inputs, Reach(tuple(_gaps(catalog, ours)), _retired(catalog, ours))
+        found = inputs, _reach(catalog, callee_in(catalog, name))
         kept.put(name, found, 1)
     return found[1]
 
@@ -86,19 +90,21 @@ def would_reach(catalog: Catalog, name: str, source: str) -> bool:
     return taker(destinations(emptied, ORDINARY, find, taken)) is not None
 
 
-def _gaps(catalog: Catalog, ours: Callee) -> Iterator[Gap]:
-    policy = ours.policy
+def _reach(catalog: Catalog, ours: Callee) -> Reach:
+    policy, gaps = ours.policy, []
     taken = {*ours.addresses, *catalog.vacated(ours.name)} if policy.failover else set()
     sample = _sample(ours, policy, set())
     find = cache(lambda name: _sample(callee_in(catalog, name), policy, taken))
     for route in (*policy.routes, Route()):
         call = CallKind(attributes=route.match)
+        found = taker(destinations(sample, call, find, taken))
+        taken_by = found.name if found else ""
         if taker(destinations(sample, call, lambda _: None)) is None:
-            other = taker(destinations(sample, call, find, taken))
             split = sample.split_for(call)
-            yield Gap(split.route, split.is_for_leader, other.name if other else "")
+            gaps.append(Gap(split.route, split.is_for_leader, taken_by))
         if not route.match:  # It takes all remaining calls.
-            return
+            break
+    return Reach(taken_by, tuple(gaps), _retired(catalog, ours))
 
 
 def _retired(catalog: Catalog, ours: Callee) -> int:

@@ -263,11 +263,7 @@ def _of_verdict(verdict: ServiceVerdict) -> Iterable[_Sample]:
         yield "registry_service_problem", (state, problem.code.value), 1
     if verdict.runs_elsewhere:
         yield "registry_service_failed_over", (verdict.failed_over_to,), 1
-    counts = asdict(verdict.tally)
-    if verdict.retired and verdict.expectation and verdict.expectation.instances:
-        counts["listed"] -= verdict.retired
-        counts["retired"] = verdict.retired
-    for kind, count in counts.items():
+    for kind, count in asdict(verdict.tally).items():
         yield "registry_service_instances", (kind,), count
     if verdict.expectation is not None:
         yield "registry_service_expected_instances", (), verdict.expectation.instances

@@ -24,11 +24,11 @@ def only_there(catalog: Catalog, name: str) -> str:
     """Return the only datacenter that serves a name, by intent; empty: none.
 
     Such a service is never down here, so its link must page for it. While ``shop``
-    lists instances here, ``shop@west`` is only a reserve, as in a policy's failover.
+    has an available instance here, ``shop@west`` is only a reserve for its policy.
     """
     if there := datacenter_of(name):
         own, copies = map(catalog.instances.service, (plain_name(name), name))
-        return there if copies and not (own and own.lists_any) else ""
+        return there if copies and not (own and own.has_available) else ""
     if (failover := catalog.failovers.get(name)) is None:
         return ""
     outage = outage_of(catalog, name)

@@ -151,10 +151,7 @@ def _may_be_down(catalog: Catalog, versions: Versions) -> set[str]:
     crashing = (*catalog.setbacks.relapses.entries, *catalog.setbacks.crashes.entries)
     called, ours = catalog.callers.of_service, catalog.instances.services
     away = (n for n in catalog.failovers.entries if n in called or n in ours)
-    if failing := set(versions.traffic.failing.streaks):
-        for name in catalog.policies.names():
-            if not failing.isdisjoint(catalog.policies.in_force(name).failover):
-                failing.add(name)
+    failing = versions.traffic.failing.streaks
     return {*failing, *catalog.outages.down, *crashing, *routed, *away}
 
 

@@ -8,8 +8,8 @@
 A service that is failed over is degraded instead of down, as long as the failover
 really serves its callers. A service of another datacenter never has a problem here.
 
-The leader ends old losses and relapses through the log, and only failovers are judged
-by the clock. So replicas with the same catalog and the same reported calls agree.
+The leader ends old losses and relapses through the log, and only failovers and calls
+are judged by the clock. So replicas with the same catalog and the same reports agree.
 """
 
 from collections import Counter
@@ -33,7 +33,6 @@ from registry.catalog.views import Catalog
 from registry.model import Instance, LockEnd, ServiceName, Status
 from registry.names.addresses import host_port
 from registry.names.remote_names import is_remote
-from registry.service_states.failed_calls import failing_since_ms
 from registry.service_states.reach import Gap, reach_of
 from registry.service_states.standby import (
     has_standby,
@@ -41,6 +40,7 @@ from registry.service_states.standby import (
     is_current,
     outdated_since_ms,
 )
+from registry.traffic.failing_calls import FailingCalls
 from registry.traffic.meter import Calls
 from registry.wire.states import HealthState, ProblemCode
 
@@ -152,9 +152,8 @@ def verdict_of(
         Problem(ProblemCode.WORSE_VERSION, version=version, reason=reason)
         for version, reason in versions.comparisons.worse(name)
     ]
-    calls = versions.traffic.failed(name)
-    failing_ms = failing_since_ms(catalog, versions.traffic.failing, name, now_ms)
-    return _Judge(catalog, ServiceName(name), calls, worse, now_ms).verdict(failing_ms)
+    calls, failing = versions.traffic.failed(name), versions.traffic.failing
+    return _Judge(catalog, ServiceName(name), calls, worse, now_ms).verdict(failing)
 
 
 def is_plain(catalog: Catalog, service: Service) -> bool:
@@ -194,7 +193,7 @@ class _Judge:
         # The instances that count for an expectation.
         self._counted = self._tally.listed - self._reach.retired
 
-    def verdict(self, failing_ms: int) -> ServiceVerdict:
+    def verdict(self, failing: FailingCalls) -> ServiceVerdict:
         outdated_ms = None
         if (failover := self._catalog.failovers.get(self._name)) is not None:
             there = failover.datacenter
@@ -204,6 +203,9 @@ class _Judge:
             health, problems = self._health()
             if health is HealthState.DOWN:  # The alert for a missing leader must stay.
                 problems += tuple(self._of_election())
+        # Calls are reported under the service that took them. So while a policy fails
+        # over, that service decides, and the trial calls to this one do not.
+        failing_ms = failing.since_ms(self._reach.taken_by, self._now_ms)
         if failing_ms and not self._ignores_failing_calls(health):
             code, health = ProblemCode.CALLS_FAIL, HealthState.DOWN
             others = (one for one in problems if one.code is not code)
@@ -223,7 +225,12 @@ class _Judge:
         )
 
     def _ignores_failing_calls(self, health: HealthState) -> bool:
-        """An expectation of 0 excuses its own instances, as it does for crashes."""
+        # The errors of a shared failover may be those of other callers. A local one
+        # pages by itself, but a remote one never does.
+        taker = self._reach.taken_by
+        if taker != self._name and not is_remote(taker) and not self._is_called():
+            return True
+        # An expectation of 0 excuses the service's own instances, as for crashes.
         is_excused = self._may_be_empty and bool(self._tally.listed or self._cut_off)
         is_settled = health in (HealthState.DOWN, HealthState.DISMISSED)
         return is_excused or is_settled or is_remote(self._name)
@@ -242,7 +249,7 @@ class _Judge:
         unrouted = [self._unrouted(gap, failover.since_ms) for gap in failing][-1:]
         is_needed = outage or self._expectation or name in catalog.callers.of_service
         if not self._cut_off and (self._may_be_empty or not is_needed):
-            if unrouted and self._is_called():
+            if self._all_fail() and self._is_called():
                 return HealthState.DOWN, (*unrouted,)
             if calls := tuple(self._of_calls()):
                 return HealthState.DEGRADED, calls
@@ -446,7 +453,7 @@ class _Judge:
         The catalog counts no misses for it. A link that is not current pages by itself.
         """
         others = self._catalog.policies.in_force(self._name).failover
-        if not others or self._reach.gaps[-1].taken_by or not self._is_called():
+        if not others or self._reach.taken_by or not self._is_called():
             return False
         if self._may_be_empty:
             return any(self._catalog.counts(one)[1] for one in others)

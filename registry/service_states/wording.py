@@ -8,6 +8,7 @@ from registry.catalog.policies.policy import Route, Subset
 from registry.catalog.views import Catalog
 from registry.diagnosis.advice import ADVICE
 from registry.selection.subsets import subsets_of
+from registry.service_states.reach import reach_of
 from registry.service_states.verdict import Problem, ServiceVerdict
 from registry.wire.states import HealthState, ProblemCode
 from registry.wording.phrases import age
@@ -77,14 +78,16 @@ def text_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> str:
             assert problem.route is not None
             return _of_route(problem.route, is_down=is_down)
         case ProblemCode.CUT_OFF:
-            if not verdict.tally.cut_off:
-                return "breakers have opened for all instances, so all stay in use"
-            return f"{some} cut off by a breaker"
+            if verdict.tally.cut_off:
+                return f"{some} cut off by a breaker"
+            text = "breakers have opened for all instances"
+            if reach_of(catalog, verdict.name).taken_by in ("", verdict.name):
+                return f"{text}, so all stay in use"
+            return f"{text}, so callers that follow policies fail over"
         case ProblemCode.TOO_FEW:
+            text = "fewer instances are listed than expected"
             note = "; rolled-back and retired versions do not count"
-            return "fewer instances are listed than expected" + note * bool(
-                verdict.retired
-            )
+            return text + note if verdict.retired else text
         case ProblemCode.NO_LEADER:
             return "it holds elections, but has no leader"
         case ProblemCode.CALLS_FAIL:

@@ -74,8 +74,7 @@ GROUPS: dict[str, dict[str, Row]] = {
             " calls_fail, worse_version or failed_over",
             "service_name state problem"),
         "registry_service_instances": (GAUGE, "Instances that are listed, unhealthy,"
-            " cut_off, starting, drained or lost. With an expectation, retired ones do"
-            " not count as listed", "service_name kind"),
+            " cut_off, starting, drained or lost", "service_name kind"),
         "registry_service_expected_instances": (GAUGE, "Instances that a service should"
             " list, if declared", "service_name"),
         "registry_service_calls_per_second": (GAUGE, "Reported calls to a service, over"

@@ -3,7 +3,8 @@
 A *streak* begins with a round in which a caller's calls fail, and lasts while those of
 any caller do. It becomes an outage when all of this holds:
 
-1. It has lasted for a minute, and has more than a few errors.
+1. Most calls have failed for a minute, with more than a few errors. The calls after
+   that minute fail, too, so a burst cannot outweigh a few later calls that work.
 2. Nearly all calls fail, and so do those of the average caller. So a busy caller that
    is broken cannot outweigh a quiet one that works.
 3. A second caller has errors, too. Otherwise the service must answer with 5xx, and no
@@ -16,6 +17,7 @@ come from the log, so replicas agree, except for a minute after a restart.
 from collections import OrderedDict
 from collections.abc import Iterable, Sequence
 from itertools import islice
+from statistics import fmean
 
 from msgspec import Struct
 
@@ -45,6 +47,8 @@ class _Streak(Struct, gc=False):
     # When its first round ended.
     first_ms: int
     judged_ms: int
+    # Since when most calls fail. One caller may have been broken long before that.
+    failing_ms: int
     errors: int = 0
     # When the calls of some caller last worked during this streak; 0: never.
     worked_ms: int = 0
@@ -77,7 +81,7 @@ class FailingCalls:
         if (streak := self.streaks.get(service)) is None:
             if _share(counts) < END_SHARE or len(self.streaks) >= MAX_SETBACKS:
                 return
-            streak = self.streaks[service] = _Streak(at_ms, at_ms)
+            streak = self.streaks[service] = _Streak(at_ms, at_ms, at_ms)
         streak.errors += counts.errors
         if at_ms >= streak.judged_ms + JUDGE_EACH_MS:
             streak.judged_ms = at_ms
@@ -88,11 +92,13 @@ class FailingCalls:
 
 def _judge(streak: _Streak, callers: Iterable[Rounds], at_ms: int) -> bool:
     """Begin or end the outage. Return False if the streak is over."""
-    samples = []
+    samples, late_shares = [], []
     for rounds in callers:
         if (sample := _sample(rounds, streak.first_ms)).calls:
             samples.append(sample)
             last_ms, last = rounds[-1]
+            if last_ms >= streak.failing_ms + MIN_DURATION_MS:
+                late_shares.append(_share(last))
             is_working = max(_share(sample), _share(last)) < END_SHARE
             if is_working and last_ms > streak.first_ms + LAG_MS:
                 streak.worked_ms = max(streak.worked_ms, last_ms)
@@ -100,18 +106,17 @@ def _judge(streak: _Streak, callers: Iterable[Rounds], at_ms: int) -> bool:
     if max(shares, default=0) < END_SHARE:
         return False
     errors = sum(one.errors for one in samples)
-    share = min(errors / sum(one.calls for one in samples), sum(shares) / len(shares))
+    share = min(errors / sum(one.calls for one in samples), fmean(shares))
     if share < END_SHARE:
-        streak.outage_ms = 0
-    elif share >= BEGIN_SHARE and not streak.outage_ms:
-        began_ms = at_ms - MIN_DURATION_MS
-        is_long = streak.first_ms <= began_ms and streak.errors >= MIN_ERRORS
+        streak.outage_ms, streak.failing_ms = 0, at_ms
+    elif share >= BEGIN_SHARE and late_shares:
+        is_long = fmean(late_shares) >= END_SHARE and streak.errors >= MIN_ERRORS
         has_others = errors - max(one.errors for one in samples) >= MIN_OTHER_ERRORS
         has_5xx = sum(one.server_errors for one in samples) >= MIN_5XX_SHARE * errors
         has_worked = at_ms - streak.worked_ms < WORKED_WITHIN_MS
         if is_long and (has_others or (has_5xx and not has_worked)):
-            # One caller may have been broken long before the others failed.
-            streak.outage_ms = max(streak.first_ms, min(streak.worked_ms, began_ms))
+            began_ms = max(streak.first_ms, min(streak.worked_ms, streak.failing_ms))
+            streak.outage_ms = streak.outage_ms or began_ms
     return True
 
 

@@ -350,6 +350,7 @@ async def test_calls_that_all_get_5xx_are_one_page_in_three_minutes(at, is_faile
         at.call(1, errors, server_errors=errors)
 
     work, fail = partial(calls, 0), partial(calls, 1)
+    at.expect(1)
     if not is_failed_over:
         at.up()
     await at.passes(2 * MINUTE, fires=[], each=work)
@@ -548,6 +549,7 @@ async def test_a_failover_pages_while_callers_get_nothing(at):
     at.leave()
     await at.passes(MINUTE, each=ask)
     await at.passes(5 * MINUTE, fires=[DOWN], each=ask)
+    at.says(DOWN, "The service shop is down: callers get no instance", WHY)
     await at.passes(3 * MINUTE + SCRAPE_S, each=at.link)
     await at.passes(MINUTE, fires=[], each=at.link)
     at.check()

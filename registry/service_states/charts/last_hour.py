@@ -144,7 +144,7 @@ class LastHour(Listener):
             return
         await self._add_waiting()
         minute, changed, self._changed = (at_ms - 1) // MINUTE_MS, self._changed, set()
-        names: Iterable[str] = changed | self._outages.down
+        names: Iterable[str] = changed | self._outages.suspects()
         if self._first_minute is None:
             self._first_minute = minute
             names = chain(

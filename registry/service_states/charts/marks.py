@@ -13,7 +13,7 @@ from registry.catalog.policies.policy_history import PolicyChange, ReleasePhase
 from registry.catalog.records import POSITION_BITS
 from registry.catalog.views import Catalog
 from registry.model import ServiceName
-from registry.service_states.failed_calls import failing_since_ms
+from registry.names.remote_names import plain_name
 from registry.service_states.reach import policy_matters
 from registry.service_states.verdict import Problem, problem_of, verdict_of
 from registry.traffic.splits import split_of
@@ -113,16 +113,22 @@ class PastOutages(Listener):
         is_down = name in catalog.outages.down and not catalog.may_be_empty(name)
         return is_down and catalog.failovers.get(name) is None
 
+    def suspects(self) -> set[str]:
+        """Return the services that need ``judge`` even if no instance has changed."""
+        catalog, streaks = self._catalog, self._versions.traffic.failing.streaks
+        failing = {plain_name(name) for name, one in streaks.items() if one.outage_ms}
+        missed = (
+            catalog.setbacks.looks.entries.keys() & catalog.failovers.entries.keys()
+        )
+        return self.down | failing | missed
+
     def judge(self, name: str, now_ms: int) -> None:
         """Begin or end the outage of a service by its verdict."""
         catalog = self._catalog
         if self._is_stored(name) and name in self.down:
             return
-        if not (
-            name in self.down
-            or _may_be_down(catalog, ServiceName(name))
-            or failing_since_ms(catalog, self._versions.traffic.failing, name, now_ms)
-        ):
+        is_suspect = name in self.down or name in self._versions.traffic.failing.streaks
+        if not is_suspect and not _may_be_down(catalog, ServiceName(name)):
             return
         verdict = verdict_of(catalog, self._versions, name, now_ms)
         if verdict.health is HealthState.DOWN:

@@ -2,7 +2,8 @@
 
 import pytest
 
-from registry.catalog.commands import CallCounts, NoteTraffic
+from registry.catalog.commands import CallCounts, NoteTraffic, SetBreaker
+from registry.model import BreakerState
 from tests.support.api.links import Link
 from tests.support.api.outages import bed
 
@@ -76,3 +77,37 @@ async def test_while_a_policy_fails_over_only_the_calls_there_count():
         assert await judged(at) == "degraded unrouted calls_fail"
         await fail_for_a_minute(at, "spare")
         assert await judged(at) == "down calls_fail unrouted"
+
+
+async def test_failing_calls_in_the_west_page_although_the_library_reads_no_more():
+    async with bed() as at:
+        await (await Link(at.api).report()).put("10.1.0.1")
+        await at.send("PUT", "/services/shop/policy", {"failover": ["shop@west"]})
+        await fail_for_a_minute(at, "shop@west")
+
+        assert await judged(at) == "down calls_fail"
+
+
+async def test_a_policy_that_replaces_cut_off_instances_needs_its_link():
+    breaker = {"max_ejection_pct": 100, "min_healthy": 0}
+    policy = {"failover": ["shop@west"], "breaker": breaker}
+    async with bed() as at:
+        await (await Link(at.api).report()).put("10.1.0.1")
+        await at.send("PUT", "/services/shop/policy", policy)
+        own = at.api.context.catalog.registration(await at.start("shop"))
+        opened = SetBreaker(
+            key=("shop", own.host, 80), state=BreakerState.OPEN, cause="failed",
+            at_ms=0, epoch=0, generation=own.generation,
+        )  # fmt: skip
+        await at.api.cases.propose(opened)
+        await at.get("/route/shop")
+        await at.report()
+
+        metrics = (await at.send("GET", "/metrics")).body.decode()
+        assert 'registry_link_services_needed{sync="@west"} 1' in metrics
+        (problem,) = (await at.state("shop"))["problems"]
+        assert problem["text"].endswith("so callers that follow policies fail over")
+        await fail_for_a_minute(at)
+        assert await judged(at) == "degraded cut_off calls_fail"
+        await fail_for_a_minute(at, "shop@west")
+        assert await judged(at) == "down calls_fail cut_off"

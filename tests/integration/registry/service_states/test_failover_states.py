@@ -255,6 +255,8 @@ async def test_a_route_to_a_stopped_leader_is_an_outage(match):
         assert await at.down() == {}
         await pick(at)
         assert await judged(at) == ("down", ["unrouted", "failed_over"])
+        await at.send("PUT", "/services/shop/expectation", {"instances": 0})
+        assert (await judged(at))[0] == ("healthy" if match else "down")
 
 
 @pytest.mark.parametrize(("host", "version"), [("10.0.0.1", "v1"), ("10.1.0.1", "v2")])
@@ -286,9 +288,7 @@ async def test_a_rolled_back_version_does_not_count_as_expected():
 
     assert state["summary"] == "1 listed of 2 expected, 1 more rolled back or retired"
     assert (state["listed"], state["retired"]) == (2, 1)
-    for kind in ("listed", "retired"):
-        labels = f'service_name="shop",kind="{kind}"'
-        assert found[f"registry_service_instances{{{labels}}}"] == 1
+    assert found['registry_service_instances{service_name="shop",kind="listed"}'] == 2
 
 
 @pytest.mark.slow

@@ -108,6 +108,24 @@ async def test_a_short_burst_or_a_few_calls_are_no_outage(seconds, per_minute):
     assert not any(await world.calls(200))
 
 
+@pytest.mark.parametrize("callers", [1, 20])
+async def test_a_burst_does_not_outweigh_the_few_calls_that_work_after_it(callers):
+    world = Traffic()
+    await world.start()
+    await world.calls(40, *[Caller(600)] * callers)
+
+    assert not any(await world.calls(200, Caller(6, 0)))
+
+
+async def test_a_short_burst_is_no_outage_beside_a_broken_caller_either():
+    world, usual = Traffic(), (Caller(600), Caller(600, 0))
+    await world.start()
+    await world.calls(120, *usual)
+
+    assert not any(await world.calls(40, Caller(600), Caller(600)))
+    assert not any(await world.calls(60, *usual))
+
+
 async def test_a_caller_that_has_long_been_broken_hides_no_outage():
     world = Traffic()
     await world.start()

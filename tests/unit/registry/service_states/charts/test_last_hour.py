@@ -249,3 +249,16 @@ async def test_the_task_counts_the_instances_by_itself(monkeypatch):
     await until(lambda: "shop" in kept._services)
 
     task.cancel()
+
+
+async def test_an_outage_of_calls_keeps_its_mark_although_no_instance_has_changed():
+    world = World(replicas="a")
+    await world.start("a", "v1")
+    for errors in [60] * 12 + [0] * 6:
+        counts = {"calls": 60, "errors": errors, "server_errors": errors}
+        world.a.traffic.add("shop", ("web", "", ""), **counts)
+        await world.a.traffic.report()
+        await world.run(10, step_s=10)
+
+    found = marks(await world.a.hour(), "outage")
+    assert found == [(0, "down: nearly all calls failed", 130)]
