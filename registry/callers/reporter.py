@@ -22,7 +22,7 @@ from math import inf
 import msgspec
 
 from registry.callers.lacking_tags import LackingTags
-from registry.callers.lookups import DNS, FOUND, TAG, WATCH, Lookups, Seen
+from registry.callers.lookups import DNS, FOUND, REFUSED, TAG, WATCH, Lookups, Seen
 from registry.callers.naming import Naming
 from registry.callers.protocols import stamp, without_stamps
 from registry.callers.spreading import COMMAND_STEPS, Sleep, Spreader
@@ -167,16 +167,16 @@ class CallerReporter:
     async def _take(self, taken: Iterable[tuple[Seen, int]]) -> set[str]:
         """Record look-ups. Return the services of those that got no instance."""
         naming, empty = Naming(self._catalog), set()
-        stand_ins = LackingTags(self._catalog)
+        lacks = LackingTags(self._catalog).lacks
         has_stamps = self._catalog.rules.version_traffic
         async for part in self._spreader.steps(taken):
             for ((service, asked, said, token), address), index in part:
                 how, *tags = asked.split(TAG)
                 way, _, protocol = how.partition("/")
-                wants_tags = tags and not way.startswith(FOUND)
-                if wants_tags and counts_in_failover(self._catalog, service):
+                may_miss = tags and not way.startswith(FOUND)
+                if may_miss and counts_in_failover(self._catalog, service):
                     any_case = bool(protocol) or way == DNS
-                    if stand_ins.lacks(service, tags, ignores_case=any_case):
+                    if asked == REFUSED or lacks(service, tags, ignores_case=any_case):
                         self._note_look(ServiceName(service), index)
                     await self._lane.pause()
                 if outage := missed_outage(self._catalog, service, index):

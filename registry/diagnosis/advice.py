@@ -365,7 +365,7 @@ ADVICE = {
     " there, or start one here. To accept the outage: `registry dismiss {service}`",
     "service_failed_over": "bring an instance back here; the calls return by"
     " themselves. If it need not run here: `registry expect {service} 0`; then only a"
-    " broken link pages for it",
+    " broken link or failing calls page for it",
     "service_link_outdated": "bring an instance back here, or mend the link: `registry"
     " sync list` says what is wrong with it",
     "asked_for": "correct the name in these callers, or `registry dismiss {service}`",

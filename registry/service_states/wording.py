@@ -72,7 +72,7 @@ def text_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> str:
             return "no instance is healthy" if is_down else f"{some} unhealthy"
         case ProblemCode.MISSED:
             if there := verdict.failed_over_to:
-                return f"callers keep asking for a tag that {there} does not serve"
+                return f"callers ask for a tag, version or zone that {there} lacks"
             return "callers keep asking for it, and get no instance"
         case ProblemCode.UNROUTED:
             assert problem.route is not None

@@ -118,6 +118,7 @@ from registry.routing.outcomes import attribution, pending
 from registry.routing.picks import leases
 from registry.routing.picks.leases import ENDED_KEPT
 from registry.routing.policies import preview, rules
+from registry.service_states import reach
 from registry.service_states.charts import last_hour, marks
 from registry.service_states.series import MAX_DOWN, MAX_VERSIONS
 from registry.syncs.coordinator import MAX_RIGHTS_BYTES, MAX_WITH_METRICS
@@ -451,6 +452,9 @@ BOUNDS = {
     "DNS: tags": _size(listings.MAX_TAGS_BYTES),
     "Eureka: rendered lists": _size(answers.MAX_KEPT_BYTES),
     "xDS: unused REST": f"{rest_answers.MAX_IDLE_RESOURCES:,} resources",
+    "states: routed services": f"{reach.MAX_KEPT:,}",
+    "failing addresses": f"{limits.MAX_SETBACKS:,}",
+    "services with failing calls": f"{limits.MAX_SETBACKS:,}",
     "xDS: built resources": _size(resource_cache.MAX_CACHED_BYTES),
 }
 # What clients hear at a bound that is not one of a field.

@@ -31,18 +31,18 @@ export function withoutInstances(name, removed, policy) {
   if (!listed.length) return [{ key: "unlisted", text: `${subject} no calls now, so nothing changes for callers.` }];
   const rest = left(instances, removed);
   const others = instances.size - going.length;
+  const failover = policy?.failover?.length
+    ? ` Only callers that follow policies fail over, to ${policy.failover.join(" or ")}.` : "";
+  const elsewhere = links.failoversOf(name);
+  const unless = elsewhere.length ? `, unless it fails over to ${elsewhere.join(" or ")}` : "";
   if (!rest.listed.length) {
     const why = others ? ` ${they(others, "The other instance is", "other instances are")} not listed.` : "";
-    const failover = policy?.failover?.length
-      ? ` Only callers that use GET /route fail over, to ${policy.failover.join(" or ")}.` : "";
-    const elsewhere = links.failoversOf(name);
-    const unless = elsewhere.length ? `, unless it fails over to ${elsewhere.join(" or ")}` : "";
     const last = going.length === 1 ? `This is the last healthy instance of ${name}` : `These are the last healthy instances of ${name}`;
     return [{ key: "last", isBad: true, affects: [name], text: `${last}: calls to it will fail${unless}.${why}${failover}` }];
   }
   if (rest.isPanic) {
     return [{ key: "panic", isBad: true, affects: [name],
-      text: `All other instances are cut off because calls to them fail. Callers of ${name} will be sent to ${they(rest.listed.length, "one of them", "of them")} anyway.` }];
+      text: `All other instances are cut off because calls to them fail. Callers of ${name} will be sent to ${they(rest.listed.length, "one of them", "of them")} anyway${unless}.${failover}` }];
   }
   const facts = [{ key: rest.listed.length === 1 ? "one" : "others", isBad: false, affects: [name], text: rest.listed.length === 1
     ? `Only one healthy instance of ${name} will be left: ${address(rest.listed[0])} will take all calls.`

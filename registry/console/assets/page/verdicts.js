@@ -35,6 +35,7 @@ export function judge(instance) {
 export const hasBreakerCause = (instance) => Boolean(instance.breaker_cause) && instance.status === "healthy";
 
 export function reason(instance) {
+  if (instance.held_back && instance.status === "healthy") return `held back: ${instance.datacenter} has retired its version`;
   if (isStandIn(instance)) return `runs in ${instance.datacenter}`;
   if (!hasBreakerCause(instance)) return causeText(instance.cause);
   return (instance.breaker === "half_open" ? "half open: " : "") + causeText(instance.breaker_cause);

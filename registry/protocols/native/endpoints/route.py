@@ -13,7 +13,7 @@ from aiohttp import web
 from msgspec.structs import asdict
 
 from registry.budgets.cache import Cache
-from registry.callers.lookups import FOUND, PICK, with_tags
+from registry.callers.lookups import FOUND, PICK, REFUSED
 from registry.discovery.reads import EVERY, PLAIN, Consistency
 from registry.errors import NoAvailableInstance, RegistryError, UnknownService
 from registry.http.access.grants import Right
@@ -147,7 +147,9 @@ class RouteApi(Endpoints):
                 name = picked.service
         except (NoAvailableInstance, UnknownService):
             self._count_refusal(request, name)
-            way = with_tags(PICK, wanted.filters.tags)
+            # The state judges the routes by itself, and a retry has had an instance.
+            if (wanted.zone or not wanted.filters.is_empty) and not wanted.exclude:
+                way = REFUSED
             raise
         finally:
             note(self._context.lookups, request, way, name)

@@ -140,7 +140,7 @@ async def test_a_dialog_knows_what_the_policy_does_without_the_last_instance() -
         await harness.request("PUT", "/services/shop/policy", body=policy)
         await _open(harness, page)
         await page.click("button", "Drain …")
-        await page.until_shows("use GET /route fail over, to shop-dr", within=FACTS)
+        await page.until_shows("follow policies fail over, to shop-dr", within=FACTS)
         await page.click("dialog button.main")
         await page.until_shows("10.0.0.1:80 is drained.")
 

@@ -3,7 +3,9 @@
 import pytest
 
 from bench.launchers.browser import browsing
+from registry.catalog.commands import SetBreaker
 from registry.config.load import read_unchecked
+from registry.model import BreakerState
 from tests.support.api.harness import running
 from tests.support.api.links import Link
 from tests.support.api.outages import bed
@@ -99,3 +101,24 @@ async def test_the_overview_counts_a_service_that_only_runs_elsewhere():
         await (await Link(at.api).report(failover=["*"])).put("10.1.0.1")
         await page.open(at.api.url)
         await page.until_has("#summary", "The only service is healthy")
+
+
+async def test_it_shows_what_would_replace_instances_that_are_cut_off():
+    async with bed() as at, browsing() as page:
+        west = await Link(at.api).report(failover=["*"])
+        await west.put("10.1.0.1", held_back=True)
+        await at.start("shop", service_id="good")
+        bad = at.api.context.catalog.registration(await at.start("shop", "10.0.0.2"))
+        opened = SetBreaker(
+            key=("shop", bad.host, 80), state=BreakerState.OPEN, cause="failed",
+            at_ms=0, epoch=0, generation=bad.generation,
+        )  # fmt: skip
+        await at.api.cases.propose(opened)
+        await page.open(f"{at.api.url}/#/services/shop/good")
+        await page.click("main button", "Drain")
+        await page.until_has("dialog[open]", "anyway, unless it fails over to west")
+        await page.press("Escape")
+
+        await at.send("DELETE", "/deregister/good")
+        await page.tell("location.hash = '/services/shop'")
+        await page.until_has(".row.instance", "stand-in", "held back")

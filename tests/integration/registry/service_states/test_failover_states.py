@@ -296,6 +296,8 @@ async def test_a_rolled_back_version_does_not_count_as_expected():
     ("path", "is_missed"),
     [
         ("/route/shop?tag=leader", True),
+        ("/route/shop?version=v9", True),
+        ("/route/shop?zone=a&exclude=10.1.0.1:80,10.1.0.2:80", False),
         ("/services/shop?tag=eu&tag=GPU", True),
         ("/v1/health/service/shop?tag=leader", True),
         ("/v1/health/service/shop?tag=gpu", False),
