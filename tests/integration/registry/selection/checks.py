@@ -352,8 +352,7 @@ async def page_for_tags(stage: Stage) -> None:
         return
     for tag in ("blue", "leader"):
         health, codes = await _state_after_picks(stage, tag)
-        is_there = any(tag in one.tags for one in model.stand_ins(world, "shop"))
-        if is_there or model.shares(world, Call(tag=tag)):
+        if model.shares(world, Call(tag=tag)):
             assert health != "down" or model.may_be_down(world), (tag, codes)
         else:
             assert health == "down" or "no_leader" in codes, (tag, health, codes)
