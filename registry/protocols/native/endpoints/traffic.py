@@ -12,6 +12,7 @@ from registry.protocols.native.endpoints.policy_conditions import (
     authors_for,
     present_etag,
 )
+from registry.protocols.native.endpoints.snapshot import COMMAND_AGENT
 from registry.protocols.native.messages import options, parameters
 from registry.service_states.dependencies import Dependencies
 from registry.wire.traffic import ServiceTraffic
@@ -29,6 +30,9 @@ class TrafficApi(Endpoints):
         headers = await self._reach(request)
         limit = SHOWN_INSTANCES if limit is None else limit
         found = await traffic_answer(context, request, name, limit)
+        is_command = request.headers.get("User-Agent") == COMMAND_AGENT
+        if is_command and options.consistency(request.rel_url).consistent:
+            _hide_remote_share(found)
         return fast_struct_response(found, headers)
 
     @handles("GET /services/{service_name}/traffic/history")
@@ -47,6 +51,18 @@ class TrafficApi(Endpoints):
                 "the calls of each version are known after `registry upgrade finalize`"
             )
         return read_headers(catalog.index, provenance)
+
+
+def _hide_remote_share(traffic: ServiceTraffic) -> None:
+    """Keep `registry canary --steps` of 0.4.0 from taking a failover for a promotion.
+
+    It reports success if its version is no canary, has a share, and is the only one
+    with instances. Commands read consistently only to decide, so tables are unaffected.
+    """
+    canary = traffic.canary and traffic.canary.version
+    match [one for one in traffic.versions if one.instances]:
+        case [only] if not only.listed and only.version != canary:
+            only.share_pct = 0.0
 
 
 async def traffic_answer(

@@ -105,6 +105,19 @@ async def test_steps_take_the_wests_instances_for_no_success(kind):
 
 
 @each_failover
+async def test_steps_of_0_4_see_no_share_that_they_would_take_for_a_promotion(kind):
+    async with failed_over(kind) as at:
+        await at.west.remove(*at.old)
+        await at.send("PUT", POLICY, await at.get(POLICY) | {"routes": []})
+        path, agent = "/services/shop/traffic", {"User-Agent": "registry-cli"}
+        for_steps = await at.get(f"{path}?instances=0&consistent=true", **agent)
+        for_table = await at.get(path, **agent)
+
+    assert [one["share_pct"] for one in for_steps["versions"]] == [0]
+    assert [one["share_pct"] for one in for_table["versions"]] == [100]
+
+
+@each_failover
 async def test_the_split_of_a_rollback_stays(kind, monkeypatch):
     monkeypatch.setattr(keeper, "NEEDLESS_S", 0.0)
     async with failed_over(kind) as at:
@@ -177,3 +190,16 @@ async def test_route_has_words_for_the_remote_instances_that_it_leaves_out():
 
     reasons = {one["reason"] for one in pick["candidates"] if not one["kept"]}
     assert reasons & REASONS.keys() == {"shared_address", "held_back", "subset"}
+
+
+async def test_a_policys_failover_comes_before_stand_ins_that_are_all_held_back():
+    async with bed() as at:
+        await (await Link(at.api).report(failover=["*"])).put(
+            "10.1.0.1", version="v2", held_back=True
+        )
+        north = await Link(at.api, "north").report(failover=["*"], order=1)
+        await north.put("10.2.0.1", version="v1")
+        assert await picked(at) == {"v2"}
+
+        await at.send("PUT", POLICY, {"failover": ["shop@north"]})
+        assert await picked(at) == {"v1"}
