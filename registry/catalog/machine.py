@@ -40,7 +40,7 @@ from registry.catalog.state import State
 from registry.catalog.stores import STORES
 from registry.catalog.syncs import sync_handlers
 from registry.catalog.views import Catalog
-from registry.model import LockEnd, ServiceName, Status
+from registry.model import MARK, LockEnd, ServiceName, Status
 
 # How many entries of a replaced state are freed with each applied log entry, which
 # takes a fraction of a millisecond.
@@ -95,9 +95,9 @@ class Listener(ABC):
         return
 
     def vacated_changed(self, name: ServiceName) -> None:
-        """``Catalog.vacated`` has changed for a service whose policy has a failover.
+        """The service's failover has other remote instances at vacated addresses now.
 
-        ``changed`` then gets the addresses.
+        ``changed`` gets each address that such a service vacates or frees.
         """
         return
 
@@ -264,7 +264,7 @@ class CatalogMachine:
                 for listener in self.listeners:
                     listener.policy_changed(name)
             changes.policies = []
-        if state.vacated_addresses.changed:
+        if state.vacated_addresses.changed or state.failovers.records:
             self._announce_vacated()
         if keys := changes.addresses:
             if self._panicking or state.breakers:
@@ -290,13 +290,23 @@ class CatalogMachine:
             self.free_some()
 
     def _announce_vacated(self) -> None:
-        state, changed = self._state, self._state.vacated_addresses.changed
-        keys = [key for key in changed if state.policies.in_force(key[0]).failover]
-        changed.clear()
-        state.changes.addresses += keys
-        for name in {key[0]: None for key in keys}:
-            for listener in self.listeners:
-                listener.vacated_changed(name)
+        state, vacated = self._state, self._state.vacated_addresses
+        if not (vacated.entries or vacated.changed):
+            return
+        remote = {key[1:] for key in state.changes.addresses if MARK in key[0]}
+        names = {name for at in remote for name in vacated.services_at.get(at, ())}
+        for name, host, port in vacated.changed:
+            if state.policies.in_force(name).failover:
+                state.changes.addresses.append((name, host, port))
+                others = self.catalog.remote_failovers(name)
+                is_shared = any((one.name, host, port) in one.shown for one in others)
+                if is_shared or (host, port) in remote:
+                    names.add(name)
+        vacated.changed.clear()
+        for name in sorted(names):
+            if state.policies.in_force(name).failover:
+                for listener in self.listeners:
+                    listener.vacated_changed(name)
 
     def free_some(self) -> bool:
         """Free a part of the replaced states. Return True if more is left."""

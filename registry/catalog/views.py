@@ -54,7 +54,7 @@ from registry.model import (
     ServiceName,
     Status,
 )
-from registry.names.remote_names import is_remote
+from registry.names.remote_names import is_remote, plain_name
 
 
 def is_panic(service: Service) -> bool:
@@ -179,6 +179,14 @@ class Catalog(Stores):
     def vacated(self, name: str) -> frozenset[tuple[str, int]]:
         """Return the addresses that a service has left, and that must get no call."""
         return self.vacated_addresses.of(name)
+
+    def remote_failovers(self, name: str) -> list[Service]:
+        """Return the remote services that a policy's failover may reach, and their
+        twins in other datacenters. A local service may reach them by its stand-ins.
+        """
+        others = map(plain_name, self.policies.in_force(name).failover)
+        names = {n for one in others for n in self.failovers.remote_spellings(one)}
+        return [self.instances.services[one] for one in names]
 
     def view_number(self, name: str) -> int:
         """Return a number that only the service's present view has; 0: none is built.

@@ -16,6 +16,7 @@ from collections.abc import Callable, Iterator
 
 from registry.catalog.commands import VACATED_ADDRESSES, Key
 from registry.catalog.store import Section, Store, free
+from registry.model import ServiceName
 
 Address = tuple[str, int]
 # The position at which its day began, and whether the instance was lost.
@@ -32,6 +33,8 @@ class VacatedAddresses(Store):
         # The addresses that the present log entry has added or freed.
         self.changed: list[Key] = []
         self._by_service: dict[str, set[Address]] = {}
+        # The services that have vacated each address.
+        self.services_at: dict[Address, list[ServiceName]] = {}
         self._frozen: dict[str, frozenset[Address]] = {}
 
     def of(self, name: str) -> frozenset[Address]:
@@ -42,9 +45,10 @@ class VacatedAddresses(Store):
 
     def add(self, key: Key, position: int, *, is_lost: bool) -> None:
         """Add or renew a record."""
-        if self.entries.pop(key, None) is None:
+        if key not in self.entries:
             self._note_change(key)
         self._load(key, (position, is_lost))
+        self.entries.move_to_end(key)
         if len(self.entries) > self._max_count:
             self.drop(next(iter(self.entries)))
 
@@ -55,9 +59,12 @@ class VacatedAddresses(Store):
             self._by_service[key[0]].remove(key[1:])
             if not self._by_service[key[0]]:
                 del self._by_service[key[0]]
+            self.services_at[key[1:]].remove(key[0])
+            if not self.services_at[key[1:]]:
+                del self.services_at[key[1:]]
 
     def follow_undrain(self, key: Key) -> None:
-        """See rule 2."""
+        """Free an address whose drain has ended, unless its instance was lost."""
         _, is_lost = self.entries.get(key, (0, False))
         if not is_lost:
             self.drop(key)
@@ -84,12 +91,16 @@ class VacatedAddresses(Store):
         self._frozen.pop(key[0], None)
 
     def _load(self, key: Key, record: _Record) -> None:
+        if key not in self.entries:
+            name, address = key[0], key[1:]
+            self._by_service.setdefault(name, set()).add(address)
+            self.services_at.setdefault(address, []).append(name)
         self.entries[key] = record
-        self._by_service.setdefault(key[0], set()).add(key[1:])
 
     def sections(self) -> Iterator[Section]:
         item, items = tuple[Key, _Record], self.entries.items
         yield Section("vacated", item, VACATED_ADDRESSES, items, self._load)
 
     def discard(self, count: int) -> bool:
-        return free(count, self.entries, self._by_service, self._frozen)
+        derived = self._by_service, self.services_at, self._frozen
+        return free(count, self.entries, *derived)

@@ -478,6 +478,9 @@ def _check_failovers(state: State) -> None:
     for name in state.instances.remote_names.all():
         sources.setdefault(name.partition("@")[0].lower(), set()).add(name)
     _demand(state.failovers.sources == sources, "other sources of failovers")
+    vacated = state.vacated_addresses
+    keys = [(name, *at) for at, names in vacated.services_at.items() for name in names]
+    _demand(sorted(keys) == sorted(vacated.entries), "the index of vacated addresses")
 
 
 def _representative(instances: dict[InstanceKey, Instance]) -> InstanceKey:

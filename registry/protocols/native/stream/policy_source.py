@@ -74,7 +74,8 @@ class PolicySource:
         async with self._rendering:
             has_ages = policy.balancing.slow_start_ms > 0
             index = self._catalog.service_index(name) if has_ages else 0
-            stamp = index, self._vacated(name, policy)
+            others = {s.name: s.index for s in self._catalog.remote_failovers(name)}
+            stamp = index, others, others and self._catalog.vacated(name)
             if (kept := self._kept.get(name)) is not None:
                 (former, at), until_s, event = kept
                 # By identity, as Python takes the metadata 1 and true for equal.
@@ -96,13 +97,21 @@ class PolicySource:
                     age_ms = round((self._clock.now_s() - since_s) * 1000)
                     if age_ms < window_ms:
                         starting[address_of(key)] = age_ms
-        vacated, size_bytes = [], 0
-        async for address in self._ages_lane.paced(self._vacated(name, policy)):
-            size_bytes += len(address[0]) + len('["",65535],')
-            if size_bytes > MAX_VACATED_BYTES:
-                break
-            vacated.append(address)
+        vacated = await self._vacated(name)
         return policy_event(name, for_callers(policy), starting, vacated)
 
-    def _vacated(self, name: str, policy: Policy) -> frozenset[tuple[str, int]]:
-        return self._catalog.vacated(name) if policy.failover else frozenset()
+    async def _vacated(self, name: str) -> list[tuple[str, int]]:
+        """Return only the vacated addresses that a remote instance has.
+
+        A service whose pods end by expiry vacates thousands of others a day.
+        """
+        others = self._catalog.remote_failovers(name)
+        every = self._catalog.vacated(name) if others else ()
+        shared, size_bytes = [], 0
+        async for host, port in self._ages_lane.paced(every):
+            if any((one.name, host, port) in one.shown for one in others):
+                size_bytes += len(host) + len('["",65535],')
+                if size_bytes > MAX_VACATED_BYTES:
+                    break
+                shared.append((host, port))
+        return shared

@@ -4,6 +4,7 @@ import asyncio
 
 import orjson
 
+from registry.catalog.commands import ReportSync, SyncReport
 from registry.catalog.policies.policy import (
     Balancing,
     BreakerSettings,
@@ -14,6 +15,7 @@ from registry.catalog.policies.policy import (
 from registry.protocols.native.stream import policy_source
 from registry.protocols.native.stream.event_source import MAX_OTHERS, PIECE_BYTES
 from tests.support.oracles.event_picture import EventPicture
+from tests.support.random_links import remote_copy
 from tests.support.simulation.virtual import virtually
 from tests.support.watching import Client, Replica, settle
 
@@ -169,14 +171,45 @@ async def test_the_routing_of_a_large_service_equals_its_events():
     }
 
 
+def linked():
+    """Return a replica, and a function that moves a copy of `spare` to a host."""
+    replica = Replica()
+    replica.log.set_policy("web", FAILOVER)
+    report = SyncReport(kind="datacenter", holder="a", ttl_seconds=60.0)
+    replica.log.apply(ReportSync(name="@west", report=report, expected=0, at_ms=0))
+    fence = replica.log.catalog.syncs.records["@west"].term, 1
+
+    def put(service_id, host):
+        replica.log.apply(remote_copy(f"{service_id}@west", "spare", host, fence))
+
+    return replica, put
+
+
+@virtually
+async def test_a_vacated_address_is_sent_only_while_a_remote_instance_has_it():
+    replica, put = linked()
+    put("far", "elsewhere")
+    picture = follow(replica, "web").picture
+    for host in "abc":
+        replica.log.register(host, host=host)
+        await settle()
+        replica.log.expire(host)
+    for host in ("still-elsewhere", "b", "elsewhere"):
+        put("far", host)
+        await settle()
+
+    sent = [e.data.get("vacated") for e in picture.events if e.kind == "policy"]
+    assert sent == [None, [["b", 8500]], None]
+
+
 @virtually
 async def test_vacated_addresses_come_in_the_block_of_the_loss_and_are_bounded(
     monkeypatch,
 ):
     monkeypatch.setattr(policy_source, "MAX_VACATED_BYTES", 20)
-    replica = Replica()
-    replica.log.set_policy("web", FAILOVER)
+    replica, put = linked()
     for host in "ab":
+        put(host, host)
         replica.log.register(host, host=host)
     picture = follow(replica, "web").picture
     await settle()
