@@ -14,7 +14,7 @@ from registry.model import BreakerState, Check, Copy, Status
 from tests.support.random_commands import HOSTS, LIMITS, MACHINES, RandomCommands
 
 LINK_LIMITS = dataclasses.replace(
-    LIMITS, registrations=70, copies_ended=3, remote_history=10
+    LIMITS, registrations=70, copies_ended=3, remote_history=10, setbacks=5
 )
 DATACENTERS = ("west", "north", "south")
 # No command of ours registers the last one.
@@ -73,6 +73,8 @@ class WithLinks(RandomCommands):
             self._end_own: 14,
             self._move_own_breaker: 6,
             self._meddle: 3,
+            self._miss_stand_ins: 6,
+            self._expect_remote: 2,
         }
         self._kinds |= self.of_links
 
@@ -164,6 +166,15 @@ class WithLinks(RandomCommands):
             key=key, generation=shown.registration.generation, epoch=shown.epoch,
             state=state, cause="errors", limit_ms=10_000, at_ms=0,
         )  # fmt: skip
+
+    def _miss_stand_ins(self) -> AnyCommand:
+        state = self._machine.state
+        names = sorted({"far", *state.failovers.entries})
+        return commands.NoteLooks(looks=tuple((n, state.index) for n in names), at_ms=0)
+
+    def _expect_remote(self) -> AnyCommand:
+        name = self._pick(sorted({"far", *self._machine.state.failovers.entries}))
+        return commands.Expect(name=name, instances=self._pick((0, 1, 1, 1)), at_ms=0)
 
     def _meddle(self) -> AnyCommand:
         """Try to change a copy, as if it were ours."""

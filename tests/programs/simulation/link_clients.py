@@ -30,6 +30,7 @@ class LinkJudge(LeaseJudge):
         super().__init__(judge, now_s)
         self._copies: dict[str, object] = {}
         self._failovers: dict[str, str] = {}
+        self._misses = naive_failovers.Misses(CatalogMachine().state)
 
     def _weigh(
         self,
@@ -44,6 +45,9 @@ class LinkJudge(LeaseJudge):
         before, self._copies = self._copies, naive_failovers.remote_copies(state)
         if ids := naive_failovers.changed_by_others(before, self._copies, command):
             violated(f"NOT ITS COPY: {command} changes {ids}")
+        misses, self._misses = self._misses, naive_failovers.Misses(state)
+        if names := misses.wrong(state, command):
+            violated(f"after {command}, the misses of {names} are wrong")
         try:
             catalog_invariants.check(state)
         except catalog_invariants.InvariantError as error:

@@ -6,6 +6,7 @@ from fnmatch import fnmatchcase
 from msgspec.structs import replace
 
 from registry.catalog.commands import EndCopies, EndSync, Key, Register
+from registry.catalog.outages.caller_handlers import outage_of
 from registry.catalog.state import State
 from registry.catalog.syncs.syncs import GONE_S, TAKE_OVER_S
 from registry.catalog.views import Catalog
@@ -113,6 +114,39 @@ def failovers(state: State) -> dict[str, str]:
             ):
                 found.setdefault(name, datacenter)
     return found
+
+
+class Misses:
+    """Checks what one command does to the misses of services that fail over."""
+
+    def __init__(self, state: State) -> None:
+        self._failovers = {n: f.datacenter for n, f in state.failovers.entries.items()}
+        self._looks = dict(state.setbacks.looks.entries)
+
+    def wrong(self, state: State, command: object) -> list[str]:
+        """Return the services whose look-ups or outage break the rules now."""
+        names = {*self._failovers, *state.failovers.entries}
+        return [name for name in names if not self._is_right(state, command, name)]
+
+    def _is_right(self, state: State, command: object, name: str) -> bool:
+        failover, outage = state.failovers.get(name), outage_of(state, name)
+        before, looks = self._looks.get(name), state.setbacks.looks.get(name)
+        if state.rules.schema < 13:
+            return looks in (None, before)
+        if failover is None:
+            is_wanted = name in state.callers.of_service or state.expectation(name)
+            return outage is not None or name in state.services or not is_wanted
+        is_open = outage is not None and outage.state != "dismissed"
+        if failover.datacenter != self._failovers.get(name):
+            return looks is None and not (is_open and not outage.address)
+        last, count = (before.position >> 8, before.count) if before else (0, 0)
+        asked = getattr(command, "looks", ())
+        is_missed = any(one == name and index >= last for one, index in asked)
+        if asked and len(state.setbacks.looks) >= state.limits.setbacks:
+            return True  # A full map drops records.
+        if is_missed and is_open and not state.may_be_empty(name):
+            return looks is not None and looks.count == count + 1
+        return looks in (None, before)
 
 
 def misread(catalog: Catalog, state: State) -> list[object]:

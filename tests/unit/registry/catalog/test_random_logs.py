@@ -15,6 +15,7 @@ from registry.model import Status
 from tests.support.oracles import catalog_invariants, lock_invariants
 from tests.support.oracles.catalog_copy import CatalogCopy, announced
 from tests.support.oracles.naive_failovers import (
+    Misses,
     changed_by_others,
     misread,
     remote_copies,
@@ -82,13 +83,13 @@ def assert_readers_agree(catalog, state):
                 assert catalog.shown(slot.key).status is Status.HEALTHY
 
 
-def run(seed, make_commands=RandomCommands, limits=LIMITS, early=70):
+def run(seed, make_commands=RandomCommands, limits=LIMITS, early=70, last=SCHEMA):
     random = Random(seed)
     machines = batched, single, restored = [AgreedMachine(limits) for _ in range(3)]
     copies = [CatalogCopy(machine) for machine in machines]
     commands = make_commands(single, random)
     upgrades = {1: 5, random.randrange(1, 40): 8, random.randrange(1, 70): 10}
-    upgrades[random.randrange(1, early)] = SCHEMA
+    upgrades[random.randrange(1, early)] = last
     schema = 0
     for index in range(1, ENTRIES):
         schema = max(schema, upgrades.get(index, 0))
@@ -100,10 +101,11 @@ def run(seed, make_commands=RandomCommands, limits=LIMITS, early=70):
             command, before = commands.draw(schema), own_slots(single.state)
             entry.append(msgspec.msgpack.encode(command))
             takeovers = Takeovers(single.state, command)
-            remote = remote_copies(single.state)
+            remote, misses = remote_copies(single.state), Misses(single.state)
             outcomes.append(single.apply((index << 8) + place, entry[-1]))
             assert takeovers.found((index << 8) + place) == []
             assert changed_by_others(remote, remote_copies(single.state), command) == []
+            assert misses.wrong(single.state, command) == []
             catalog_invariants.check(single.state)
             lock_invariants.check(single)
             assert_others_stay(command, before, own_slots(single.state))
@@ -116,7 +118,8 @@ def run(seed, make_commands=RandomCommands, limits=LIMITS, early=70):
             assert copy.missed() == []
         now = seen(single.catalog)
         for name, (service_index, instances) in now.items():
-            assert service_index == index or instances == was[name][1]
+            # Under schema 12, the bars of stand-ins change without the index.
+            assert schema == 12 or service_index == index or instances == was[name][1]
             assert service_index >= was.get(name, (0,))[0]
         for name in was.keys() - now.keys():
             assert single.catalog.service_index(name) == index
@@ -155,3 +158,8 @@ class WithLinksAndLocks(WithLinks, WithLocks):
 @pytest.mark.parametrize("seed", range(2))
 def test_replicas_agree_on_links_and_failovers(seed):
     run(seed, (WithLinks, WithLinksAndLocks)[seed % 2], LINK_LIMITS, early=15)
+
+
+@pytest.mark.slow
+def test_failovers_keep_their_released_rules_until_the_upgrade():
+    run(0, WithLinks, LINK_LIMITS, early=15, last=12)
