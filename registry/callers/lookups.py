@@ -20,8 +20,8 @@ FOUND = "found:"
 BY_CONSUL, BY_EUREKA = "/consul", "/eureka"
 # Then come the tags that the caller asks for, each after this character.
 TAG = "\0"
-# A pick that has found no instance for its caller's filters or zone.
-REFUSED = PICK + TAG
+# A suffix in place of the tags: the caller's filters or zone have found no instance.
+UNMATCHED = TAG
 MAX_SAID_CHARS = MAX_TAGGED_CHARS = 255
 # Further look-ups are not noted until the reporter has taken these.
 MAX_PENDING = 100_000

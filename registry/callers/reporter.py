@@ -22,7 +22,7 @@ from math import inf
 import msgspec
 
 from registry.callers.lacking_tags import LackingTags
-from registry.callers.lookups import DNS, FOUND, REFUSED, TAG, WATCH, Lookups, Seen
+from registry.callers.lookups import DNS, FOUND, TAG, WATCH, Lookups, Seen
 from registry.callers.naming import Naming
 from registry.callers.protocols import stamp, without_stamps
 from registry.callers.spreading import COMMAND_STEPS, Sleep, Spreader
@@ -176,7 +176,7 @@ class CallerReporter:
                 may_miss = tags and not way.startswith(FOUND)
                 if may_miss and counts_in_failover(self._catalog, service):
                     any_case = bool(protocol) or way == DNS
-                    if asked == REFUSED or lacks(service, tags, ignores_case=any_case):
+                    if not any(tags) or lacks(service, tags, ignores_case=any_case):
                         self._note_look(ServiceName(service), index)
                     await self._lane.pause()
                 if outage := missed_outage(self._catalog, service, index):

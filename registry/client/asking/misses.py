@@ -30,7 +30,7 @@ class Misses:
     def __init__(self, asker: Asker) -> None:
         self._asker = asker
         # Threads add to it without a lock, so the task iterates over a copy.
-        self._pending: dict[str, tuple[str, ...]] = {}
+        self._pending: dict[str, tuple[tuple[str, ...], str]] = {}
         self._added = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
 
@@ -39,11 +39,11 @@ class Misses:
         if self._task is None:
             self._task = asyncio.create_task(self._run(), name="registry misses")
 
-    def add(self, name: str, tags: tuple[str, ...] = ()) -> None:
+    def add(self, name: str, tags: tuple[str, ...] = (), zone: str = "") -> None:
         """Record a miss, without blocking. Any thread may call it."""
         pending = self._pending
         if self._task and name not in pending and len(pending) < MAX_PENDING:
-            pending[name] = tags
+            pending[name] = tags, zone
             with suppress(RuntimeError):  # The loop is closed.
                 self._task.get_loop().call_soon_threadsafe(self._added.set)
 
@@ -65,10 +65,10 @@ class Misses:
             await asyncio.sleep(PAUSE_S)
 
     async def _send(self, *, wait_s: float) -> None:
-        for name, tags in self._pending.copy().items():
+        for name, (tags, zone) in self._pending.copy().items():
             await asyncio.sleep(wait_s)
             try:
-                await self._asker.read_extra(service_path(name, tag=tags))
+                await self._asker.read_extra(service_path(name, tag=tags, zone=zone))
             except RegistryError as error:
                 _log.debug("The miss of %s was not reported: %s", name, error)
             except Exception:

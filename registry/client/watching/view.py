@@ -201,8 +201,8 @@ class View:
         self.has_run_out = False
         # Called when the names of the failover services change, and at the end.
         self.on_failover: Callable[[], None] = lambda: None
-        # Called with the service and the tags of a pick that no stand-in can take.
-        self.on_miss: Callable[[str, Tags], None] = lambda *_: None
+        # Called with the service, tags and zone of a pick that no stand-in can take.
+        self.on_miss: Callable[[str, Tags, str], None] = lambda *_: None
 
     def __repr__(self) -> str:
         listed = ", ".join(one.address for one in self.instances[:3])
@@ -302,8 +302,8 @@ class View:
                         return view, found
                 self.has_run_out = True
         has_stand_ins = any(one.datacenter for one in self.instances[:1])
-        if tags and has_stand_ins and not is_remote(self.name):
-            self.on_miss(self.name, tags)
+        if (tags or zone) and has_stand_ins and not is_remote(self.name):
+            self.on_miss(self.name, tags, zone)
         raise NoInstance(self._why_none(plan.destinations[0], zone), code="no_instance")
 
     def _plan_for(

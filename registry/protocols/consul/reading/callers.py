@@ -11,7 +11,7 @@ from functools import partial
 from math import inf
 
 from registry.budgets.cache import Cache
-from registry.callers.lookups import BY_CONSUL, with_tags
+from registry.callers.lookups import BY_CONSUL, UNMATCHED, with_tags
 from registry.catalog.outages.callers import EVERYTHING
 from registry.http.callers import CALLER_HEADER, note
 from registry.http.request import Request
@@ -37,7 +37,7 @@ class Callers:
         # Until when each client counts as one that follows all services.
         self._followers: Cache[_Caller, float] = Cache(MAX_FOLLOWERS, unit_bytes=0)
 
-    def note(self, request: Request, way: str, query: Query) -> None:
+    def note(self, request: Request, way: str, query: Query, *, is_miss: bool) -> None:
         """Note a read. Those of nodes, and of a service's checks, lead to no call.
 
         A read of another datacenter leads to no call of our own services.
@@ -46,7 +46,9 @@ class Callers:
             return
         lookups, listing = self._context.lookups, query.listing
         way += BY_CONSUL
-        if query.tags:
+        if is_miss:
+            way += UNMATCHED
+        elif query.tags:
             way = with_tags(way, query.tags)
         is_go = request.headers.get("User-Agent", "").startswith(_GO_AGENTS)
         is_go = is_go and CALLER_HEADER not in request.headers

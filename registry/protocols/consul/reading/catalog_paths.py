@@ -133,7 +133,11 @@ class CatalogPaths:
             self._require_link(request)
         with self._cache.using(query) as live:
             answer = await self._cache.answer(live)
-            self._callers.note(request, WATCH if blocking.index else READ, live.query)
+            way, is_miss = (
+                WATCH if blocking.index else READ,
+                self._is_miss(live, answer),
+            )
+            self._callers.note(request, way, live.query, is_miss=is_miss)
             if answer.index <= known <= answer.ceiling:
                 if HAS_WAITED not in request:
                     wait_s = blocking.wait_s * (1 + JITTER * self._context.random())
@@ -144,7 +148,7 @@ class CatalogPaths:
                 answer = self._with_own_node(request, live, answer)
         reply = self._reply(answer, "consistent" if is_consistent else "stale")
         # Nodes depend on the client's address, and on the members of the cluster.
-        is_common = listing is not queries.NODES and not query.node
+        is_common = listing is not queries.NODES and not (query.node or is_miss)
         is_local = not is_consistent and max_stale_s > 2 * SILENT_AFTER_S
         if is_common and is_local and not reads_back and blocking.index < answer.index:
             render = partial(self._reply_now, live)
@@ -164,7 +168,15 @@ class CatalogPaths:
         if live.query.is_remote and not failovers.has_link(live.query.datacenter):
             return None
         answer = self._cache.answer_now(live)
-        return None if answer is None else self._reply(answer, "stale")
+        if answer is None or self._is_miss(live, answer):
+            return None
+        return self._reply(answer, "stale")
+
+    def _is_miss(self, live: LiveQuery, answer: QueryResult) -> bool:
+        """True if ``filter`` finds no stand-in. The handler must note such a read."""
+        if live.query.filter is None or sum(map(len, answer.pieces)) > len("[]\n"):
+            return False
+        return live.query.service in self._catalog.failovers.entries
 
     def _of_node(self, query: Query, request: Request) -> Query:
         """Aim a query at the node in the path, which `agent/self` may have named."""

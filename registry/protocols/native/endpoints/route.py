@@ -13,7 +13,7 @@ from aiohttp import web
 from msgspec.structs import asdict
 
 from registry.budgets.cache import Cache
-from registry.callers.lookups import FOUND, PICK, REFUSED
+from registry.callers.lookups import FOUND, PICK, UNMATCHED
 from registry.discovery.reads import EVERY, PLAIN, Consistency
 from registry.errors import NoAvailableInstance, RegistryError, UnknownService
 from registry.http.access.grants import Right
@@ -149,7 +149,7 @@ class RouteApi(Endpoints):
             self._count_refusal(request, name)
             # The state judges the routes by itself, and a retry has had an instance.
             if (wanted.zone or not wanted.filters.is_empty) and not wanted.exclude:
-                way = REFUSED
+                way += UNMATCHED
             raise
         finally:
             note(self._context.lookups, request, way, name)

@@ -6,7 +6,8 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
-from registry.callers.lookups import FOUND, READ, WATCH, with_tags
+from registry.callers.lookups import FOUND, READ, UNMATCHED, WATCH, with_tags
+from registry.catalog.policies.policy import ZoneUse
 from registry.catalog.records import POSITION_BITS
 from registry.diagnosis.barred_names import barred_warnings
 from registry.discovery.reads import EVERY as EVERY_INSTANCE
@@ -169,8 +170,9 @@ class ServicesApi(Endpoints):
         name, url = parameters.ANY_NAME.read(request), request.rel_url
         wanted, consistency = options.service_options(url)
         blocking = options.blocking_options(url)
+        asked = "" if wanted is HEALTHY else await self._asked(name, wanted)
         if blocking and (held := await self._held(request, name, blocking)):
-            note(self._context.lookups, request, with_tags(WATCH, wanted.tags), name)
+            note(self._context.lookups, request, WATCH + asked, name)
             return held
         deadline_s = self._context.deadline_s()
         provenance = await self._context.discovery.reach(
@@ -186,9 +188,7 @@ class ServicesApi(Endpoints):
             and self._context.catalog.policies.in_force(name).failover
         ):
             way = FOUND + READ
-        if wanted.tags:
-            way = with_tags(way, wanted.tags)
-        note(self._context.lookups, request, way, name)
+        note(self._context.lookups, request, way + asked, name)
         index = self._context.discovery.service_index(name)
         headers = self._headers(name, wanted, index, blocking)
         headers |= age_headers(provenance)
@@ -200,6 +200,7 @@ class ServicesApi(Endpoints):
         # Do not cache for a client that follows policies: the failover policy decides
         # whether its read counts as a miss.
         is_cached = consistency is PLAIN and not follows and self._lasts(name, blocking)
+        is_cached &= asked != UNMATCHED
         if is_unchanged(request.headers.get("If-None-Match"), headers.get("ETag")):
             short = self._bodies.short_list(name, wanted) if is_cached else None
             source = None if short is None else self._source(name, wanted, short)
@@ -213,6 +214,24 @@ class ServicesApi(Endpoints):
         is_cached &= body.index == self._context.discovery.service_index(name)
         source = self._source(name, wanted, body.short or body) if is_cached else None
         return Reply(200, (*headers.items(), JSON_TYPE), body_of(body.pieces), source)
+
+    async def _asked(self, name: str, wanted: InstanceFilter) -> str:
+        """Return the suffix of a look-up that tells whether a failover misses it."""
+        catalog = self._context.catalog
+        if (wanted.labels or wanted.metadata) and name in catalog.failovers.entries:
+            # A caller that only prefers its zone asks again without it.
+            needs_zone = (
+                catalog.policies.in_force(name).balancing.zone is ZoneUse.REQUIRE
+            )
+            labels = tuple(
+                one for one in wanted.labels if needs_zone or one[0] != "zone"
+            )
+            needed = InstanceFilter(
+                HEALTHY.status, wanted.tags, labels, wanted.metadata
+            )
+            if await self._bodies.is_empty(name, needed):
+                return UNMATCHED
+        return with_tags("", wanted.tags)
 
     def _lasts(self, name: str, asked: options.Blocking | None) -> bool:
         """Cache a blocking query only if it returns at once."""
@@ -246,6 +265,8 @@ class ServicesApi(Endpoints):
             return None
         if (text := self._bodies.text_of(name, wanted, listing)) is None:
             return None
+        if there and (wanted.labels or wanted.metadata) and text.endswith(b"[]}"):
+            return None  # The handler must note this miss.
         index = self._context.discovery.service_index(name)
         return Reply(
             200, (*self._headers(name, wanted, index).items(), JSON_TYPE), text

@@ -186,6 +186,14 @@ class ServiceBodies:
         finally:
             del self._under_way[key]
 
+    async def is_empty(self, name: str, wanted: InstanceFilter) -> bool:
+        """True if a list would have no instance."""
+        candidates = self._discovery.candidates(name, wanted).instances
+        async for part in self._filter_lane.slices(candidates):
+            if any(map(wanted.matches, part)):
+                return False
+        return True
+
     async def _filtered(self, name: str, wanted: InstanceFilter, at_s: int) -> Body:
         answer = self._discovery.candidates(name, wanted)
         matching: list[Instance] = []

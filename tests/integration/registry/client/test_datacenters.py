@@ -4,7 +4,7 @@ import pytest
 from aiohttp import web
 from yarl import URL
 
-from registry.callers.lookups import READ, with_tags
+from registry.callers.lookups import READ, UNMATCHED, with_tags
 from registry.catalog.commands import Deregister
 from registry.client import NoInstance, Refused
 from registry.client.asking import misses
@@ -193,4 +193,17 @@ async def test_the_registry_hears_of_a_tag_that_no_stand_in_has(monkeypatch):
         with pytest.raises(NoInstance):
             watched.pick(tag="leader")
         miss = "shop", with_tags(READ, ["leader"])
+        await until(lambda: miss in [lookup[:2] for lookup, _ in noted.pending])
+
+
+async def test_the_registry_hears_of_a_required_zone_without_a_stand_in(monkeypatch):
+    monkeypatch.setattr(misses, "BEFORE_READ_S", 0.0)
+    async with bed() as at:
+        await (await west_of(at, failover=["*"])).put(HOST, 1)
+        path, policy = "/services/shop/policy", {"balancing": {"zone": "require"}}
+        await at.api.request("PUT", path, body=policy, headers=by("ops"))
+        watched, noted = await at.client.watch("shop"), at.api.context.lookups
+        with pytest.raises(NoInstance):
+            watched.pick(zone="a")
+        miss = "shop", READ + UNMATCHED
         await until(lambda: miss in [lookup[:2] for lookup, _ in noted.pending])

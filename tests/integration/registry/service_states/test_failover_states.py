@@ -302,6 +302,11 @@ async def test_a_rolled_back_version_does_not_count_as_expected():
         ("/v1/health/service/shop?tag=leader", True),
         ("/v1/health/service/shop?tag=gpu", False),
         ("/services/shop?tag=eu,new", False),
+        ("/services/shop?version=v9", True),
+        ("/services/shop?metadata.role=primary", True),
+        ("/services/shop?zone=a", False),
+        ("/v1/health/service/shop?filter=Service.Port==1", True),
+        ("/v1/health/service/shop?filter=Service.Port==80", False),
         ("/services/shop?tag=leader&status=all", False),
     ],
 )
@@ -319,6 +324,25 @@ async def test_it_is_down_while_callers_ask_for_tags_that_the_west_lacks(
         assert await at.down() == ({"shop": "missed"} if is_missed else {})
         await at.start("shop")
         assert await judged(at) == ("healthy", [])
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "path",
+    ["/services/shop?version=v2", "/v1/health/service/shop?filter=new+in+Service.Tags"],
+)
+async def test_a_repeated_read_is_missed_once_the_west_loses_its_instance(path):
+    async with bed(protocols=[ConsulFrontend]) as at:
+        west = await linked(at, id="a", version="v2", tags=["new"])
+        await west.put("10.1.0.2")
+        await at.send("DELETE", f"/deregister/{await at.start('shop')}")
+        for number in range(9):
+            if number == 5:
+                await west.remove("a@west")
+            assert await at.down() == {}
+            await at.send("GET", path)
+            await at.report()
+        assert await at.down() == {"shop": "missed"}
 
 
 async def test_a_service_of_the_west_alone_is_missed_when_the_west_loses_it():
