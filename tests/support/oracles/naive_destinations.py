@@ -151,7 +151,8 @@ def may_be_down(world: World) -> bool:
     if shop.expected != 0:
         return fails or not listed(world, "shop")
     names = ("shop", *shop.policy.get("failover", ()))
-    return fails and any(listed(world, name) for name in names)
+    is_barred = any(_in(world.services[name], "forced_open") for name in names[1:])
+    return fails and (is_barred or any(listed(world, name) for name in names))
 
 
 def listed(world: World, name: str) -> list[Instance]:
