@@ -3,6 +3,7 @@
 from collections import Counter
 from collections.abc import Collection
 from heapq import nlargest
+from itertools import chain
 
 from registry.canaries.verdicts.comparisons import Comparisons
 from registry.canaries.verdicts.judging import ALONE_REASON, Judgement
@@ -172,10 +173,11 @@ class Versions:
 
 
 def _remote_instances(found: Destination | None) -> Counter[str]:
-    """Count by version the instances of other datacenters that get calls."""
+    """Count by version the instances of other datacenters while calls go there."""
     groups = {next(found.groups(s)) for s in found.split.in_use} if found else ()
-    called = (one.registration for group in groups for one in group.instances)
-    return Counter({r.service_id: r.version for r in called if r.datacenter}.values())
+    listed = found.view.listed if found and found.view else ()
+    every = (i.registration for i in chain(listed, *(g.instances for g in groups)))
+    return Counter({r.service_id: r.version for r in every if r.datacenter}.values())
 
 
 def _total(rounds: list[Counted]) -> VersionCounts:

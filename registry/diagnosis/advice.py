@@ -359,13 +359,14 @@ ADVICE = {
     " `--abort` only if the other versions have enough instances for all calls",
     "service_calls_fail": "`registry callers {service}` shows each caller's errors",
     "service_all_calls_fail": "read its log, and check its last deployment and what it"
-    " depends on: `registry callers {service}`. If it should never page: `registry"
-    " expect {service} 0`",
+    " depends on: `registry callers {service}`. If it has a healthy failover, drain"
+    " its instances to send the calls there. `registry expect {service} 0` ends this"
+    " page, but then the loss of all its instances pages nobody either",
     "service_calls_fail_there": "its failover takes the calls: mend the instances"
     " there, or start one here. To accept the outage: `registry dismiss {service}`",
     "service_failed_over": "bring an instance back here; the calls return by"
-    " themselves. If it need not run here: `registry expect {service} 0`; then only a"
-    " broken link or failing calls page for it",
+    " themselves. If it need not run here: `registry expect {service} 0`; then it"
+    " pages only if the link breaks, or if its calls fail or have no route there",
     "service_link_outdated": "bring an instance back here, or mend the link: `registry"
     " sync list` says what is wrong with it",
     "asked_for": "correct the name in these callers, or `registry dismiss {service}`",

@@ -24,6 +24,7 @@ from registry.wire.states import (
     ServiceProblem,
 )
 from registry.wire.times import Time, time_of
+from registry.wording.phrases import sent_to_failover
 
 _LINK = re.compile(r"https?://[^\s/]\S*", re.IGNORECASE)
 
@@ -109,11 +110,13 @@ class States:
     def _notes(self, name: str) -> list[str]:
         if there := datacenter_of(name):
             return [f"the datacenter {there} judges it; here it is never down"]
+        other = self._dependencies.policy_failover(name)
+        notes = [sent_to_failover(other)] if other else []
         service = self._catalog.instances.service(name)
         if service is None or (value := wrong_expectation(service)) is None:
-            return []
+            return notes
         rule = f"it must be a whole number from 0 to {MAX_EXPECTED}"
-        return [f"the metadata {EXPECT}={value[:40]!r} is ignored: {rule}"]
+        return [*notes, f"the metadata {EXPECT}={value[:40]!r} is ignored: {rule}"]
 
 
 def can_dismiss(verdict: ServiceVerdict) -> bool:

@@ -10,6 +10,8 @@ from functools import cache, partial
 from heapq import nlargest
 from itertools import islice
 
+from msgspec import UNSET
+
 from registry.callers.naming import Naming
 from registry.callers.protocols import PERIOD_MS, recent_in, without_stamps
 from registry.canaries.versions import Versions
@@ -30,6 +32,7 @@ from registry.diagnosis.advice import ADVICE, finding
 from registry.names.hidden_names import Sees, cause_for
 from registry.names.remote_names import datacenter_of
 from registry.replication.context import ReplicaContext
+from registry.service_states.reach import reach_of
 from registry.service_states.survey import down_of, together
 from registry.service_states.verdict import ServiceVerdict, problem_of, verdict_of
 from registry.service_states.wording import advice_of, text_of
@@ -113,10 +116,16 @@ class Dependencies:
             calls=await self._called_by(name),
             traffic=self._versions.traffic.of(name),
             health=verdict.health,
+            policy_failover=self.policy_failover(name) or UNSET,
             notes=tuple(
                 note for note in NOTES if has_dns or not note.startswith("DNS")
             ),
         )
+
+    def policy_failover(self, name: str) -> str:
+        """Return the other service that gets a name's ordinary calls; empty: none."""
+        other = reach_of(self._catalog, name).taken_by
+        return other if other != name and self._sees(other) else ""
 
     async def edges(self, limit: int) -> Edges:
         """Return who calls whom, without the clients that fetch everything."""
@@ -213,7 +222,12 @@ class Dependencies:
         failovers = self._catalog.failovers
         if (there := datacenter_of(name)) and there in failovers.datacenters():
             return 0  # Only that datacenter knows whether it has had such a service.
-        at_ms = max(map(self._seen_ms, self._of(name)), default=0)
+        callers = self._of(name)
+        if self.policy_failover(name):  # Only callers that ignore policies miss it.
+            callers = [
+                c for c in callers if any(recent_in(c.ways, c.key, self._now_ms))
+            ]
+        at_ms = max(map(self._seen_ms, callers), default=0)
         is_shown = at_ms > self._now_ms - UNKNOWN_FOR_MS and name != EVERYTHING
         return at_ms if is_shown else 0
 

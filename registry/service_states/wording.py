@@ -72,7 +72,8 @@ def text_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> str:
             return "no instance is healthy" if is_down else f"{some} unhealthy"
         case ProblemCode.MISSED:
             if there := verdict.failed_over_to:
-                return f"callers ask for a tag, version or zone that {there} lacks"
+                text = f"the filters of callers match no instance from {there}"
+                return f"{text}; the tag leader never fails over"
             return "callers keep asking for it, and get no instance"
         case ProblemCode.UNROUTED:
             assert problem.route is not None
@@ -92,7 +93,10 @@ def text_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> str:
             return "it holds elections, but has no leader"
         case ProblemCode.CALLS_FAIL:
             if is_down:
-                return "instances are listed, but nearly all reported calls fail"
+                is_here = reach_of(catalog, verdict.name).taken_by == verdict.name
+                if is_here and not verdict.failed_over_to:
+                    return "instances are listed, but nearly all reported calls fail"
+                return "its failover takes the calls, but nearly all of them fail there"
             share = verdict.calls.errors / verdict.calls.total
             return f"{100 * share:.0f} % of the reported calls fail"
         case ProblemCode.FAILED_OVER:

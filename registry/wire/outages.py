@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from typing import Literal
 
-from msgspec import Struct
+from msgspec import UNSET, Struct, UnsetType
 
 from registry.catalog.causes.cause_kinds import CauseKind
 from registry.catalog.outages.outage_kinds import Reason, ServiceState
@@ -90,7 +90,10 @@ class Called(Struct, omit_defaults=True):
 
 
 class ServiceCallers(Struct):
-    """A service's callers, and what it calls. `has_more`: a limit was reached."""
+    """A service's callers, and what it calls. `has_more`: a limit was reached.
+
+    `policy_failover` is the service to which its policy now sends its ordinary calls.
+    """
 
     service_name: str
     state: ServiceState
@@ -104,6 +107,7 @@ class ServiceCallers(Struct):
     traffic: Traffic | None
     health: HealthState
     notes: tuple[str, ...] = NOTES
+    policy_failover: str | UnsetType = UNSET
 
     @property
     def count(self) -> int:

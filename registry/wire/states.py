@@ -93,7 +93,8 @@ class ServiceHealth(Struct, omit_defaults=True):
 
     `summary` has the counts in words. `callers` are the first ten of a service with
     problems; if its calls fail, those with the most errors. `runbook_url` is the
-    `runbook` if that is a link by http or https. `notes` name what is ignored.
+    `runbook` if that is a link by http or https. `notes` name what is ignored, and
+    the failover of its policy while that takes the calls.
     `failed_over_to` is the datacenter whose instances it lists; `listed` counts none of
     these. `retired` of the `listed` instances do not count for `expected`, as their
     version is rolled back or retired.

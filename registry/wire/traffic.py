@@ -57,8 +57,8 @@ class VersionTraffic(Struct):
     `traffic` is that of the last minute. `calls`, `errors` and `p95_ms` are those
     behind the verdict: since its release began, or of the last ten minutes.
     `has_only_matched_calls`: its share is 0, but a route with a `match` leads to it.
-    `remote`: so many of its `instances` are in another datacenter, and get calls by a
-    failover. They never count as `listed`.
+    `remote`: so many of its `instances` are in the datacenter to which its calls fail
+    over. They never count as `listed`.
     """
 
     version: Essential[str]

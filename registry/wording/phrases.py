@@ -26,6 +26,12 @@ def age(age_ms: object) -> str | None:
     return f"{seconds} s ago"
 
 
+def sent_to_failover(service: str) -> str:
+    """Say which calls a policy's failover takes."""
+    calls = "the ordinary calls of picks, the library and xDS"
+    return f"its policy sends {calls} to {service}; lists and DNS do not follow it"
+
+
 def ago(at: object) -> str | None:
     """Return the age of a time in RFC 3339; None if it is no such time."""
     try:

@@ -25,6 +25,7 @@ from registry.commands.change.policy_lines import (
     undoable,
 )
 from registry.commands.failures import CommandFailed, WrongSetting
+from registry.commands.look.outages import callers_of
 from registry.commands.look.services import NOTHING_REGISTERED, is_known, similar_names
 from registry.commands.printing.output import (
     is_terminal,
@@ -468,6 +469,9 @@ def _warn_if_unknown(urls: list[str]) -> None:
 def _unknown(urls: list[str]) -> list[str]:
     """Return a sentence if the name may be mistyped."""
     if is_known(urls, _name()):
+        return []
+    known = callers_of(urls, _name())
+    if known.outage or known.state == "idle" or known.policy_failover:
         return []
     similar = similar_names(urls, _name())
     hint = f"; did you mean {similar}?" if similar else ""

@@ -237,12 +237,15 @@ def _count_lines(answer: Why, *, is_said: bool, has_outages: bool) -> Iterator[s
     if matched != "service" and (names := answer.names):
         what += f" ({plain(some_of(names, len(names)) if is_terminal() else names)})"
     out = sum(status_word(i.status, i.cause, i.breaker) == "cut off" for i in instances)
-    cut = f", {out} of them cut off by their breakers" if out else ""
+    more = f", {out} of them cut off by their breakers" if out else ""
+    down = (s for s in answer.states or () if s.health == HealthState.DOWN and s.listed)
+    if matched == "service" and any(down):
+        more += ", but the service is down"
     is_known = (is_said and matched == "service") or (
         not total and (is_said or has_outages)
     )
     if not (is_known and is_terminal()):
-        yield f"{what}: {counts.healthy} of {total} healthy{cut}"
+        yield f"{what}: {counts.healthy} of {total} healthy{more}"
     if instances and len(instances) != total:
         yield (
             f"only {len(instances)} are shown, those with problems first; ask for"
@@ -280,6 +283,7 @@ def _for_people(
             "panic": "cut_off" in problems,
             "unrouted": "unrouted" in problems,
             "failed_over": "failed_over" in problems,
+            "policy_failover": any(n in one.text for s in said for n in s.notes),
             "warned": True,  # ``merged_lines`` says those of all replicas.
             "machine": answer.matched != "host",
             "machine_draining": one.advice in held,

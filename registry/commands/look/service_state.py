@@ -21,6 +21,7 @@ from registry.wire.explanations import Found, Why
 from registry.wire.instances import HostWritten
 from registry.wire.outages import ServiceCallers
 from registry.wording.enumerations import in_words
+from registry.wording.phrases import sent_to_failover
 
 MAX_NAMED = 5
 
@@ -88,17 +89,21 @@ class Left:
     callers: Mapping[str, ServiceCallers] = field(default_factory=dict)
     # The datacenter of each service in ``kept`` that is failed over.
     failed_over: Mapping[str, str] = field(default_factory=dict)
+    # For services in ``lost``: the failover to which their policy sends the calls.
+    sent_to: Mapping[str, str] = field(default_factory=dict)
 
     def with_callers(self, urls: list[str]) -> "Left":
         """Add the callers of the first few services; stop when a request fails."""
-        callers = {}
+        callers, sent_to = {}, {}
         for name in [*(target.service for target in self.lost), *self.kept][:MAX_NAMED]:
             found = callers_of(urls, name)
             if not found.state:
                 break
             if found.count:
                 callers[name] = found
-        return replace(self, callers=callers)
+            if found.policy_failover and name not in self.kept:
+                sent_to[name] = found.policy_failover
+        return replace(self, callers=callers, sent_to=sent_to)
 
     def fields(self) -> dict[str, object]:
         """Return the fields for the JSON output."""
@@ -111,14 +116,17 @@ class Left:
 
     def warn(self, remedy: str) -> None:
         """Tell the user on stderr; ``remedy`` says what to do about a lost service."""
-        count = max(self.count, len(self.lost))
-        if count:
-            names = [plain(target.service) for target in self.lost[:MAX_NAMED]]
+        if count := max(self.count, len(self.lost)) - len(self.sent_to):
+            failing = [t.service for t in self.lost if t.service not in self.sent_to]
+            names = [plain(name) for name in failing[:MAX_NAMED]]
             if count > len(names):
                 names.append(f"{count - len(names)} more")
             have, them = ("has", "it") if count == 1 else ("have", "them")
             text = f"{have} no healthy instance now: calls to {them} fail"
             say(f"registry: {in_words(names)} {text}. {remedy}", err=True)
+        for name, other in self.sent_to.items():
+            text = f"{name} has no healthy instance now: {sent_to_failover(other)}"
+            say(f"registry: {plain(text)}", err=True)
         for name, there in self.failed_over.items():
             text = f"{name} lists no instance here now, and is failed over to {there}"
             say(f"registry: {plain(text)}", err=True)
@@ -126,6 +134,8 @@ class Left:
             fate = "use its other instances" if name in self.kept else "get no instance"
             if name in self.failed_over:
                 fate = "use the instances there"
+            elif name in self.sent_to:
+                fate = "depend on that failover"
             who = caller_names(found.callers, found.count)
             say(f"registry: callers of {name} now {fate}: {who}", err=True)
         if self.unknown:

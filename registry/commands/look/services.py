@@ -42,7 +42,7 @@ from registry.wire.explanations import History, Transition, Why
 from registry.wire.instances import Instance, Registrations, Service
 from registry.wire.outages import ServiceCallers
 from registry.wire.states import HealthState
-from registry.wording.phrases import ago, state_text
+from registry.wording.phrases import ago, sent_to_failover, state_text
 
 INSTANCE_COLUMNS = (
     "service_id", "address", "status", "zone", "weight", *PLAIN_NAMES, "tags",
@@ -142,6 +142,8 @@ def services(
         say_state(state)
     else:
         say_problem(outage_lines(known))
+        if known.policy_failover:
+            note(f"{name}: {sent_to_failover(known.policy_failover)}")
     if instances and is_terminal():
         rows = [_instance_row(one, wide=wide) for one in instances]
         print_rows(rows, optional=OPTIONAL_COLUMNS, wide=wide)
@@ -226,7 +228,7 @@ def _explain_missing(
         )
     elif listed:
         return
-    elif known.outage or known.state == "idle":
+    elif known.outage or known.state == "idle" or known.policy_failover:
         say(f"{name}: no instance is left; see `registry history {name}`")
     else:
         meant = similar_names(urls, name) or known.nearest

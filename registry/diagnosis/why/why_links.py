@@ -23,13 +23,15 @@ from registry.names.remote_names import (
     plain_name,
     remote_name,
 )
-from registry.selection.destinations import taker
+from registry.routing.picks.explain import LEADER_STAYS, why_unused
+from registry.selection.destinations import Destination, stays_local, taker
 from registry.selection.lookups import callee_in, destinations_in
 from registry.syncs.coordinator import age_s, state_of
 from registry.wire.explanations import LinkState
 from registry.wire.findings import Finding
 from registry.wire.times import time_of
 from registry.wording.enumerations import listed
+from registry.wording.phrases import sent_to_failover
 
 # How many links, remote twins, services and patterns one answer names.
 MAX_NAMED = 5
@@ -71,22 +73,34 @@ def of_service(catalog: Catalog, name: str, sees: Sees) -> Iterator[Finding]:
         yield Finding("failed_over", f"{text}: it lists no instance of its own")
         yield from stand_in_findings(catalog, name, sees)
     elif own is None or not own.lists_any:
-        found = taker(destinations_in(catalog, callee_in(catalog, name)))
+        tried = list(destinations_in(catalog, callee_in(catalog, name)))
+        found = taker(tried)
         if found is not None and found.name != name and sees(found.name):
-            text = f"{name}: the failover of its policy sends calls to {found.name}"
-            yield Finding("policy_failover", text)
+            yield Finding("policy_failover", f"{name}: {sent_to_failover(found.name)}")
             return
         for there in links_of(catalog, name):
-            yield _not_failed_over(catalog, name, there, sees)
+            yield _not_failed_over(
+                catalog, {d.name: d for d in tried}, name, there, sees
+            )
 
 
-def _not_failed_over(catalog: Catalog, name: str, there: str, sees: Sees) -> Finding:
+def _not_failed_over(
+    catalog: Catalog, tried: dict[str, Destination], name: str, there: str, sees: Sees
+) -> Finding:
     remote = remote_name(name, there)
     start = f"{name} does not fail over to {there}"
     names = {"service": shlex.quote(name), "remote": shlex.quote(remote)}
+    if stays_local(tried[name]):
+        text = f"{start}: its policy asks for the leader, and {LEADER_STAYS}"
+        return Finding("no_failover", text)
     if (source := catalog.instances.service(remote)) is None:
         return _not_copied(catalog, start, there)
     if not _may_fail_over(catalog, name, there):
+        if remote in tried:
+            text = (
+                f"{start}: its policy names {remote}, but {why_unused(tried[remote])}"
+            )
+            return Finding("no_failover", text)
         has = f"{remote} has {source.healthy} of {len(source.shown)} instances healthy"
         text = f"{start}: {has}, but the link has no failover for it"
         return finding("no_failover", text, **names)

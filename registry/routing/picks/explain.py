@@ -11,10 +11,20 @@ from registry.catalog.records import key_of
 from registry.model import Status
 from registry.routing.picks.request import Candidacy
 from registry.selection.choosing import Choice
-from registry.selection.destinations import FILTER, REMOTE, SUBSET, ZONE, Destination
+from registry.selection.destinations import (
+    FILTER,
+    REMOTE,
+    SHARED_ADDRESS,
+    SUBSET,
+    ZONE,
+    Destination,
+)
 from registry.selection.pools import address_of
 
 MAX_EXPLAINED = 1_000
+# A failed pick looks for reasons among so many instances of each failover.
+MAX_SAMPLED = 50
+LEADER_STAYS = "calls for the leader stay in this datacenter"
 # The reasons that only a pick has.
 EXCLUDED, SKIPPED = "excluded", "skipped"
 # For people, the reasons that do not explain themselves behind a number of instances.
@@ -23,6 +33,7 @@ IN_WORDS = {
     FILTER: "without what the request asks for (tag, version, metadata)",
     ZONE: "in another zone",
     REMOTE: "in another datacenter, which has a leader of its own",
+    SHARED_ADDRESS: "at an address that was in use in this datacenter",
     "open": "cut off by their breakers",
     "half_open": "on trial after failed calls",
     "forced_open": "cut off by an operator",
@@ -73,3 +84,15 @@ def reasons(first: Destination, excluded: Collection[str]) -> dict[str, int]:
             reason = EXCLUDED
         counts[reason or EXCLUDED] += 1
     return dict(counts)
+
+
+def why_unused(failover: Destination | None) -> str:
+    """Say why a service of the policy's failover has not taken a call."""
+    if failover is None or not (some := failover.instances_for(0)[:MAX_SAMPLED]):
+        return "it has no instance"
+    found = {failover.reason(i, failover.split.substitutes) or EXCLUDED for i in some}
+    if REMOTE in found:
+        return LEADER_STAYS
+    return "its instances are " + ", or ".join(
+        IN_WORDS.get(r, r) for r in sorted(found)
+    )

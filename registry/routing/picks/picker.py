@@ -28,7 +28,7 @@ from registry.model import Instance, ServiceName
 from registry.names.addresses import canonical_host, split_host_port
 from registry.names.remote_names import plain_name
 from registry.replication.context import ReplicaContext
-from registry.routing.picks.explain import IN_WORDS, candidacies, reasons
+from registry.routing.picks.explain import IN_WORDS, candidacies, reasons, why_unused
 from registry.routing.picks.leases import PickLease, PickLeases, epoch_of
 from registry.routing.picks.pools import Pools
 from registry.routing.picks.request import Picked, PickRequest
@@ -181,6 +181,7 @@ class Picker:
 
         service, vacated = own, self._catalog.vacated(own.name)
         own.count()
+        tried: dict[str, Destination] = {}
         for destination in destinations_after(first, own.callee, call, find, vacated):
             if service.is_stale:  # Its present instances might have taken the call.
                 return self._choose(replace(wanted, is_fresh=True))
@@ -188,7 +189,12 @@ class Picker:
             if choice := self._choose_at(service, destination, wanted, now_s):
                 return choice
             service.count()
-        raise self._no_instance(wanted, first)
+            tried[destination.name] = destination
+        of_failovers = "".join(
+            f"; its failover {name} cannot take the call: {why_unused(tried.get(name))}"
+            for name in own.policy.failover
+        )
+        raise self._no_instance(wanted, first, of_failovers)
 
     def _choose_at(
         self, service: ServicePools, at: Destination, wanted: PickRequest, now_s: float
@@ -256,10 +262,12 @@ class Picker:
             service, at, share, pool, pool, policy, instance, weight, False, lease
         )
 
-    def _no_instance(self, wanted: PickRequest, first: Destination | None) -> Exception:
+    def _no_instance(
+        self, wanted: PickRequest, first: Destination | None, more: str = ""
+    ) -> Exception:
         if first is None or first.view is None:
             self._observer.observe_no_instance(UnknownService.code)
-            return UnknownService(f"no instance of {wanted.name} is registered")
+            return UnknownService(f"no instance of {wanted.name} is registered{more}")
         self._observer.observe_no_instance(NoAvailableInstance.code)
         counts = reasons(first, self._addresses(first.name, wanted.exclude))
         listed = ", ".join(
@@ -267,7 +275,7 @@ class Picker:
             for reason, count in counts.items()
         )
         return NoAvailableInstance(
-            f"none of the instances of {wanted.name} can be picked: {listed}",
+            f"none of the instances of {wanted.name} can be picked: {listed}{more}",
             reasons=counts,
         )
 

@@ -38,7 +38,9 @@ KEPT_FOR_S, MAX_KEPT_S = 0.000_1, 30.0
 MAX_KEPT = 100
 
 _NOTHING_TO_DISMISS = {
-    HealthState.DOWN: "lists an instance: mend its policy or its failing calls instead",
+    HealthState.DOWN: "still has instances, and only their loss can be dismissed. It is"
+    " down until its calls succeed again: mend it or its policy, or drain it."
+    " `registry why` says more",
     HealthState.DEGRADED: "is not down, and has lost no instance: `registry why` says"
     " what to do about its problems",
     HealthState.HEALTHY: "is not down: it lists an instance",

@@ -179,6 +179,65 @@ async def test_the_versions_of_another_service_are_not_shown():
         assert (await at.get("/services/cafe/traffic"))["versions"] == []
         assert "to vault" in (await findings(at, "cafe"))["policy_failover"]
         assert "policy_failover" not in await findings(at, "cafe", **by("guest"))
+        assert (await at.state("cafe", **by("guest")))["notes"] == []
+
+
+@pytest.mark.parametrize(
+    ("tags", "reason"),
+    [(["leader"], "leader stay in this"), ([], "was in use in this")],
+)
+async def test_why_and_a_failed_pick_say_why_the_failover_takes_no_call(tags, reason):
+    async with bed() as at:
+        await (await Link(at.api).report()).put("10.0.0.1", tags=tags)
+        routes = [{"subset": {"tags": tags}}] * len(tags)
+        await at.send("PUT", POLICY, {"routes": routes, "failover": ["shop@west"]})
+        await at.crash("shop")
+        why, pick = (
+            str(await at.get("/why?q=shop")),
+            await at.send("GET", "/route/shop"),
+        )
+
+    assert reason in why
+    assert "call it as" not in why
+    assert pick.status == 404
+    assert "its failover shop@west cannot" in pick.json["detail"]
+    assert reason in pick.json["detail"]
+
+
+@pytest.mark.slow
+async def test_commands_say_that_the_policys_failover_takes_the_calls(tmp_path):
+    (file := tmp_path / "policy.json").write_text("{}")
+    async with failed_over("policy") as at:
+        preview = await command(at, f"policy shop set {file} --dry-run")
+        listed = await command(at, "services shop")
+        drained = await command(at, f"drain {await at.start('shop')}")
+        of_host = await command(at, "drain --host 10.0.0.1")
+        (note,) = (await at.state("shop"))["notes"]
+
+    assert "ordinary calls of picks, the library and xDS to shop@west" in note
+    assert all(note in one.stderr for one in (listed, drained, of_host))
+    assert "calls to it fail" not in drained.stderr + of_host.stderr
+    assert preview.exit_code == 0
+    assert "nothing is registered" not in preview.output
+
+
+async def test_a_name_that_its_failover_serves_is_no_typo():
+    async with bed() as at:
+        await (await Link(at.api).report()).put("10.1.0.1")
+        await at.look_up("shop", "web")
+        assert (await at.get("/outages"))["unknown_count"] == 1
+
+        await at.send("PUT", POLICY, {"failover": ["shop@west"]})
+        assert (await at.get("/outages"))["unknown_count"] == 0
+
+
+@each_failover
+async def test_the_table_counts_remote_instances_that_get_no_calls(kind):
+    async with failed_over(kind) as at:
+        await at.west.put("10.1.0.5", version="v0", held_back=True)
+        await at.send("POST", f"{CANARY}/abort")
+
+        assert await by_version(at, "remote") == {"v0": 1, "v1": 3, "v3": 1}
 
 
 async def test_route_has_words_for_the_remote_instances_that_it_leaves_out():
