@@ -176,7 +176,9 @@ async def test_of_many_versions_the_canary_is_never_dropped():
     assert ("v2" in world.a.rates(), len(world.a.rates())) == (True, 16)
     assert world.a.counter.counters()[OF_VERSIONS] == 10 * (MAX_SHOWN + 20 - 15)
     none = await world.a.instances(limit=0)
-    answer = world.a.versions.of("shop", instances=none, callers=([], 0), etag="")
+    answer = world.a.versions.of(
+        "shop", instances=none, callers=([], 0), etag="", matched=()
+    )
     assert (answer.versions[-1].version, answer.versions_left_out) == ("v2", 21)
 
 
