@@ -29,10 +29,10 @@ from registry.catalog.outages.callers import (
 from registry.catalog.outages.outage_kinds import ServiceState
 from registry.catalog.outages.outages import Outage
 from registry.diagnosis.advice import ADVICE, finding
+from registry.discovery.reach import reach_of
 from registry.names.hidden_names import Sees, cause_for
 from registry.names.remote_names import datacenter_of
 from registry.replication.context import ReplicaContext
-from registry.service_states.reach import reach_of
 from registry.service_states.survey import down_of, together
 from registry.service_states.verdict import ServiceVerdict, problem_of, verdict_of
 from registry.service_states.wording import advice_of, text_of

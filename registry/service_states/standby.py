@@ -4,9 +4,9 @@ from registry.catalog.outages.caller_handlers import outage_of
 from registry.catalog.outages.outage_kinds import ServiceState
 from registry.catalog.syncs.syncs import GONE_S
 from registry.catalog.views import Catalog
+from registry.discovery.reach import would_reach
 from registry.names.prefix_patterns import matches
 from registry.names.remote_names import datacenter_of, link_name, plain_name
-from registry.service_states.reach import would_reach
 from registry.syncs.coordinator import silence_s
 
 # Callers depend on a service if one of them has asked for it within this time.

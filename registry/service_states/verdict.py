@@ -30,10 +30,10 @@ from registry.catalog.outages.setbacks import began_ms
 from registry.catalog.policies.policy import Route
 from registry.catalog.records import Service, is_forced_open
 from registry.catalog.views import Catalog
+from registry.discovery.reach import Gap, is_replaced, reach_of
 from registry.model import Instance, LockEnd, ServiceName, Status
 from registry.names.addresses import host_port
 from registry.names.remote_names import is_remote
-from registry.service_states.reach import Gap, reach_of
 from registry.service_states.standby import (
     has_standby,
     is_called,
@@ -436,6 +436,8 @@ class _Judge:
             yield Problem(ProblemCode.TOO_FEW)
 
     def _of_calls(self) -> Iterator[Problem]:
+        if self._cut_off and is_replaced(self._catalog, self._name):
+            return
         if self._calls.errors >= max(MIN_ERRORS, FAILING_SHARE * self._calls.total):
             yield Problem(ProblemCode.CALLS_FAIL)
 

@@ -7,8 +7,8 @@ from registry.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.catalog.policies.policy import Route, Subset
 from registry.catalog.views import Catalog
 from registry.diagnosis.advice import ADVICE
+from registry.discovery.reach import reach_of
 from registry.selection.subsets import subsets_of
-from registry.service_states.reach import reach_of
 from registry.service_states.verdict import Problem, ServiceVerdict
 from registry.wire.states import HealthState, ProblemCode
 from registry.wording.phrases import age
@@ -82,9 +82,10 @@ def text_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> str:
             if verdict.tally.cut_off:
                 return f"{some} cut off by a breaker"
             text = "breakers have opened for all instances"
-            if reach_of(catalog, verdict.name).taken_by in ("", verdict.name):
+            taker = reach_of(catalog, verdict.name).taken_by
+            if taker in ("", verdict.name):
                 return f"{text}, so all stay in use"
-            return f"{text}, so callers that follow policies fail over"
+            return f"{text}, so callers that follow policies use {taker}"
         case ProblemCode.TOO_FEW:
             text = "fewer instances are listed than expected"
             note = "; rolled-back and retired versions do not count"

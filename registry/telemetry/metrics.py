@@ -21,6 +21,7 @@ from prometheus_client.registry import Collector
 
 from registry.budgets.pacer import Lane
 from registry.catalog.views import Catalog
+from registry.discovery.reach import is_replaced
 from registry.ports import ClusterView, MemberView
 from registry.replication.readiness import is_new_cluster
 from registry.telemetry import logs
@@ -32,6 +33,8 @@ CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 
 # Peers send something at least once a second.
 PEER_SILENT_S = 5.0
+# A scrape cannot pause, so it follows the failovers of only so many services in panic.
+MAX_EXCUSED_PANICS = 100
 
 Source = Callable[[], Mapping[str, float]]
 Families = Callable[[], Mapping[str, Mapping[str, float]]]
@@ -182,7 +185,9 @@ def _with_errors(requests: Counts) -> Counts:
 
 def _panicking(catalog: Catalog) -> int:
     names = {key[0] for key in catalog.breakers}
-    return sum(map(catalog.is_panic, names))
+    found = list(filter(catalog.is_panic, names))
+    excused = sum(is_replaced(catalog, name) for name in found[:MAX_EXCUSED_PANICS])
+    return len(found) - excused
 
 
 def _number(name: str, value: float) -> Metric:

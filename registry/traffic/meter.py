@@ -19,6 +19,7 @@ from registry.catalog.commands import CallCounts, DependencyKey, NoteTraffic
 from registry.catalog.limits import MAX_DEPENDENCIES
 from registry.catalog.machine import Listener
 from registry.catalog.outages.outage_kinds import ServiceState
+from registry.discovery.reach import is_replaced
 from registry.errors import RegistryError
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import encode
@@ -175,9 +176,9 @@ class TrafficMeter(Listener):
             name = counts.key[0]
             if not counts.errors and name not in failing.streaks:
                 continue
-            if catalog.counts(name)[1]:
+            if catalog.counts(name)[1] and not is_replaced(catalog, name):
                 failing.add(command.at_ms, counts, self._heard[name].values())
-            else:  # These errors must not count against its next instance.
+            else:  # These errors must not count against the service once it is back.
                 failing.streaks.pop(name, None)
 
     def _drop_oldest(self, rounds: list[Counted]) -> None:

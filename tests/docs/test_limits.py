@@ -23,6 +23,7 @@ from registry.copying.sync.docker.sharing import MAX_OWNERS
 from registry.copying.sync.kubernetes.lives import MAX_LOSSES
 from registry.copying.sync.kubernetes.pods import LABELS_S
 from registry.diagnosis import client_troubles, refusals
+from registry.discovery import reach
 from registry.discovery.watch import MAX_REMEMBERED
 from registry.errors import CatalogFull, RegistryError, TooManyRequests, TooManyWatchers
 from registry.health import scheduler
@@ -118,7 +119,6 @@ from registry.routing.outcomes import attribution, pending
 from registry.routing.picks import leases
 from registry.routing.picks.leases import ENDED_KEPT
 from registry.routing.policies import preview, rules
-from registry.service_states import reach
 from registry.service_states.charts import last_hour, marks
 from registry.service_states.series import MAX_DOWN, MAX_VERSIONS
 from registry.syncs.coordinator import MAX_RIGHTS_BYTES, MAX_WITH_METRICS

@@ -6,6 +6,11 @@
 No call waits for the registry, so the permit is fetched ahead. The replica limits the
 trial calls of all clients together. It forgets a permit that is not reported, so a
 client that has no use for its permit does nothing.
+
+A permit would expire before a *quiet* client's next call. So that client expects the
+same gap again, and asks just before its end. It does so only if the half-open instances
+have not changed for several gaps. So busy clients get the permits first, and few of a
+quiet client's calls are trial calls that fail.
 """
 
 import asyncio
@@ -37,8 +42,9 @@ REQUEST_EACH_S = 0.25
 NO_PERMIT_PAUSE_S = 2.0
 # The pause if the replica is too old for permits, or the token may not report.
 REFUSED_PAUSE_S = 60.0
-# A client that calls less often would hold permits that others could use.
-LONGEST_GAP_S = 3.0
+# A client is quiet after a longer gap between two calls. It waits for so many gaps,
+# and then asks this long before each expected call.
+QUIET_GAP_S, QUIET_WAIT_GAPS, AHEAD_S = 3.0, 4, 1.5
 # The part of a permit's lease in which its call may begin.
 USABLE_PART = 2 / 3
 # The half-open instances that one call looks at. The replica takes no more at once.
@@ -102,6 +108,8 @@ class Trials:
         self._lock = threading.RLock()
         self._services: WeakKeyDictionary[View, _Service] = WeakKeyDictionary()
         self._wanted: dict[View, list[Instance]] = {}
+        # What will be wanted for the next call of a quiet client, and when.
+        self._planned: dict[View, tuple[float, list[Instance]]] = {}
         self._ended: deque[_Ended] = deque(maxlen=MAX_UNREPORTED)
         self._wake = asyncio.Event()
         self._loop: asyncio.AbstractEventLoop | None = None
@@ -131,23 +139,40 @@ class Trials:
         now_s, half_open = self._clock(), view.half_open
         with self._lock:
             service = self._services.setdefault(view, _Service())
+            gap_s, waited_s = now_s - view.called_s, now_s - view.half_open_s
+            is_quiet = gap_s > QUIET_GAP_S
+            if is_quiet and waited_s >= QUIET_WAIT_GAPS * gap_s:
+                self._want(view, is_suitable, now_s + gap_s - AHEAD_S, is_planned=True)
             permit, service.permit = service.permit, None
             if permit and now_s < permit.until_s and permit.instance in half_open:
                 if is_suitable(permit.instance):
                     service.busy.add(key_of(permit.instance))
                     return permit
                 service.permit = permit
-                return None
-            if now_s < service.asks_from_s or now_s > view.called_s + LONGEST_GAP_S:
-                return None
-            if len(half_open) > MAX_CANDIDATES:
-                half_open = tuple(_random.sample(half_open, MAX_CANDIDATES))
-            idle = (one for one in half_open if key_of(one) not in service.busy)
-            if suitable := list(filter(is_suitable, idle)):
-                service.asks_from_s = math.inf
-                self._wanted[view] = suitable
-                self._wake_task()
+            elif not is_quiet:
+                self._want(view, is_suitable, now_s, is_planned=False)
         return None
+
+    def _want(
+        self,
+        view: View,
+        is_suitable: Callable[[Instance], bool],
+        at_s: float,
+        *,
+        is_planned: bool,
+    ) -> None:
+        service, half_open = self._services[view], view.half_open
+        if at_s < service.asks_from_s:
+            return
+        if len(half_open) > MAX_CANDIDATES:
+            half_open = tuple(_random.sample(half_open, MAX_CANDIDATES))
+        idle = (one for one in half_open if key_of(one) not in service.busy)
+        if suitable := list(filter(is_suitable, idle)):
+            if is_planned:
+                self._planned[view] = at_s, suitable
+            else:
+                service.asks_from_s, self._wanted[view] = math.inf, suitable
+            self._wake_task()
 
     def ended(
         self, view: View, permit: Permit, outcome: str, took_s: float, *, is_slow: bool
@@ -180,7 +205,7 @@ class Trials:
         while True:
             await self._wake.wait()
             self._wake.clear()
-            while self._ended or self._wanted:
+            while self._ended or self._wanted or self._planned:
                 try:
                     await self.send_next()
                 except RegistryError as error:
@@ -192,6 +217,12 @@ class Trials:
 
     async def send_next(self) -> None:
         """Send the next request, if one is due. Raises Refused or Unavailable."""
+        with self._lock:
+            for view, (at_s, instances) in list(self._planned.items()):
+                if at_s <= self._clock():
+                    del self._planned[view]
+                    # An earlier permit would expire before the call.
+                    self._services[view].permit, self._wanted[view] = None, instances
         if self._ended:
             view, permit, outcome, _ = self._ended.popleft()
             await self._report(view, permit, outcome)

@@ -15,6 +15,7 @@ replace the events, and a stream is tried again after pauses that grow.
 import asyncio
 import logging
 import random
+import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 from urllib.parse import urlencode
@@ -416,6 +417,8 @@ class Feed:
                 instances = listed_in(entries)
                 half_open = self._mirror.half_open(name)
                 for view in tuple(views):
+                    if len(half_open) != len(view.half_open):
+                        view.half_open_s = time.monotonic()
                     view.half_open = half_open
                     view.update(instances, routing, entries)
 

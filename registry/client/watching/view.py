@@ -184,8 +184,9 @@ class View:
         # The policy's retries, unless they are the defaults.
         self.retry: Retry | None = None
         self.retry_budget = RetryBudget()
-        # The healthy instances that wait for trial calls.
+        # The healthy instances that wait for trial calls; when their number changed.
         self.half_open: tuple[Instance, ...] = ()
+        self.half_open_s = 0.0
         # When the last call to the service began.
         self.called_s = -math.inf
         # Only where the loop may stand still: when to read the list again before use.

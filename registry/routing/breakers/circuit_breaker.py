@@ -179,12 +179,19 @@ class CircuitBreaker:
             return self._check_passed_s
         return self._end_s
 
-    def next_step(self, now_s: float, random: Callable[[], float]) -> Step | None:
-        """Return the transition to propose now. ``random``: uniform in [0, 1)."""
+    def next_step(
+        self, now_s: float, random: Callable[[], float], *, needs_trial: bool = False
+    ) -> Step | None:
+        """Return the transition to propose now. ``random``: uniform in [0, 1).
+
+        ``needs_trial``: unused rounds lead to another round, and do not close it.
+        """
         found = self._event(now_s)
         if found is None:
             return None
         event, cause = found
+        if event is Event.UNUSED and needs_trial:
+            event, cause = Event.OVER, BreakerCause.UNTRIED.value
         before, after = self.state, AFTER[self.state, event]
         record, settings = self._record, self._settings
         ejections = 0 if record is None else record.ejections

@@ -22,6 +22,7 @@ from itertools import islice
 import msgspec
 import structlog
 
+from registry.budgets.cache import Cache
 from registry.budgets.pacer import SLICE
 from registry.catalog.commands import Heard, Key, Outcomes, SetBreaker
 from registry.catalog.machine import Listener
@@ -54,6 +55,8 @@ IN_FLIGHT = 256
 # Closed breakers to keep counts for, at 1 to 7 kB. Beyond it, the counts of the
 # instance that was reported longest ago are dropped.
 MAX_CLOSED = 100_000
+# Services for which the leader remembers when a breaker last opened.
+MAX_OPENED = 10_000
 
 # The pause after a proposal that failed or has an unknown outcome.
 RETRY_S = 1.0
@@ -239,6 +242,7 @@ class _Leadership:
         self._transitions: WorkQueue[Key, Judged] = WorkQueue()
         self._wake = asyncio.Event()
         self._deals_from_s = self._clock.now_s() + FIRST_DEAL_S
+        self._opened_s: Cache[str, float] = Cache(MAX_OPENED, unit_bytes=0)
 
     def __len__(self) -> int:
         return len(self._instances)
@@ -318,6 +322,8 @@ class _Leadership:
         if not is_same:
             breaker.change_settings(settings)
         if breaker.follow(record, self._clock.now_s()) or not is_same:
+            if breaker.state is BreakerState.OPEN:
+                self._opened_s.put(key[0], self._clock.now_s(), 1)
             judged.resume()
             self._put(judged)
             self._ready[key] = None
@@ -435,12 +441,29 @@ class _Leadership:
             return None
         return instance.registration.generation, instance.epoch
 
+    def _needs_trial(self, judged: Judged, now_s: float) -> bool:
+        """True if closing an untried breaker would end a failover too early.
+
+        That would send all calls to an instance that may still fail. So quiet callers
+        get ``open_max_ms`` for their next trial call, to any instance of the service.
+        """
+        name, catalog = judged.key[0], self._catalog
+        opened_s = self._opened_s.get(name, self._deals_from_s)
+        if now_s >= opened_s + judged.breaker.settings.open_max_ms / 1_000:
+            return False
+        # Not ``is_replaced``, which would read all instances after each transition.
+        others = catalog.policies.in_force(name).failover
+        if catalog.is_panic(name) and any(catalog.counts(one)[1] for one in others):
+            return True
+        return catalog.failovers.get(name) is not None
+
     async def _propose(self, judged: Judged) -> None:
         try:
             # Decided only now: while it waited in the queue, calls may have passed, or
             # the policy may have changed.
-            now_s = self._clock.now_s()
-            step = judged.breaker.next_step(now_s, self._context.random)
+            now_s, random = self._clock.now_s(), self._context.random
+            needs_trial = self._needs_trial(judged, now_s)
+            step = judged.breaker.next_step(now_s, random, needs_trial=needs_trial)
             command = None if step is None else self._command(judged, step)
             if step is not None and command is not None:
                 await self._propose_once(judged, step, command)

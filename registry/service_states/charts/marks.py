@@ -12,9 +12,9 @@ from registry.catalog.machine import Listener
 from registry.catalog.policies.policy_history import PolicyChange, ReleasePhase
 from registry.catalog.records import POSITION_BITS
 from registry.catalog.views import Catalog
+from registry.discovery.reach import policy_matters
 from registry.model import ServiceName
 from registry.names.remote_names import plain_name
-from registry.service_states.reach import policy_matters
 from registry.service_states.verdict import Problem, problem_of, verdict_of
 from registry.traffic.splits import split_of
 from registry.wire.states import HealthState, ProblemCode

@@ -74,3 +74,18 @@ async def test_calls_go_west_and_come_back(url, kind, caller):
             while len(ports) < 20 or set(ports[-20:]) != wanted:
                 ports.append(await caller(client, name, broken))
                 await asyncio.sleep(0.01)
+
+
+@pytest.mark.before_release
+async def test_a_quiet_caller_stays_west_until_its_trial_call(url):
+    set_up(url, "quiet", "link")
+
+    async with AsyncRegistry(url) as client:
+        while await call(client, "quiet", {1, 2}) != 3:
+            await asyncio.sleep(0.01)
+        while True:
+            await asyncio.sleep(3.1)
+            with client.calls.made(client.calls.known("quiet")) as made:
+                if made.instance.port != 3:
+                    break
+    assert made.is_trial

@@ -106,8 +106,14 @@ async def test_a_policy_that_replaces_cut_off_instances_needs_its_link():
         metrics = (await at.send("GET", "/metrics")).body.decode()
         assert 'registry_link_services_needed{sync="@west"} 1' in metrics
         (problem,) = (await at.state("shop"))["problems"]
-        assert problem["text"].endswith("so callers that follow policies fail over")
+        assert problem["text"].endswith("so callers that follow policies use shop@west")
         await fail_for_a_minute(at)
-        assert await judged(at) == "degraded cut_off calls_fail"
+        assert await judged(at) == "degraded cut_off"
+        assert "registry_panic 0" in metrics
         await fail_for_a_minute(at, "shop@west")
         assert await judged(at) == "down calls_fail cut_off"
+
+        await at.send("PUT", "/services/shop/policy", policy | {"failover": ["none"]})
+        assert b"registry_panic 1" in (await at.send("GET", "/metrics")).body
+        # The failed trial calls are no outage when the calls come back.
+        assert await judged(at) == "degraded cut_off calls_fail"

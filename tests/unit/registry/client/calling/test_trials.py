@@ -91,6 +91,30 @@ async def test_other_calls_ask_for_no_permit(policy: Policy, choice: Any) -> Non
     assert client.sent == []
 
 
+@pytest.mark.parametrize("burst", [1, 3])
+@pytest.mark.parametrize("gap_s", [4, 5, 30])
+async def test_a_quiet_client_lets_others_go_first_and_then_asks_just_in_time(
+    gap_s: int, burst: int
+) -> None:
+    client, ports = Client(), []
+    for _ in range(7):
+        began_s = client.now_s
+        for _ in range(gap_s):
+            await client.trials.send_next()
+            client.now_s += 1
+        client.now_s = began_s
+        ports.append(client.call(gap_s=gap_s))
+        for _ in range(burst - 1):
+            client.call()
+    assert ports == [1, 1, 1, 1, 2, 2, 2]
+
+    client.sent.clear()
+    for _ in range(100):
+        client.now_s += 1
+        await client.trials.send_next()
+    assert client.sent.count(ASK) <= 2
+
+
 async def test_a_permit_waits_for_a_suitable_call_but_not_for_long() -> None:
     client = Client()
     await client.ports(1)

@@ -11,8 +11,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from bench.fakes.consensus import LEADING
-from registry.catalog.commands import Counts
-from registry.catalog.policies.policy import BreakerMode, BreakerSettings
+from registry.catalog.commands import Counts, SetPolicy
+from registry.catalog.policies.policy import BreakerMode, BreakerSettings, Policy
 from registry.errors import NoLeader
 from registry.model import Breaker, BreakerState
 from registry.ports import MemberView
@@ -85,6 +85,27 @@ async def test_it_closes_when_its_trial_calls_pass() -> None:
         ("open", "half_open"),
         ("half_open", "closed"),
     ]
+
+
+@pytest.mark.parametrize(("other", "state"), [("spare", HALF_OPEN), ("none", CLOSED)])
+@virtually
+async def test_during_a_failover_it_waits_longer_for_a_trial_call(
+    other: str, state: BreakerState
+) -> None:
+    world = World()
+    world.register(1, 2)
+    world.register(3, name="spare")
+    settings = BreakerSettings(max_ejection_pct=100, min_healthy=0)
+    policy = Policy(breaker=settings, failover=(other,))
+    world.apply(SetPolicy(name=key_of()[0], policy=policy, at_ms=0))
+    async with world.leading():
+        await world.tell_of([key_of(1), key_of(2)])
+        await asyncio.sleep(200)
+        await world.tell(ONE_MORE, 2)
+        await asyncio.sleep(290)
+        assert (world.state(1), world.state(2)) == (state, state)
+        await asyncio.sleep(25)
+        assert (world.state(1), world.state(2)) == (CLOSED, CLOSED)
 
 
 @virtually

@@ -80,6 +80,16 @@ def reach_of(catalog: Catalog, name: str) -> Reach:
     return found[1]
 
 
+def is_replaced(catalog: Catalog, name: str) -> bool:
+    """True if all its instances are cut off, and its policy's failover gets the calls.
+
+    Callers that follow policies then make only trial calls to the service.
+    """
+    if not catalog.is_panic(name) or not catalog.policies.in_force(name).failover:
+        return False
+    return reach_of(catalog, name).taken_by not in ("", name)
+
+
 def would_reach(catalog: Catalog, name: str, source: str) -> bool:
     """True if ordinary calls would reach a remote service's instances as stand-ins."""
     ours = callee_in(catalog, name)
