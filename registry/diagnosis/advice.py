@@ -344,6 +344,8 @@ ADVICE = {
     " after three minutes, or with `registry dismiss {service}`",
     "service_lost": "start a replacement. If fewer instances are enough: `registry"
     " dismiss {service}`",
+    "service_missed": "start an instance that these callers ask for. To accept that"
+    " they get none: `registry dismiss {service}`",
     "service_unhealthy": "mend the cause, or replace the instance",
     "service_unrouted": "start such an instance, or correct the routes:"
     " `registry policy {service}` shows them",

@@ -248,11 +248,15 @@ class _Judge:
         failing = filter(self._fails, vital)
         unrouted = [self._unrouted(gap, failover.since_ms) for gap in failing][-1:]
         is_needed = outage or self._expectation or name in catalog.callers.of_service
+        looks = catalog.setbacks.looks.get(name)
         if not self._cut_off and (self._may_be_empty or not is_needed):
             if self._all_fail() and self._is_called():
                 return HealthState.DOWN, (*unrouted,)
-            if calls := tuple(self._of_calls()):
-                return HealthState.DEGRADED, calls
+            problems = tuple(self._of_calls())
+            if looks and looks.is_miss:
+                problems += (Problem(ProblemCode.MISSED, looks.since_ms),)
+            if problems:
+                return HealthState.DEGRADED, problems
             return HealthState.IDLE if self._all_fail() else HealthState.HEALTHY, ()
         why = _of_breakers(self._cut_off) if self._cut_off else outage
         cause, address = (why.cause, why.address) if why else ("", "")
@@ -264,7 +268,7 @@ class _Judge:
             return HealthState.DOWN, (replace(own, since_ms=since_ms), *leader)
         if unrouted and (has_failed or self._is_called()):
             return HealthState.DOWN, (*unrouted, own, *leader)
-        if (looks := catalog.setbacks.looks.get(name)) and looks.is_miss:
+        if looks and looks.is_miss:
             missed = Problem(ProblemCode.MISSED, looks.since_ms, cause, address)
             return HealthState.DOWN, (missed, own, *leader)
         # Without callers, it is no problem that ordinary calls would fail.

@@ -103,10 +103,10 @@ def missed_outage(state: Stores, name: str, index: int) -> Outage | None:
 
 
 def counts_in_failover(state: Stores, name: str) -> bool:
-    """True if a service is failed over, and would otherwise be missed by callers."""
+    """True if a service is failed over, has run here, and is not dismissed."""
     if name not in state.failovers.entries or not state.rules.misses_in_failover:
         return False
-    outage = None if state.may_be_empty(name) else outage_of(state, name)
+    outage = outage_of(state, name)
     return outage is not None and outage.state is not ServiceState.DISMISSED
 
 

@@ -144,7 +144,7 @@ class Misses:
         is_missed = any(one == name and index >= last for one, index in asked)
         if asked and len(state.setbacks.looks) >= state.limits.setbacks:
             return True  # A full map drops records.
-        if is_missed and is_open and not state.may_be_empty(name):
+        if is_missed and is_open:
             return looks is not None and looks.count == count + 1
         return looks in (None, before)
 

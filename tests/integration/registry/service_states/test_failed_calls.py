@@ -3,7 +3,10 @@
 import pytest
 
 from registry.catalog.commands import CallCounts, NoteTraffic, SetBreaker
+from registry.commands.asking.answer import JsonAnswer
+from registry.commands.diagnose.why import answer_lines
 from registry.model import BreakerState
+from registry.wire.explanations import Why
 from tests.support.api.links import Link
 from tests.support.api.outages import bed
 
@@ -37,7 +40,12 @@ async def test_the_answers_say_that_calls_fail_and_how_to_accept_it():
         assert "Cause: instances are listed, but nearly all" in why
         assert "bring an instance back" not in why
         assert "registry expect shop 0" in why
-        assert (await at.send("POST", "/services/shop/dismiss")).status == 409
+        assert "the loss of all its instances pages nobody" in why
+        lines = answer_lines(JsonAnswer(200, await at.get("/why?q=shop")).read(Why))
+        assert "shop: 1 of 1 healthy, but the service is down" in lines
+        refusal = await at.send("POST", "/services/shop/dismiss")
+        assert refusal.status == 409
+        assert "down until its calls succeed again" in refusal.json["detail"]
         await at.start("shop", "10.0.0.2", metadata={"registry-expect": "0"})
         assert await judged(at) == "degraded calls_fail"
 
@@ -85,6 +93,7 @@ async def test_failing_calls_in_the_west_page_although_the_library_reads_no_more
         await at.send("PUT", "/services/shop/policy", {"failover": ["shop@west"]})
         await fail_for_a_minute(at, "shop@west")
 
+        assert "fail there" in (await at.state("shop"))["problems"][0]["text"]
         assert await judged(at) == "down calls_fail"
 
 

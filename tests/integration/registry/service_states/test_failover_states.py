@@ -345,6 +345,21 @@ async def test_a_repeated_read_is_missed_once_the_west_loses_its_instance(path):
         assert await at.down() == {"shop": "missed"}
 
 
+async def test_a_tag_that_the_west_lacks_only_degrades_a_service_that_may_be_empty():
+    async with bed() as at:
+        await linked(at)
+        await at.crash("shop")
+        await at.send("PUT", "/services/shop/expectation", {"instances": 0})
+        for _ in range(4):
+            assert await judged(at) == ("healthy", [])
+            await at.get("/services/shop?tag=gpu")
+            await at.report()
+        assert await judged(at) == ("degraded", ["missed"])
+        assert "leader never fails over" in str(await at.state("shop"))
+        await at.send("POST", "/services/shop/dismiss")
+        assert await judged(at) == ("dismissed", [])
+
+
 async def test_a_service_of_the_west_alone_is_missed_when_the_west_loses_it():
     async with bed() as at:
         west = await linked(at, id="a")
