@@ -11,6 +11,7 @@ from zlib import crc32
 
 from registry.catalog.commands import DependencyKey
 from registry.catalog.outages.callers import STAMP
+from registry.catalog.views import Catalog
 from registry.wire.traffic import Protocol
 
 PROTOCOLS: tuple[Protocol, ...] = get_args(Protocol)
@@ -32,6 +33,13 @@ def recent_in(
         name, _, period = way.partition(STAMP)
         if period.isdecimal() and int(period) >= _period(key, now_ms) - 1:
             yield from (protocol for protocol in PROTOCOLS if protocol == name)
+
+
+def ignores_policies(catalog: Catalog, name: str) -> bool:
+    """True if a caller of this service used such a protocol when it was last seen."""
+    callers = catalog.callers
+    stored = (callers.entries[key] for key in callers.of_service.get(name, ()))
+    return any(any(recent_in(c.ways, c.key, callers.seen_ms(c))) for c in stored)
 
 
 def without_stamps(ways: Iterable[str]) -> tuple[str, ...]:

@@ -20,6 +20,8 @@ from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
 from registry.budgets.pacer import Lane
+from registry.callers.protocols import ignores_policies
+from registry.catalog.outages.callers import EVERYTHING
 from registry.catalog.views import Catalog
 from registry.discovery.reach import is_replaced
 from registry.ports import ClusterView, MemberView
@@ -186,8 +188,10 @@ def _with_errors(requests: Counts) -> Counts:
 def _panicking(catalog: Catalog) -> int:
     names = {key[0] for key in catalog.breakers}
     found = list(filter(catalog.is_panic, names))
-    excused = sum(is_replaced(catalog, name) for name in found[:MAX_EXCUSED_PANICS])
-    return len(found) - excused
+    replaced = [n for n in found[:MAX_EXCUSED_PANICS] if is_replaced(catalog, n)]
+    if not replaced or ignores_policies(catalog, EVERYTHING):
+        return len(found)
+    return len(found) - sum(not ignores_policies(catalog, name) for name in replaced)
 
 
 def _number(name: str, value: float) -> Metric:

@@ -238,9 +238,6 @@ def _count_lines(answer: Why, *, is_said: bool, has_outages: bool) -> Iterator[s
         what += f" ({plain(some_of(names, len(names)) if is_terminal() else names)})"
     out = sum(status_word(i.status, i.cause, i.breaker) == "cut off" for i in instances)
     more = f", {out} of them cut off by their breakers" if out else ""
-    down = (s for s in answer.states or () if s.health == HealthState.DOWN and s.listed)
-    if matched == "service" and any(down):
-        more += ", but the service is down"
     is_known = (is_said and matched == "service") or (
         not total and (is_said or has_outages)
     )

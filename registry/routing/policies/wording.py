@@ -66,13 +66,13 @@ def _route_change(was: Route | None, now: Route | None, policy: Policy) -> str:
     if now is None:
         assert was is not None
         calls, target = texts.calls_text(was), texts.target_text(was)
-        return f"The route for {calls} is removed; they were meant to go {target}."
+        return f"The route for {calls} is removed; they went {target}."
     calls = calls_of(now, policy, is_first=True)
     if was is None:
         return f"{calls} get a route: they go {_with_reserve(now)}."
     is_alike = texts.target_text(was) == texts.target_text(now)
     say = _with_reserve if is_alike else texts.target_text
-    return f"{calls} go {say(now)}; before, they were meant to go {say(was)}."
+    return f"{calls} go {say(now)}; before, they went {say(was)}."
 
 
 def _with_reserve(route: Route) -> str:

@@ -3,10 +3,7 @@
 import pytest
 
 from registry.catalog.commands import CallCounts, NoteTraffic, SetBreaker
-from registry.commands.asking.answer import JsonAnswer
-from registry.commands.diagnose.why import answer_lines
 from registry.model import BreakerState
-from registry.wire.explanations import Why
 from tests.support.api.links import Link
 from tests.support.api.outages import bed
 
@@ -41,8 +38,6 @@ async def test_the_answers_say_that_calls_fail_and_how_to_accept_it():
         assert "bring an instance back" not in why
         assert "registry expect shop 0" in why
         assert "the loss of all its instances pages nobody" in why
-        lines = answer_lines(JsonAnswer(200, await at.get("/why?q=shop")).read(Why))
-        assert "shop: 1 of 1 healthy, but the service is down" in lines
         refusal = await at.send("POST", "/services/shop/dismiss")
         assert refusal.status == 409
         assert "down until its calls succeed again" in refusal.json["detail"]
@@ -126,3 +121,10 @@ async def test_a_policy_that_replaces_cut_off_instances_needs_its_link():
         assert b"registry_panic 1" in (await at.send("GET", "/metrics")).body
         # The failed trial calls are no outage when the calls come back.
         assert await judged(at) == "degraded cut_off calls_fail"
+
+        await at.send("PUT", "/services/shop/policy", policy)
+        assert b"registry_panic 0" in (await at.send("GET", "/metrics")).body
+        # A caller by DNS still gets the instances that are cut off.
+        at.api.context.lookups.note(("shop", "dns", "", ""), "10.0.0.9")
+        await at.report()
+        assert b"registry_panic 1" in (await at.send("GET", "/metrics")).body

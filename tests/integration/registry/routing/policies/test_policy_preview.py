@@ -28,7 +28,7 @@ async def test_a_mistyped_version_shows_where_its_calls_really_go(schema: int) -
         "service_name": "shop",
         "changes": [
             "Calls go 95 % to version V1, 5 % to version v2;"
-            " before, they were meant to go to all instances."
+            " before, they went to all instances."
         ],
         "routes": [
             {
