@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from registry.catalog.policies.policy_history import ReleasePhase
 from registry.commands.arguments import login_files
 from registry.commands.look.outages import some_of
-from registry.commands.printing.output import note, print_table
+from registry.commands.printing.output import is_terminal, note, print_table
 from registry.wire.traffic import ServiceTraffic, VersionTraffic, VersionVerdict
 from registry.wording.enumerations import listed
 from registry.wording.phrases import age
@@ -181,9 +181,10 @@ def _pct(one: VersionTraffic) -> str:
 
 
 def _instances(one: VersionTraffic) -> int | str:
-    own = one.instances - one.remote
+    remote = one.remote if is_terminal() else 0  # Programs read `N` or `N/M`.
+    own = one.instances - remote
     here = own if one.listed == own else f"{one.listed}/{own}"
-    return f"{here} + {one.remote} remote" if one.remote else here
+    return f"{here} + {remote} remote" if remote else here
 
 
 def _share(errors: int, calls: int) -> str | None:

@@ -70,8 +70,8 @@ async def test_the_table_and_the_preview_show_the_shares_in_the_west(kind):
         assert await picked(at) == {"v1", "v3"}
 
     rows = " ".join(table.stdout.split())
-    assert "v1 0 + 3 remote 95%" in rows
-    assert "v3 0 + 1 remote 5%" in rows
+    assert "v1 0/3 95%" in rows
+    assert "v3 0/1 5%" in rows
     assert "fail over to another datacenter" in table.stderr
     assert "the others take its calls" not in table.stderr
     shares = [tuple(one.values()) for one in preview.json["routes"][0]["versions"]]
