@@ -338,7 +338,7 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_breaker_limit_refusals_total": (COUNTER, "Breakers kept closed"
             " because too many instances were already cut off"),
         "registry_panic": (GAUGE, "Services whose healthy instances are all cut off,"
-            " without a failover"),
+            " and still called"),
         "registry_outcomes_heard_total": (COUNTER, "Reported calls that counted towards"
             " a breaker"),
         "registry_outcomes_waiting": (GAUGE, "Instances whose reported calls wait for"
