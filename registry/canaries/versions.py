@@ -7,7 +7,7 @@ from itertools import chain
 
 from registry.canaries.verdicts.comparisons import Comparisons
 from registry.canaries.verdicts.judging import ALONE_REASON, Judgement
-from registry.catalog.commands import VersionCounts
+from registry.canaries.verdicts.measures import Totals
 from registry.catalog.policies.policy_history import ReleasePhase
 from registry.catalog.policies.policy_texts import routes_of
 from registry.names.remote_names import is_remote
@@ -18,7 +18,7 @@ from registry.selection.lookups import callee_in, destinations_in
 from registry.selection.shares import shares_of
 from registry.traffic.last_minute import Instances, LastMinute
 from registry.traffic.latencies import add_latencies, percentile_ms
-from registry.traffic.meter import Counted, TrafficMeter, summed
+from registry.traffic.meter import WINDOW_MS, Counted, TrafficMeter, summed
 from registry.traffic.splits import canary_of, split_of
 from registry.wire.times import time_of
 from registry.wire.traffic import (
@@ -117,11 +117,14 @@ class Versions:
         ):
             own = rounds.get(version, [])
             is_alone = bool(own) and len(rounds) == 1 and not is_released
-            verdict, reason, counts = judged.get(version) or (
-                Judgement(VersionVerdict.ALONE, ALONE_REASON, _total(own))
+            one = judged.get(version) or (
+                Judgement(
+                    VersionVerdict.ALONE, ALONE_REASON, _total(own), now_ms - WINDOW_MS
+                )
                 if is_alone
                 else Judgement(VersionVerdict.TOO_FEW_CALLS, NO_CALLS, _total([]))
             )
+            counts, since_ms = one.counts, one.since_ms
             found.append(
                 VersionTraffic(
                     version=version,
@@ -132,10 +135,15 @@ class Versions:
                     calls=counts.calls,
                     errors=counts.errors,
                     p95_ms=percentile_ms(counts.latencies, 0.95),
-                    verdict=verdict,
-                    reason=reason,
+                    verdict=one.verdict,
+                    reason=one.reason,
                     has_only_matched_calls=version in matched and version not in shares,
                     remote=remote[version],
+                    given_up=counts.given_up,
+                    client_errors=counts.client_errors,
+                    period_seconds=since_ms and max(1, (now_ms - since_ms) // 1_000),
+                    compared=list(one.compared),
+                    not_compared=list(one.not_compared),
                 )
             )
         return found
@@ -180,8 +188,8 @@ def _remote_instances(found: Destination | None) -> Counter[str]:
     return Counter({r.service_id: r.version for r in every if r.datacenter}.values())
 
 
-def _total(rounds: list[Counted]) -> VersionCounts:
-    total = VersionCounts("")
+def _total(rounds: list[Counted]) -> Totals:
+    total = Totals()
     for _, counts in rounds:
         total.calls += counts.calls
         total.errors += counts.errors

@@ -679,6 +679,30 @@ class VersionCounts(msgspec.Struct, gc=False, array_like=True):
     squares: int | float = 0
 
 
+class TryCounts(msgspec.Struct, gc=False, array_like=True):
+    """First tries; see ``registry.traffic.first_tries``."""
+
+    calls: int = 0
+    errors: int = 0
+    given_up: int = 0
+    client_errors: int = 0
+    # As in ``VersionCounts``. The log has them only by key.
+    latencies: dict[int, int | float] = {}
+
+
+class VersionTries(msgspec.Struct, gc=False, array_like=True):
+    """The first tries of one version."""
+
+    version: str
+    total: TryCounts
+    # How many were reported without a status, and how many went to a new instance.
+    without_status: int = 0
+    cold: int = 0
+    # By the group of the key, and by that of the instance.
+    by_key: dict[int, TryCounts] = {}
+    by_instance: dict[int, TryCounts] = {}
+
+
 class ServiceCounts(msgspec.Struct, gc=False, array_like=True):
     """The reported calls of one service within ``span_ms``, by version."""
 
@@ -689,6 +713,9 @@ class ServiceCounts(msgspec.Struct, gc=False, array_like=True):
     versions: tuple[VersionCounts, ...]
     # How long these counts have waited for room in the log.
     late_ms: int = 0
+    # Only for versions of which it says more than ``versions`` does. Version 0.4.0
+    # neither writes nor reads it.
+    first_tries: tuple[VersionTries, ...] | None = None
 
 
 class InstanceCounts(msgspec.Struct, gc=False, array_like=True):

@@ -25,7 +25,9 @@ from registry.catalog.commands import (
     Key,
     NoteVersions,
     ServiceCounts,
+    TryCounts,
     VersionCounts,
+    VersionTries,
 )
 from registry.catalog.policies.policy_history import ReleasePhase
 from registry.errors import NotReplicated, RegistryError
@@ -33,6 +35,13 @@ from registry.model import ServiceName
 from registry.names.addresses import host_port
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import encode
+from registry.traffic.first_tries import (
+    WARM_UP_MS,
+    Tries,
+    add_tries,
+    group_of,
+    is_plain,
+)
 from registry.traffic.instance_rows import packed
 from registry.traffic.latencies import bucket_of, in_whole_calls
 from registry.traffic.meter import RESTS_S
@@ -50,6 +59,10 @@ RELEASE_LEAD_S, SEVERAL_LEAD_S = 120.0, 60.0
 MAX_WAIT_S = 300.0
 # The most versions and instances of one service that a round writes.
 MAX_VERSIONS, MAX_INSTANCES = 16, 2_000
+# With more versions, the latencies by key could make a command too large.
+MAX_WITH_KEY_LATENCIES = 4
+# A call is reported within about this time.
+REPORTED_WITHIN_MS = 5_000
 # The instances that have counts waiting. Running releases may have as many again.
 MAX_PENDING = 50_000
 # The waiting counts of a service, or of an instance, take about so much memory.
@@ -58,6 +71,8 @@ PENDING_BYTES = 700
 MAX_SUCCESSES = 20_000
 # The instances in one ``InstanceCounts``, which take about a millisecond to encode.
 ROWS_AT_ONCE = 200
+
+_SUCCESS = (Tries(1),)
 
 K = TypeVar("K")
 # An item of a command, and the number of its calls.
@@ -74,6 +89,10 @@ class _Pending(msgspec.Struct, Generic[K], gc=False):
     has_several_versions: bool = False
     # True if these counts did not fit into an earlier round.
     is_late: bool = False
+    # True if its policy may give a version a share.
+    has_routes: bool = False
+    # Only for the versions of which they say more than ``counts`` does.
+    first_tries: dict[str, VersionTries] = {}
 
     def calls(self) -> int:
         return sum([one.calls for one in self.counts.values()])
@@ -116,7 +135,7 @@ class CallCounter:
         self._versions: dict[ServiceName, _Pending[str]] = {}
         self._instances: dict[ServiceName, _Pending[tuple[Key, str]]] = {}
         self._instance_count = 0
-        self._successes: list[tuple[Key, str, float]] = []
+        self._successes: list[tuple[Key, str, float, bool]] = []
         # The next command. It stays until the log has taken it.
         self._batch = _Batch()
         # When the last round began, and when the releases were last written.
@@ -154,11 +173,25 @@ class CallCounter:
         calls: int,
         errors: int,
         sample_ms: Sequence[float],
+        first: Sequence[Tries] | None = None,
     ) -> None:
-        """Count calls to an instance. ``sample_ms`` has the latencies of some."""
+        """Count calls to an instance. ``sample_ms`` has the latencies of some.
+
+        ``first`` has the first tries, also those that were rejected or given up, which
+        are not among ``calls``. None: the report has no such details.
+        """
         pending = self._versions.get(key[0])
         own = pending and pending.counts.get(version)
         own = own or self._new_version(key[0], version)
+        pending = pending or self._versions[key[0]]
+        is_usual = first is None or first is _SUCCESS or is_plain(first, calls, errors)
+        is_compared = pending.has_routes or pending.has_several_versions
+        if is_compared or pending.first_tries or not is_usual:
+            if first is None:
+                first = (Tries(calls, errors, has_status=False),)
+            self._add_first(pending, key, own, first)
+        if not calls:
+            return
         instances = self._instances.get(key[0])
         row = instances and instances.counts.get((key, version))
         row = row or self._new_instance(key, version, calls)
@@ -176,21 +209,47 @@ class CallCounter:
                 of_version[bucket] = of_version.get(bucket, 0) + weight
                 of_instance[bucket] = of_instance.get(bucket, 0) + weight
 
-    def add_success(self, key: Key, version: str, latency_ms: float) -> None:
+    def _add_first(
+        self,
+        pending: _Pending[str],
+        key: Key,
+        own: VersionCounts,
+        first: Sequence[Tries],
+    ) -> None:
+        if (total := pending.first_tries.get(own.version)) is None:
+            total = VersionTries(own.version, TryCounts(own.calls, own.errors))
+            pending.first_tries[own.version] = total
+        group = group_of(key, pending.step_ms) if pending.has_routes else None
+        shown = self._catalog.shown(key)
+        warm_ms = self._clock.wall_ms() - WARM_UP_MS - REPORTED_WITHIN_MS
+        for tries in first:
+            add_tries(total, tries, group)
+            if shown is not None and shown.since_ms > warm_ms:
+                total.cold += tries.calls
+
+    def add_success(
+        self, key: Key, version: str, latency_ms: float, has_status: bool = False
+    ) -> None:
         """Count one successful call before the next write; ``latency_ms`` 0: unknown.
 
         Adding many calls together is cheaper, as the processor's caches are then warm.
         """
         if len(self._successes) < MAX_SUCCESSES:
-            self._successes.append((key, version, latency_ms))
+            self._successes.append((key, version, latency_ms, has_status))
         else:
-            self.add(key, version, 1, 0, (latency_ms,) if latency_ms else ())
+            self._add_success(key, version, latency_ms, has_status)
 
     async def _add_successes(self) -> None:
         successes, self._successes = self._successes, []
         async for part in self._lane.slices(successes):
-            for key, version, latency_ms in part:
-                self.add(key, version, 1, 0, (latency_ms,) if latency_ms else ())
+            for success in part:
+                self._add_success(*success)
+
+    def _add_success(
+        self, key: Key, version: str, latency_ms: float, has_status: bool
+    ) -> None:
+        sample_ms = (latency_ms,) if latency_ms else ()
+        self.add(key, version, 1, 0, sample_ms, _SUCCESS if has_status else None)
 
     def _new_version(self, name: ServiceName, version: str) -> VersionCounts:
         if (pending := self._versions.get(name)) is None:
@@ -198,6 +257,7 @@ class CallCounter:
             since_s = self._releases_s if self._is_released(name) else self._round_s
             step_ms = release.step_ms if release else 0
             pending = self._versions[name] = _Pending(since_s, {}, step_ms)
+            pending.has_routes = bool(self._catalog.policies.in_force(name).routes)
         pending.has_several_versions = bool(pending.counts)
         counts = pending.counts[version] = VersionCounts(version)
         return counts
@@ -322,6 +382,9 @@ class CallCounter:
         all_calls = pending.calls()
         if self._is_too_old(pending):
             kept = []
+        elif not all_calls:  # Version 0.4.0 cannot read a round without such calls.
+            self._versions[name] = pending
+            return
         elif len(kept) > MAX_VERSIONS:
             catalog = self._catalog
             policies = catalog.policies
@@ -334,10 +397,14 @@ class CallCounter:
         for one in kept:  # Whole numbers take a fraction of the bytes.
             one.latencies = in_whole_calls(one.latencies)
             one.squares = round(one.squares)
-        if kept:
+        first = tuple(filter(None, [pending.first_tries.get(v.version) for v in kept]))
+        has_room = len(first) <= MAX_WITH_KEY_LATENCIES
+        for group in (group for tries in first for group in tries.by_key.values()):
+            group.latencies = in_whole_calls(group.latencies) if has_room else {}
+        if called := tuple([one for one in kept if one.calls]):
             span_ms, late_ms = self._times_ms(pending)
             step_ms = pending.step_ms
-            yield ServiceCounts(name, span_ms, step_ms, tuple(kept), late_ms), calls
+            yield ServiceCounts(name, span_ms, step_ms, called, late_ms, first), calls
 
     def _take_instances(self, name: ServiceName) -> Iterator[_Item]:
         """Keep the instances with the most errors, and then with the most calls."""

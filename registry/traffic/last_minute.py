@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from typing import NamedTuple
 
 import msgspec
+from msgspec.structs import replace
 
 from registry.budgets.memory_budget import Worth
 from registry.catalog.commands import (
@@ -103,7 +104,11 @@ class LastMinute(Listener):
 
     def versions_counted(self, command: NoteVersions) -> None:
         if command.at_ms in recent_ms(self._clock.wall_ms()):
-            self._versions.add(command.at_ms, command.versions)
+            plain = [
+                replace(one, first_tries=None) if one.first_tries else one
+                for one in command.versions
+            ]
+            self._versions.add(command.at_ms, plain)
             self._instances.add(command.at_ms, command.instances)
 
     @property

@@ -13,6 +13,8 @@ from registry.wire.times import Time
 MAX_INSTANCES = 5_000
 # The share of the calls that a canary can be given.
 MIN_PCT, MAX_PCT = 0.1, 99.9
+# To compare versions, keys and instances are hashed into so many groups.
+GROUPS = 32
 
 # The protocols that know no policies.
 Protocol = Literal["consul", "eureka", "dns"]
@@ -48,6 +50,8 @@ class VersionVerdict(StrEnum):
     FAILING = auto()
     # No other version gets calls.
     ALONE = auto()
+    # An older version with enough calls, which is neither proved good nor worse.
+    BASELINE = auto()
 
 
 class VersionTraffic(Struct):
@@ -55,7 +59,9 @@ class VersionTraffic(Struct):
 
     `share_pct` is what it really gets of the calls that match no route's condition.
     `traffic` is that of the last minute. `calls`, `errors` and `p95_ms` are those
-    behind the verdict: since its release began, or of the last ten minutes.
+    behind the verdict, of the last `period_seconds`: since its release began, or about
+    ten minutes. `given_up` and `client_errors` (4xx) are further parts of the `calls`.
+    `compared` names what the verdict rests on, and `not_compared` says what it lacks.
     `has_only_matched_calls`: its share is 0, but a route with a `match` leads to it.
     `remote`: so many of its `instances` are in the datacenter to which its calls fail
     over. They never count as `listed`.
@@ -73,6 +79,11 @@ class VersionTraffic(Struct):
     reason: str
     has_only_matched_calls: bool
     remote: int = 0
+    given_up: int = 0
+    client_errors: int = 0
+    period_seconds: int | None = None
+    compared: list[str] = []
+    not_compared: list[str] = []
 
 
 class Canary(Struct):

@@ -6,7 +6,7 @@ import msgspec
 import orjson
 import pytest
 
-from registry.canaries.verdicts import comparisons, judging
+from registry.canaries.verdicts import comparisons, judging, measures
 from registry.catalog.policies import policy
 from registry.client.locking.contender import TTL_S as LOCK_TTL_S
 from registry.client.presence.registrations import TTL_S as LIBRARY_TTL_S
@@ -155,7 +155,7 @@ def test_every_field_of_a_policy_is_shown_with_its_default(
 def test_the_verdicts_need_as_many_calls_as_the_reference_says() -> None:
     good, worse = table(ROUTING, "verdict")
     margins = [100 * judging.GOOD_MARGIN, 100 * judging.MAX_GOOD_MARGIN]
-    slow = [judging.SLOW_FACTOR, 90, judging.SLOW_MS]
+    slow = [measures.SLOW_FACTOR, 90, measures.SLOW_MS]
 
     assert numbers(*good) == [judging.MIN_CALLS_GOOD, *margins]
     assert numbers(*worse) == [judging.MIN_CALLS_WORSE, *slow]

@@ -4,28 +4,38 @@ Every replica hears the same counts in the same order, so all come to the same v
 A replica that has just started knows fewer calls, and says so.
 """
 
-from collections.abc import Callable
+from collections.abc import Iterator
 from dataclasses import replace
-from functools import cache, partial
 from math import inf
 
 from registry.budgets.memory_budget import Worth
 from registry.canaries.verdicts.judging import (
     ALONE_REASON,
-    NO_EVIDENCE,
-    Evidence,
+    MIN_CALLS_GOOD,
     Judgement,
-    Period,
-    add_counts,
     judge,
-    stratum,
 )
-from registry.catalog.commands import NoteVersions, ServiceCounts, VersionCounts
+from registry.canaries.verdicts.measures import (
+    Period,
+    Totals,
+    add_instances,
+    add_keys,
+    others_in,
+    with_stratum,
+)
+from registry.catalog.commands import (
+    NoteVersions,
+    ServiceCounts,
+    TryCounts,
+    VersionCounts,
+    VersionTries,
+)
 from registry.catalog.machine import Listener
 from registry.catalog.outages.setbacks import began_ms
 from registry.catalog.policies.policy_history import Release, ReleasePhase
 from registry.catalog.views import Catalog
 from registry.ports import Clock
+from registry.traffic.first_tries import WARM_UP_MS, add_kinds
 from registry.traffic.splits import canary_of, split_of
 from registry.wire.traffic import VersionVerdict
 
@@ -34,8 +44,9 @@ MINUTE_MS = 60_000
 RELEASE_MINUTES, USUAL_MINUTES = 60, 10
 # A stratum ends once two versions have so many calls in it, or after a minute.
 STRATUM_CALLS = 100
-# So long after its first call, a version is not blamed for being slow.
-WARM_UP_MS = 30_000
+# A version also warms up while new instances get this share of its calls. That holds
+# for some seconds more, as a small round may have no call to them.
+COLD_SHARE, COLD_FOR_MS = 0.04, 5_000
 # Without a running release, each version but the oldest is new for this time.
 NEW_FOR_MS = 3_600_000
 # A version that has had no call for this time is neither good nor a problem.
@@ -45,14 +56,16 @@ REPORTED_WITHIN_MS = 30_000
 # The most services that are compared. Only running releases exceed the first bound.
 MAX_SERVICES, MAX_WITH_RELEASES = 2_000, 3_000
 MAX_PERIODS, MAX_VERSIONS = 90, 32
-# Ten minutes of two versions take about so much memory.
-COMPARISON_BYTES = 25_000
+# Ten minutes of two versions take about so much memory, and a group in a period.
+COMPARISON_BYTES, ROW_BYTES = 25_000, 170
 # The most services whose last called version is remembered, to notice a second one.
 MAX_SINGLE = 50_000
 # Judging a service takes about a millisecond, and each list of states asks about all.
 # So the states keep an answer for this time per compared service beyond the first ones.
 KEPT_FOR_S, JUDGED_AFRESH = 0.01, 100
 
+NOT_CALLED = "it has had no call in the last minute"
+BASELINE_REASON = "the other versions are compared with it"
 
 # Versions, each with the reason of its verdict.
 _Worse = tuple[tuple[str, str], ...]
@@ -63,65 +76,67 @@ class Comparison:
 
     def __init__(self, began_ms: int) -> None:
         self.began_ms = began_ms
-        # When each version had its first calls, and its last.
-        self._first_ms: dict[str, int] = {}
+        # From when each version has warmed up, and when it had its last calls.
+        self._warm_ms: dict[str, int] = {}
         self.last_ms: dict[str, int] = {}
         self._periods: list[Period] = []
-        # The calls and errors of the stratum that is open, and its period.
-        self._open: dict[str, tuple[int, int]] = {}
+        self._has_keys = False
+        # The calls of the stratum that is open, and its period.
+        self._open: dict[str, TryCounts] = {}
         self._open_ms, self._open_period = 0, Period(0, 0, frozenset())
 
     def add(self, at_ms: int, item: ServiceCounts) -> None:
         """Add what one replica has counted in one round."""
-        versions = [one for one in item.versions if self._admits(one.version, at_ms)]
+        versions = [one for one in _first_tries(item) if self._admits(one[0], at_ms)]
         period = self._period(at_ms, item)
         is_late = at_ms - self._open_ms >= MINUTE_MS
         if is_late or item.step_ms > self._open_period.step_ms:
             self._end_stratum()
         if not self._open:
             self._open_ms, self._open_period = at_ms, period
-        for one in versions:
-            total = period.counts.setdefault(one.version, VersionCounts(one.version))
-            add_counts(total, one)
-            calls, errors = self._open.get(one.version, (0, 0))
-            self._open[one.version] = calls + one.calls, errors + one.errors
-        calls = sum(calls for calls, _ in self._open.values())
+        for tries, own in versions:
+            period.counts.setdefault(tries.version, Totals()).add(own)
+            add_kinds(self._open.setdefault(tries.version, TryCounts()), own)
+            if tries.by_instance:
+                add_instances(period, tries)
+            self._has_keys |= bool(tries.by_key)
+        for tries, own in versions if self._has_keys else ():
+            add_keys(period, tries, own, others_in(self._periods[-2:], tries.version))
+        calls = sum([own.calls for own in self._open.values()])
         if len(self._open) > 1 and calls >= STRATUM_CALLS:
             self._end_stratum()
 
-    def _admits(self, version: str, at_ms: int) -> bool:
+    def groups_bytes(self) -> int:
+        """Estimate the memory of its groups, by the last whole period."""
+        tables = (t for p in self._periods[-2:-1] for t in (p.by_key, p.by_instance))
+        rows = sum([len(groups) for table in tables for groups in table.values()])
+        return ROW_BYTES * rows * len(self._periods)
+
+    def _admits(self, tries: VersionTries, at_ms: int) -> bool:
+        version = tries.version
         if version not in self.last_ms and len(self.last_ms) >= MAX_VERSIONS:
             return False
-        self._first_ms.setdefault(version, at_ms)
+        warm_ms = self._warm_ms.setdefault(version, at_ms + WARM_UP_MS)
+        if tries.cold > COLD_SHARE * tries.total.calls:
+            self._warm_ms[version] = max(warm_ms, at_ms + COLD_FOR_MS)
         # The clocks of the replicas differ.
         self.last_ms[version] = max(at_ms, self.last_ms.get(version, at_ms))
         return True
 
     def _period(self, at_ms: int, item: ServiceCounts) -> Period:
-        warm_ms = at_ms - WARM_UP_MS
-        cold = frozenset(v for v, ms in self._first_ms.items() if ms > warm_ms)
+        cold = frozenset(v for v, ms in self._warm_ms.items() if ms > at_ms)
         wanted = (at_ms // MINUTE_MS, item.step_ms, cold)
         # The rounds of replicas overlap, so an earlier period may be the right one.
-        for period in self._periods[-3:]:
+        for period in self._periods[-4:]:
             if (period.minute, period.step_ms, period.cold) == wanted:
                 return period
-        self._periods.append(Period(*wanted))
+        self._periods.append(Period(*wanted, since_ms=at_ms - item.span_ms))
         del self._periods[:-MAX_PERIODS]
         return self._periods[-1]
 
     def _end_stratum(self) -> None:
-        self._open_period.failures = self._with_open(self._open_period.failures)
+        self._open_period.strata = with_stratum(self._open_period.strata, self._open)
         self._open = {}
-
-    def _with_open(self, failures: dict[str, Evidence]) -> dict[str, Evidence]:
-        all_calls = sum(calls for calls, _ in self._open.values())
-        all_errors = sum(errors for _, errors in self._open.values())
-        return failures | {
-            version: failures.get(version, NO_EVIDENCE).plus(
-                stratum(calls, errors, all_calls - calls, all_errors - errors)
-            )
-            for version, (calls, errors) in self._open.items()
-        }
 
     def forget_before(self, minute: int) -> None:
         """Drop the periods before this minute, and the versions that had only those."""
@@ -130,37 +145,53 @@ class Comparison:
             del self._periods[0]
         for version, at_ms in list(self.last_ms.items()):
             if at_ms // MINUTE_MS < minute:
-                del self.last_ms[version], self._first_ms[version]
+                del self.last_ms[version], self._warm_ms[version]
 
     def judge(
-        self,
-        version: str,
-        now_ms: int,
-        *,
-        step_ms: int | None,
-        is_new: Callable[[], bool],
+        self, version: str, now_ms: int, *, step_ms: int | None, is_new: bool
     ) -> Judgement:
         """See ``judging.judge``. A version is good only while it can be compared."""
         periods = [
-            replace(one, failures=self._with_open(one.failures))
+            replace(one, strata=with_stratum(one.strata, self._open))
             if one is self._open_period
             else one
             for one in self._periods
         ]
-        judged = judge(version, periods, step_ms=step_ms, is_new=is_new)
-        called = self.called(now_ms)
-        if judged.verdict is not VersionVerdict.GOOD:
-            return judged
-        if version not in called:
-            reason = "it has had no call in the last minute"
-            return Judgement(VersionVerdict.TOO_FEW_CALLS, reason, judged.counts)
-        if called == {version}:
-            return Judgement(VersionVerdict.ALONE, ALONE_REASON, judged.counts)
-        return judged
+        last_ms = max(self.last_ms.values())
+        judged = judge(version, periods, last_ms, step_ms=step_ms, is_new=is_new)
+        verdict, reason, called = judged.verdict, judged.reason, self.called(now_ms)
+        if verdict is VersionVerdict.GOOD and version not in called:
+            verdict, reason = VersionVerdict.TOO_FEW_CALLS, NOT_CALLED
+        elif verdict is VersionVerdict.GOOD and called == {version}:
+            verdict, reason = VersionVerdict.ALONE, ALONE_REASON
+        has_calls = judged.counts.calls >= MIN_CALLS_GOOD
+        if verdict is VersionVerdict.TOO_FEW_CALLS and has_calls and not is_new:
+            verdict = VersionVerdict.BASELINE
+            reason = BASELINE_REASON if version in called else NOT_CALLED
+        return judged._replace(verdict=verdict, reason=reason)
 
     def called(self, now_ms: int) -> set[str]:
         """Return the versions that still get calls."""
         return {v for v, ms in self.last_ms.items() if ms > now_ms - CALLED_WITHIN_MS}
+
+
+def _first_tries(item: ServiceCounts) -> Iterator[tuple[VersionTries, Totals]]:
+    """Yield those of each version, and their sum with the latencies."""
+    counts = {one.version: one for one in item.versions}
+    each = {one.version: one for one in item.first_tries or ()}
+    for version in counts | each:
+        one = counts.get(version) or VersionCounts(version)
+        unknown = one.calls if item.first_tries is None else 0
+        tries = each.get(version) or VersionTries(
+            version, TryCounts(one.calls, one.errors), unknown
+        )
+        own = Totals(
+            latencies=one.latencies,
+            squares=one.squares,
+            without_status=tries.without_status,
+        )
+        add_kinds(own, tries.total)
+        yield tries, own
 
 
 class Comparisons(Listener):
@@ -178,7 +209,7 @@ class Comparisons(Listener):
         self._judged: dict[str, dict[str, Judgement]] = {}
         # The worse versions of a service, and the time at which they were found.
         self._worse: dict[str, tuple[_Worse, float]] = {}
-        self._minute = 0
+        self._minute = self._groups_bytes = 0
 
     def restored(self) -> None:
         """Keep the counts: a gap in them cannot make a verdict wrong."""
@@ -212,7 +243,9 @@ class Comparisons(Listener):
         version = item.versions[0].version
         last = self._single.get(item.service, version)
         self._single[item.service] = version
-        has_several = len(item.versions) > 1 or last != version
+        has_several = (
+            max(len(item.versions), len(item.first_tries or ())) > 1 or last != version
+        )
         return has_several and len(self._services) < MAX_SERVICES
 
     def _present(self, name: str) -> Comparison | None:
@@ -236,10 +269,11 @@ class Comparisons(Listener):
             if len(comparison.last_ms) < (1 if is_running(release) else 2):
                 del self._services[name]
         self._worse = {n: one for n, one in self._worse.items() if n in self._services}
+        self._groups_bytes = sum(map(Comparison.groups_bytes, self._services.values()))
 
     @property
     def memory_bytes(self) -> int:
-        return COMPARISON_BYTES * len(self._services)
+        return COMPARISON_BYTES * len(self._services) + self._groups_bytes
 
     def forget(self, name: str) -> None:
         self._services.pop(name, None)
@@ -256,13 +290,13 @@ class Comparisons(Listener):
             return {}
         if name not in self._judged:
             release = self._catalog.policies.release(name)
-            new = cache(partial(self._new_versions, name))
+            new = self._new_versions(name)
             self._judged[name] = {
                 version: comparison.judge(
                     version,
                     self._clock.wall_ms(),
                     step_ms=_step_of(version, release),
-                    is_new=partial(lambda v: v in new(), version),
+                    is_new=version in new,
                 )
                 for version in comparison.last_ms
             }

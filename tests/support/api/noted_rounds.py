@@ -3,7 +3,6 @@
 from math import log
 from typing import NamedTuple
 
-from registry.canaries.verdicts.judging import add_counts
 from registry.catalog.commands import (
     InstanceCounts,
     NoteVersions,
@@ -11,7 +10,7 @@ from registry.catalog.commands import (
     VersionCounts,
 )
 from registry.traffic.instance_rows import packed
-from registry.traffic.latencies import BUCKET_FACTOR
+from registry.traffic.latencies import BUCKET_FACTOR, add_latencies
 from tests.support.api.harness import Harness
 from tests.support.api.noted_callers import SPAN_S
 
@@ -33,7 +32,10 @@ async def note_round(harness: Harness, service: str, *called: Called) -> None:
     for address, version, calls, errors, latency_ms in called:
         latencies = {round(log(latency_ms, BUCKET_FACTOR)): calls}
         counts = VersionCounts(version, calls, errors, latencies, squares=calls)
-        add_counts(versions.setdefault(version, VersionCounts(version)), counts)
+        total = versions.setdefault(version, VersionCounts(version))
+        total.calls, total.errors = total.calls + calls, total.errors + errors
+        total.squares += calls
+        add_latencies(total.latencies, latencies)
         row = packed(version, [(address, counts)])
         rows.append(InstanceCounts(service, span_ms, row))
     release = harness.cases.context.catalog.policies.release(service)

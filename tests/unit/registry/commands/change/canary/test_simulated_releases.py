@@ -110,8 +110,8 @@ def released(random, service, schedule=SCHEDULE):
         item = ServiceCounts(ServiceName("shop"), 2_000, step_ms, counts)
         now_ms = began_ms + int(now_s * 1000)
         comparison.add(now_ms, item)
-        verdict, reason, _ = comparison.judge(
-            "v2", now_ms, step_ms=step_ms, is_new=lambda: True
+        verdict, reason, *_ = comparison.judge(
+            "v2", now_ms, step_ms=step_ms, is_new=True
         )
         judged = version("v2", 1, 1, traffic=CALLED, verdict=verdict, reason=reason)
         canary = Canary("v2", "running", pct, "then", now_s - step_s)

@@ -1,0 +1,154 @@
+"""The statistics behind a verdict. Pure.
+
+The verdict is asked for again and again while calls arrive, and an ordinary test would
+then find a difference by chance sooner or later. So "worse" rests on an e-value, which
+stays valid however often it is looked at (Ramdas, Grünwald, Vovk and Shafer,
+"Game-theoretic statistics and safe anytime-valid inference", 2023):
+
+1. Calls of the same few seconds form a stratum. If a version fails at most TOLERATED
+   times as often as the others, each failure of a stratum falls on it with a chance of
+   at most q, which follows from the numbers of calls. So a fault that hits all versions
+   blames none, even while the shares change.
+2. If it fails t times as often as that, the likelihood of a stratum is higher by
+   t ** own failures / (1 + q * (t - 1)) ** all failures. The product over the strata,
+   averaged over some t, is the e-value. With the mean of q in its place, the product is
+   no larger (Jensen's inequality), so a few sums are all that must be kept.
+3. For an equal version, the chance that an e-value ever reaches PROOF is at most
+   1 / PROOF (Ville's inequality). One begins in each period, so that a long good past
+   does not hide a new fault.
+
+"Good" needs its own proof: a confidence interval must rule out a large difference.
+Slow calls are judged like failures. Latencies are samples with weights, so they count
+by their effective number (Kish).
+
+All of this takes calls to be independent. Those of one key, or of one instance, are
+not. So ``outliers`` finds the few groups of calls that fail more than the rest.
+"""
+
+from collections.abc import Iterable
+from heapq import nlargest
+from math import hypot, log, log1p, sqrt
+from typing import NamedTuple
+
+# The e-value that proves a version worse, and the one that keeps it from being good.
+PROOF, SUSPICION = 10_000.0, 50.0
+TOLERATED = 1.2
+FACTORS = (1.5, 2.0, 4.0, 10.0, 50.0, 1_000.0)
+# The fewest calls, of the version and of the others, that can prove a difference.
+MIN_CALLS_WORSE = 20
+# The standard deviations of the confidence interval.
+Z = 2.0
+# The group of the calls without a key. It is never an outlier.
+NO_GROUP = -1
+
+# The calls of each group, and how many of them were bad.
+Groups = dict[int, tuple[float, float]]
+
+
+class Evidence(NamedTuple):
+    """The calls of one version beside those of the others. All fields are sums."""
+
+    calls: float = 0.0
+    bad: float = 0.0
+    other_calls: float = 0.0
+    other_bad: float = 0.0
+    # How many of all bad calls would fall on a version that is just tolerated.
+    expected: float = 0.0
+
+    def plus(self, other: "Evidence") -> "Evidence":
+        """Return the evidence of both."""
+        return Evidence(*[a + b for a, b in zip(self, other, strict=True)])
+
+    @property
+    def share(self) -> float:
+        """The share of the version's calls that are bad."""
+        return min(1.0, self.bad / self.calls) if self.calls else 0.0
+
+    @property
+    def other_share(self) -> float:
+        """The same for the other versions together."""
+        return min(1.0, self.other_bad / self.other_calls) if self.other_calls else 0.0
+
+    def scaled(
+        self, own: tuple[float, float] = (1, 1), others: tuple[float, float] = (1, 1)
+    ) -> "Evidence":
+        """Keep such parts of each side's calls and bad calls; see ``kept_parts``."""
+        if not (own[0] and others[0]):
+            return NO_EVIDENCE
+        bad, other_bad = self.bad * own[1], self.other_bad * others[1]
+        chance = self.expected / (self.bad + self.other_bad or 1)
+        chance *= own[0] / (chance * own[0] + (1 - chance) * others[0])
+        calls, other_calls = self.calls * own[0], self.other_calls * others[0]
+        return Evidence(calls, bad, other_calls, other_bad, chance * (bad + other_bad))
+
+
+NO_EVIDENCE = Evidence()
+
+
+def stratum(calls: float, bad: float, other_calls: float, other_bad: float) -> Evidence:
+    """Return the evidence of calls that were made at the same time."""
+    if not calls or not other_calls:
+        return NO_EVIDENCE
+    chance = TOLERATED * calls / (TOLERATED * calls + other_calls)
+    return Evidence(calls, bad, other_calls, other_bad, chance * (bad + other_bad))
+
+
+def together(each: Iterable[Evidence]) -> Evidence:
+    """Return the evidence of several times."""
+    return Evidence(*map(sum, zip(NO_EVIDENCE, *each, strict=True)))
+
+
+def reaches(found: Evidence, e_value: float, margin: float) -> bool:
+    """True if the version is worse by the margin, and its e-value is so large."""
+    return (
+        min(found.calls, found.other_calls) >= MIN_CALLS_WORSE
+        and found.share - found.other_share >= margin
+        and _has_e_value(found, e_value)
+    )
+
+
+def _has_e_value(found: Evidence, e_value: float) -> bool:
+    bad = found.bad + found.other_bad
+    chance = found.expected / (bad or 1)
+    # The largest term alone is a lower bound of the average, and cannot overflow.
+    best = max(found.bad * log(t) - bad * log1p(chance * (t - 1)) for t in FACTORS)
+    return best >= log(e_value * len(FACTORS))
+
+
+def largest_difference(found: Evidence) -> float:
+    """The upper end of Newcombe's interval for a difference of two shares (1998)."""
+    above = _wilson(found.share, found.calls, Z) - found.share
+    below = found.other_share - _wilson(found.other_share, found.other_calls, -Z)
+    return found.share - found.other_share + hypot(above, below)
+
+
+def _wilson(share: float, calls: float, z: float) -> float:
+    spread = sqrt(share * (1 - share) / calls + z * z / (4 * calls * calls))
+    return (share + z * z / (2 * calls) + z * spread) / (1 + z * z / calls)
+
+
+def worst(groups: Groups, count: int) -> list[int]:
+    """Return the groups whose bad calls exceed the average the most."""
+    calls, bad = _sum(groups)
+    named = [group for group in groups if group != NO_GROUP and groups[group][1]]
+    return nlargest(count, named, lambda g: groups[g][1] - groups[g][0] * bad / calls)
+
+
+def outliers(groups: Groups, most: int) -> list[int]:
+    """Return the groups that clearly do worse than the rest: up to a quarter of all."""
+    suspects = worst(groups, min(most, max(1, len(groups) // 4)))
+    rest = _sum(groups, suspects)
+    return [g for g in suspects if _has_e_value(stratum(*groups[g], *rest), SUSPICION)]
+
+
+def kept_parts(groups: Groups, left_out: list[int]) -> tuple[float, float]:
+    """Return the parts of the calls, and of the bad ones, without some groups."""
+    if not left_out:
+        return 1.0, 1.0
+    (calls, bad), (kept, kept_bad) = _sum(groups), _sum(groups, left_out)
+    return kept / calls, kept_bad / bad
+
+
+def _sum(groups: Groups, left_out: Iterable[int] = ()) -> tuple[float, float]:
+    kept = [one for group, one in groups.items() if group not in left_out]
+    return sum([calls for calls, _ in kept]), sum([bad for _, bad in kept])
