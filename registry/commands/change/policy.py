@@ -9,21 +9,26 @@ from typing import IO, TYPE_CHECKING
 import click
 import msgspec
 
-from registry.catalog.policies.policy import DEFAULT, Policy
-from registry.catalog.policies.policy_history import MAX_UNDONE, ReleasePhase
+from registry.catalog.policies.policy import DEFAULT, Policy, Route
+from registry.catalog.policies.policy_history import (
+    MAX_UNDONE,
+    ReleasePhase,
+    default_route,
+)
 from registry.client.asking import plain_http
 from registry.client.asking.addresses import path_of
 from registry.commands.arguments.known_names import service_names
 from registry.commands.arguments.login_files import command_line
 from registry.commands.asking.answer import JsonAnswer
 from registry.commands.asking.replicas import ask, parse_urls, target_options
-from registry.commands.change.canary.asking import Service
+from registry.commands.change.canary.asking import MAX_TRIES, Service, is_outdated
 from registry.commands.change.policy_lines import (
     author,
     policy_lines,
     share_lines,
     undoable,
 )
+from registry.commands.change.registrations import say_warnings
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.look.outages import callers_of
 from registry.commands.look.services import NOTHING_REGISTERED, is_known, similar_names
@@ -35,9 +40,11 @@ from registry.commands.printing.output import (
     print_table,
     say,
 )
-from registry.errors import NotFound, PolicyChanged
+from registry.errors import InvalidPolicy, NotFound, PolicyChanged
 from registry.parsing.text_files import decode, parse_json
+from registry.routing.policies import rules
 from registry.routing.policies.document import Document, difference, full
+from registry.traffic.splits import split_of
 from registry.wire.explanations import Why
 from registry.wire.policies import (
     ChangeOfPolicy,
@@ -53,11 +60,12 @@ if TYPE_CHECKING:
 COLUMNS = ("field", "value", "")
 HISTORY_COLUMNS = ("undo", "at", "by", "change")
 # Fields of an answer that are not part of the policy.
-ANSWER_FIELDS = PolicyHeader.__struct_fields__
+ANSWER_FIELDS = (*PolicyHeader.__struct_fields__, "warnings")
 # Begins each line of explanation in the editor.
 COMMENT = "// "
 HEAD = "Deleted fields get their defaults. To cancel, leave this unchanged or empty."
 CHANGED = "The policy was changed meanwhile. If you save, yours replaces this one:"
+INVALID = "the policy is not valid"
 MAX_CHARS = 64 * 1024
 # UTF-16 and letters beyond ASCII take more bytes than characters.
 MAX_FILE_BYTES = 4 * MAX_CHARS
@@ -156,8 +164,13 @@ def show(url: str, output: str, *, every: bool) -> None:
     is_flag=True,
     help="Change nothing. Show what would change, and each version's real share.",
 )
+@click.option(
+    "--keep-release", is_flag=True, help="Keep the split of a canary or a rollback."
+)
 @target_options
-def set_(file: IO[bytes], url: str, output: str, *, dry_run: bool) -> None:
+def set_(
+    file: IO[bytes], url: str, output: str, *, dry_run: bool, keep_release: bool
+) -> None:
     """Replace the whole policy with a JSON file.
 
     If FILE is -, the policy is read from standard input.
@@ -174,15 +187,22 @@ def set_(file: IO[bytes], url: str, output: str, *, dry_run: bool) -> None:
         name = getattr(file, "name", "<stdin>")
         raise WrongSetting(f"{name}: {error}") from None
     urls = parse_urls(url)
-    if dry_run:
-        answer = _ask(urls, "POST", document, "preview")
-    else:
-        answer = _ask(urls, "PUT", document)
+    method, *below = ("POST", "preview") if dry_run else ("PUT",)
+    for left in reversed(range(MAX_TRIES)):
+        wanted = _with_release(urls, document) if keep_release else document
+        try:
+            answer = _ask(urls, method, wanted, *below)
+            break
+        except CommandFailed as error:
+            if not (left and is_outdated(error)):
+                raise
     if answer.status == 400:
-        detail = "\n  ".join(["the policy is not valid", *mistakes_of(answer)])
+        detail = "\n  ".join([INVALID, *mistakes_of(answer)])
         raise CommandFailed(detail, answer.document())
     if not dry_run:
         _report_set(urls, answer, output)
+        if answer.texts("warnings"):
+            note(f"registry: use --keep-release next time; to go back: {_line('undo')}")
         return
     preview = answer.read(PolicyPreview)
     changes = preview.changes or ["No field differs from the present policy."]
@@ -289,6 +309,7 @@ def undo(count: int | None, url: str, output: str) -> None:
     what = f"the policy of {_origin(wanted)}" if wanted.at else "the defaults"
     said = done.summary[1:] if done else []  # The first one only says "undo".
     print_result(output, answer.body, f"{_name()}: back to {what}", *said)
+    say_warnings(answer)
     _report_shares(urls, wanted.policy or {})
     _warn_of_canary(urls)
 
@@ -418,6 +439,31 @@ def _keep(text: str) -> None:
 
 def _done(answer: JsonAnswer, output: str, what: str) -> None:
     print_result(output, answer.body, f"{_name()}: {what}")
+    say_warnings(answer)
+
+
+def _with_release(urls: list[str], document: Document) -> Document:
+    """Add the split of the present release, if there is one. Raises CommandFailed.
+
+    With the position, the write is refused if the split changes meanwhile.
+    """
+    answer = _ask(urls, "GET", consistent="true")
+    position: Document = {"position": answer.read(PolicyHeader).position}
+    present, canary = answer.read(Policy), Service(urls, _name()).read().canary
+    route, split = default_route(present), split_of(present)
+    if not (canary and canary.since and route and split):
+        return document | position
+    wanted = rules.read(document, _name())
+    if isinstance(wanted, list):
+        raise CommandFailed("\n  ".join([INVALID, *wanted]), code=InvalidPolicy.code)
+    # A release keeps the conditions of the route that it has replaced.
+    if default_route(wanted) not in (None, route, Route(subset=split.conditions)):
+        raise CommandFailed(
+            "nothing was changed: the file's route without a match conflicts with the"
+            f" split of the release of {canary.version}"
+        ).with_hint("remove that route, or leave out --keep-release to end the release")
+    routes = (*(one for one in wanted.routes if one.match), route)
+    return differing(full(msgspec.structs.replace(wanted, routes=routes))) | position
 
 
 def _report_set(urls: list[str], answer: JsonAnswer, output: str) -> None:

@@ -153,12 +153,12 @@ class Policies:
         expected: int,
         deadline_s: float,
         by: str,
-    ) -> None:
+    ) -> PolicyWritten:
         """Bring a former policy back, with its release. Raises like ``put``."""
         if expected == WHATEVER:
             record = self.get(name)
             expected = NONE if record is None else record.position
-        await self.put(
+        return await self.put(
             name,
             former.policy,
             expected=expected,

@@ -4,6 +4,7 @@ from collections import Counter
 from collections.abc import Iterator
 
 from registry.catalog.policies.policy import Policy, Route, Share, Subset
+from registry.catalog.policies.policy_history import default_route
 from registry.catalog.policies.policy_texts import calls_text, routes_of, subset_text
 from registry.names.remote_names import datacenter_of
 from registry.parsing.spelling import Names
@@ -41,6 +42,8 @@ class Previewer:
         """Return the answer."""
         routes: list[RoutePreview] = []
         warnings: list[str] = []
+        if default_route(self._policy) != default_route(self._present):
+            warnings += wording.ending(self._catalog.policies.release(self._name))
         unused, present = set(self._listed), routes_of(self._present)
         new, old = (
             Callee(self._name, self._view, p) for p in (self._policy, self._present)

@@ -4,10 +4,26 @@ from collections.abc import Iterator, Mapping
 
 from registry.catalog.policies import policy_texts as texts
 from registry.catalog.policies.policy import DEFAULT, Policy, Route, Subset
+from registry.catalog.policies.policy_history import Release, ReleasePhase
 from registry.wording.enumerations import in_words, listed
 
 # The versions that one sentence names.
 MAX_NAMED = 10
+# They name no version, as a token may set a policy without the right to discover.
+_ENDINGS = {
+    ReleasePhase.RUNNING: "a running release: the canary loses its present share",
+    ReleasePhase.PROMOTED: "a promotion: the retired versions can get calls again",
+    ReleasePhase.ROLLED_BACK: "a rollback: the rolled-back version can get calls again",
+}
+
+
+def ending(before: Release | None, after: Release | None = None) -> list[str]:
+    """Return a warning if a change of the policy ends a release."""
+    if not before or (
+        after and (after.version, after.phase) == (before.version, before.phase)
+    ):
+        return []
+    return [f"This change ends {_ENDINGS[before.phase]}."]
 
 
 def changes(before: Policy, after: Policy) -> list[str]:

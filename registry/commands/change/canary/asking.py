@@ -12,6 +12,8 @@ from registry.wire.traffic import ServiceTraffic
 
 # The field by which an answer is recognized.
 FIELD = "policy_etag"
+# How often a change is sent, if the policy keeps changing under it.
+MAX_TRIES = 5
 
 
 class Service:

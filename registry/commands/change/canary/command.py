@@ -11,7 +11,7 @@ from registry.commands.arguments.known_names import service_names, version_names
 from registry.commands.arguments.options import Seconds
 from registry.commands.asking.replicas import parse_urls, target_options
 from registry.commands.change.canary import words
-from registry.commands.change.canary.asking import Service, is_outdated
+from registry.commands.change.canary.asking import MAX_TRIES, Service, is_outdated
 from registry.commands.change.canary.rollout import Schedule, default_timeout_s
 from registry.commands.change.canary.steps import Steps
 from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
@@ -30,8 +30,6 @@ from registry.wire.traffic import (
 
 EVERY_S = 300.0
 DAY_S = 86_400.0
-# How often a change is sent, if the policy keeps changing under it.
-MAX_TRIES = 5
 
 
 @click.command()

@@ -8,6 +8,7 @@ The other fields that only answers have are ignored.
 
 from collections.abc import Mapping
 from functools import partial
+from itertools import pairwise
 
 import msgspec
 import orjson
@@ -48,8 +49,9 @@ from registry.protocols.native.endpoints.policy_conditions import (
 from registry.protocols.native.messages import options, orders, parameters
 from registry.routing.policies.document import full
 from registry.routing.policies.history import history_of
-from registry.routing.policies.policies import NONE, WHATEVER, parsed
+from registry.routing.policies.policies import NONE, WHATEVER, PolicyWritten, parsed
 from registry.routing.policies.preview import Previewer
+from registry.routing.policies.wording import ending
 from registry.wire.policies import PolicyHeader
 from registry.wire.times import time_of
 
@@ -98,6 +100,7 @@ class PolicyApi(Endpoints):
             deadline_s=deadline_s,
             by=author_of(request),
         )
+        self._warn_of_release(request, name, written)
         record = PolicyRecord(policy, written.position, written.at_ms)
         headers = self._headers(written.position, written.index)
         return json_response(_document(name, record), headers)
@@ -111,6 +114,7 @@ class PolicyApi(Endpoints):
         written = await self._context.policies.delete(
             name, expected=expected, deadline_s=deadline_s, by=author_of(request)
         )
+        self._warn_of_release(request, name, written)
         headers = self._headers(NONE, written.index)
         headers["X-Registry-Changed"] = "true" if written.is_changed else "false"
         return json_response(_document(name, None), headers)
@@ -153,18 +157,28 @@ class PolicyApi(Endpoints):
             if wanted.policy is not None:
                 permit(request, Right.DISCOVER, *wanted.policy.failover)
                 self._guard_name(request, name)
-            await context.policies.restore(
+            written = await context.policies.restore(
                 name,
                 wanted,
                 expected=expected,
                 deadline_s=deadline_s,
                 by=author_of(request),
             )
+            self._warn_of_release(request, name, written)
         except PolicyChanged:
             # The change may be an earlier try of this request, whose answer was lost.
             if not context.policies.has_restored(name, to):
                 raise
         return self._history(request, name, {})
+
+    def _warn_of_release(
+        self, request: web.Request, name: str, written: PolicyWritten
+    ) -> None:
+        # Ask the history, as this replica may have been behind before the write.
+        changes = pairwise(self._context.catalog.policies.changes(name))
+        releases = {new.at_ms: (old.release, new.release) for old, new in changes}
+        for text in ending(*releases.get(written.at_ms, (None, None))):
+            warn(request, text)
 
     def _history(
         self, request: web.Request, name: ServiceName, headers: Mapping[str, str]

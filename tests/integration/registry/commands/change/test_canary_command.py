@@ -426,3 +426,65 @@ def test_closed_output_rolls_back_with_exit_code_1(shop):
             check=False,
         )
     assert (done.returncode, shop.release) == (1, ("rolled_back", 0))
+
+
+@pytest.fixture
+def policy(shop, tmp_path):
+    """Run `registry policy shop`; FILE has the given fields."""
+
+    def command(line, **fields):
+        (file := tmp_path / "policy.json").write_text(json.dumps(fields))
+        return run(shop.url, "policy", "shop", *line.replace("FILE", str(file)).split())
+
+    return command
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("step", "line", "what"),
+    [
+        ("--abort", "set FILE", "a rollback"),
+        ("--abort", "set FILE --dry-run", "a rollback"),
+        ("--abort", "undo", "a rollback"),
+        ("--promote", "reset", "a promotion"),
+        ("10", "edit", "a running release"),
+    ],
+)
+def test_a_change_that_ends_a_release_says_so(
+    shop, policy, monkeypatch, step, line, what
+):
+    monkeypatch.setattr("click.edit", lambda *_, **__: "{}")
+    shop.run("shop v2 5")
+    shop.run(f"shop v2 {step}")
+    assert policy(line).stderr.count(f"This change ends {what}") == 1
+
+
+def test_a_release_is_kept_although_its_split_changes(shop, policy, monkeypatch):
+    shop.run("shop v2 5")
+    read = Service.read
+
+    def overtaken(service):
+        traffic = read(service)
+        ask(shop.url, "/services/shop/canary/abort", method="POST", body={})
+        return traffic
+
+    monkeypatch.setattr(Service, "read", overtaken)
+    route = {"match": {"user": "ann"}, "subset": {"version": "v1"}}
+    done = policy("set FILE --keep-release", routes=[route], retry={"attempts": 4})
+
+    assert (done.exit_code, shop.release) == (0, ("rolled_back", 0))
+    assert "This change ends" not in done.stderr
+    now = ask(shop.url, POLICY)
+    assert (now["routes"][0], now["retry"]["attempts"]) == (route, 4)
+
+
+def test_only_another_default_route_conflicts_with_a_release(shop, policy):
+    line, other = "set FILE --keep-release", [{"subset": {"version": "v1"}}]
+    assert policy(line, routes=other).exit_code == 0
+    shop.run("shop v2 5")
+
+    assert "conflicts with the split" in policy(line, routes=other).stderr
+    assert "not valid" in policy(line, routes=7).stderr
+    assert policy(line, routes=[{"subset": {}}]).exit_code == 0
+    assert policy(line, **ask(shop.url, POLICY).json).exit_code == 0
+    assert shop.release == ("running", 5)
