@@ -32,6 +32,7 @@ from registry.catalog.instances import leads
 from registry.catalog.instances.new_instances import is_register, register_new
 from registry.catalog.limits import LIMITS, Limits
 from registry.catalog.outages import caller_handlers, state_handlers
+from registry.catalog.outages.setbacks import InstanceFailure
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import POSITION_BITS, When
 from registry.catalog.rules import rules_of
@@ -71,7 +72,7 @@ class Listener(ABC):
 
         within an entry      renewed, suspected, opined, heard, counted
         after an entry       policy_changed, vacated_changed, changed,
-                             instances_changed, outputs_changed, applied
+                             instances_changed, outputs_changed, failed, applied
         after a snapshot     restored
 
     1. These calls announce every change that a reader can see, except the time of the
@@ -123,6 +124,10 @@ class Listener(ABC):
 
         That is no change of their service: its index stays, and no other call tells.
         """
+        return
+
+    def failed(self, failures: list[InstanceFailure]) -> None:
+        """These instances have crashed or failed, by the rules of ``setbacks``."""
         return
 
     def applied(self, index: int, events: list[CatalogEvent]) -> None:
@@ -283,6 +288,10 @@ class CatalogMachine:
             each, changes.outputs = changes.outputs, []
             for listener in self._on_outputs:
                 listener.outputs_changed(each)
+        if failures := state.setbacks.fresh:
+            state.setbacks.fresh = []
+            for listener in self.listeners:
+                listener.failed(failures)
         events, state.events.fresh = state.events.fresh, []
         for listener in self._on_applied:
             listener.applied(index, events)

@@ -223,9 +223,7 @@ class State(Stores):
         self.leave(lease.registration, when, cause, lease.heartbeat_ms * was_renewed)
         if self.rules.service_states and following.was_restarted(self, lease, cause):
             service = self.services[lease.registration.name]
-            self.setbacks.follow_restart(
-                service, lease.registration, when, cause, self.rules
-            )
+            self.setbacks.follow_restart(service, lease, when, cause, self.rules)
         return lease
 
     def set_status(self, slot: Slot, status: Status, cause: str, when: When) -> None:

@@ -26,7 +26,7 @@ from registry.catalog.outages.caller_handlers import outage_of
 from registry.catalog.outages.declarations import Expectation
 from registry.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.catalog.outages.outages import Outage, fails
-from registry.catalog.outages.setbacks import began_ms
+from registry.catalog.outages.setbacks import CRASHES, began_ms
 from registry.catalog.policies.policy import Route
 from registry.catalog.records import Service, is_forced_open
 from registry.catalog.views import Catalog
@@ -44,9 +44,6 @@ from registry.traffic.failing_calls import FailingCalls
 from registry.traffic.meter import Calls
 from registry.wire.states import HealthState, ProblemCode
 
-# A service is crashing after this many outages, crashes, or failures at one address,
-# each soon after the last.
-CRASHES = 3
 # Calls fail if at least this share, and so many, of the last minute's have failed.
 FAILING_SHARE, MIN_ERRORS = 0.05, 3
 

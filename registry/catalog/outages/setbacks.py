@@ -22,7 +22,7 @@ from registry.catalog.expiring import ExpiringMap, Retention
 from registry.catalog.instances.history import History
 from registry.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.catalog.outages.outages import Outage, fails
-from registry.catalog.records import Service, When
+from registry.catalog.records import Lease, Service, When
 from registry.catalog.rules import SchemaRules
 from registry.catalog.store import Section, Store, free
 from registry.model import Instance, Registration, ServiceName, Status, Transition
@@ -35,6 +35,9 @@ SUCCESSOR_WITHIN_MS, LAST_PART = Retention.TEN_MINUTES * 1_000, 5
 # Instances that begin within this time were started together, however soon one fails.
 SIBLINGS_WITHIN_MS = 2_000
 MAX_ADDRESSES = 16
+# A service is crashing after this many outages, crashes, or failures at one address,
+# each soon after the last.
+CRASHES = 3
 # So many look-ups that get nothing are a miss. A person who has a look makes fewer.
 LOOKS_OF_A_MISS = 4
 # The history also has lines about breakers.
@@ -188,6 +191,20 @@ class Looks(_Stored, frozen=True, gc=False):
         return Retention.MINUTES if self.is_miss else Retention.HOUR
 
 
+class InstanceFailure(msgspec.Struct, frozen=True, gc=False):
+    """A failure of an instance, for listeners. The catalog does not store it."""
+
+    service: ServiceName
+    version: str
+    address: str
+    # Since when the instance had worked, when it failed, and when that was noticed.
+    up_ms: int
+    failed_ms: int
+    at_ms: int
+    # The instance has left in order since, so this failure was part of its shutdown.
+    is_withdrawn: bool
+
+
 class Setbacks(Store):
     """The maps of setbacks. All but ``flaps`` go by the name of the service."""
 
@@ -199,6 +216,8 @@ class Setbacks(Store):
         self.crashes = ExpiringMap[Crashes](max_of_term)
         self.relapses = ExpiringMap[Relapses](max_of_term)
         self.looks = ExpiringMap[Looks](max_of_term)
+        # The failures of the present entry, until the listeners have got them.
+        self.fresh: list[InstanceFailure] = []
         # What a dismissal ends.
         self._failed: tuple[ExpiringMap[Any], ...] = (
             self.losses,
@@ -227,8 +246,9 @@ class Setbacks(Store):
             return
         if is_job and kind is not CauseKind.CRASHED:
             return
+        failed_ms = _failed_ms(before, line, alive_ms)
+        times = (before.since_ms, failed_ms, line.at_ms)
         if is_lost and (name, line.host, line.port) not in service.shown:
-            failed_ms = _failed_ms(before, line, alive_ms)
             self._lose(service, line, _successors_after_ms(before, failed_ms))
             if not is_job:
                 self._crash(name, line, began_ms(before), failed_ms)
@@ -236,18 +256,23 @@ class Setbacks(Store):
             return  # Only ``follow_restart`` counts these.
         if not was_failing and (is_lost or fails(line.after, line.cause)):
             self._fail(name, line.position, _address(line), line.cause, rules)
+            if is_lost or before.status is Status.HEALTHY:  # Not just a slow start.
+                self._announce(before.registration, *times)
         elif not line.after and not is_lost:
             self._clear_failures(name, _address(line))
+            if was_failing:
+                self._announce(before.registration, *times, is_withdrawn=True)
 
     def follow_restart(
-        self, service: Service, killed: Registration, when: When, cause: str,
+        self, service: Service, killed: Lease, when: When, cause: str,
         rules: SchemaRules,
     ) -> None:  # fmt: skip
         """Note a kill that no list has shown, as the address was registered again.
 
         If no other address is listed, the service had an outage.
         """
-        address = host_port(killed.host, killed.port)
+        address = host_port(killed.registration.host, killed.registration.port)
+        self._announce(killed.registration, 0, killed.heartbeat_ms, when.at_ms)
         self._fail(service.name, when.position, address, cause, rules)
         if service.healthy == 1:
             began = (when.position, when.at_ms, cause, address)
@@ -261,6 +286,22 @@ class Setbacks(Store):
             if is_status and (line.host, line.port) == key[1:]:
                 return line.after == Status.DRAINING or fails(line.after, line.cause)
         return False
+
+    def crashing_addresses(self, name: ServiceName) -> set[str]:
+        """Return the addresses at which a service keeps failing."""
+        records: list[Flap | Crashes | None]
+        records = [*self.flaps.of(name), self.crashes.get(name)]
+        return {one.address for one in records if one and one.count >= CRASHES}
+
+    def _announce(
+        self, r: Registration, since_ms: int, failed_ms: int, at_ms: int,
+        *, is_withdrawn: bool = False,
+    ) -> None:  # fmt: skip
+        address = host_port(r.host, r.port)
+        times = (max(since_ms, r.registered_at_ms), failed_ms, at_ms)
+        self.fresh += [
+            InstanceFailure(r.name, r.version, address, *times, is_withdrawn)
+        ]
 
     def _fail(
         self, name: ServiceName, position: int, address: str, cause: str,
