@@ -106,7 +106,7 @@ async def test_a_release_is_written_every_two_seconds_and_others_every_ten():
 async def test_beyond_the_budget_releases_come_first_and_all_rates_stay_right(
     monkeypatch,
 ):
-    monkeypatch.setattr(counter, "VERSIONS_BYTES", 200)
+    monkeypatch.setattr(counter, "VERSIONS_BYTES", 280)
     monkeypatch.setattr(counter, "INSTANCES_BYTES", 300)
     world, names = World(replicas="a"), [f"s{number:02}" for number in range(30)]
     await world.release("v2", 10)

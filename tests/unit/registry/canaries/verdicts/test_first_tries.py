@@ -1,0 +1,178 @@
+"""Verdicts by the kinds of bad calls, by keys and by instances, through the counter."""
+
+import pytest
+from msgspec.structs import replace
+
+from registry.traffic.first_tries import Tries
+from registry.wire.traffic import GROUPS
+from tests.unit.registry.traffic.figures_world import World
+
+OLD = ("a", "b", "c", "d")
+
+
+def tries(calls=100, errors=0, ms=10.0, **more):
+    return Tries(calls, errors, sample_ms=[ms] * min(calls, 20) if ms else (), **more)
+
+
+def users(numbers, calls=20, **special):
+    """`u3={"errors": 20}` changes the calls of the user 3."""
+    usual = {"calls": calls}
+    return [tries(key_hash=n, **usual | special.get(f"u{n}", {})) for n in numbers]
+
+
+class Release(World):
+    """v1 runs on the hosts in OLD, and v2 on all others."""
+
+    def add(self, host, first):
+        calls = sum(one.calls - one.given_up for one in first)
+        errors = sum(one.errors for one in first)
+        sample_ms = [ms for one in first for ms in one.sample_ms]
+        version = "v1" if host in OLD else "v2"
+        self.a.counter.add(("shop", host, 80), version, calls, errors, sample_ms, first)
+
+    async def calls(self, seconds=60, old=None, step_s=10, **hosts):
+        for _ in range(seconds // step_s):
+            for host, first in (dict.fromkeys(OLD, old or [tries()]) | hosts).items():
+                self.add(host, first)
+            self.clock.advance(step_s)
+            await self.a.counter.report()
+        return self.of("v2")
+
+    def of(self, version):
+        return next(v for v in self.a.versions.versions("shop") if v.version == version)
+
+    async def next_step(self):
+        policies = self.catalog.policies
+        step = replace(policies.release("shop"), step_ms=self.clock.wall_ms())
+        await self.set_policy(policies.in_force("shop"), release=step)
+
+
+async def released():
+    shop = Release(replicas="a")
+    for host in (*OLD, "new"):
+        await shop.start(host, "v1" if host in OLD else "v2")
+    await shop.release("v2", 20)
+    return shop
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "verdict", "reason"),
+    [
+        ({}, {"given_up": 50}, "worse", "50 % of 600 calls failed or were given up"),
+        ({}, {"given_up": 100, "ms": 0}, "worse", "were given up"),
+        ({}, {"client_errors": 100}, "worse", "got a 4xx answer"),
+        ({"given_up": 70}, {"given_up": 70}, "good", ""),
+        ({"client_errors": 60}, {"client_errors": 60}, "good", ""),
+        ({"client_errors": 60}, {"client_errors": 55, "errors": 5}, "worse", "5 %"),
+        ({"errors": 10}, {"client_errors": 10}, "good", ""),
+        ({"ms": 0}, {"ms": 0}, "good", "speed was not judged"),
+        ({}, {"has_status": False}, "good", "4xx answers were not judged"),
+    ],
+)
+async def test_each_kind_of_bad_call_is_compared(old, new, verdict, reason):
+    shop = await released()
+    found = await shop.calls(old=[tries(**old)], new=[tries(**new)])
+
+    assert found.verdict == verdict
+    assert reason in found.reason
+    assert bool(found.not_compared) == ("ms" in new or "has_status" in new)
+
+
+async def test_failed_retries_count_as_traffic_but_not_against_their_version():
+    shop = await released()
+    shop.a.counter.add(("shop", "new", 80), "v2", 100, 100, (), ())
+
+    found = await shop.calls(10, new=[tries()])
+
+    assert (found.verdict, found.errors, found.traffic.error_ratio) == ("good", 0, 0.5)
+
+
+async def test_given_up_calls_wait_for_a_round_that_older_replicas_can_read():
+    shop = await released()
+    shop.add("new", [tries(given_up=100, ms=0)])
+    await shop.a.counter.report()
+    assert shop.written() == []
+
+    assert (await shop.calls(10)).given_up == 100
+    ((command, _),) = shop.written()
+    assert [one.version for one in command.versions[0].versions] == ["v1"]
+
+
+@pytest.mark.parametrize("kind", ["errors", "given_up", "client_errors"])
+@pytest.mark.parametrize("bad", [0, 2, 8])
+async def test_a_sick_old_instance_excuses_nothing(kind, bad):
+    shop = await released()
+    found = await shop.calls(d=[tries(**{kind: 30})], new=[tries(**{kind: bad})])
+
+    assert (found.verdict == "good") == (not bad)
+    assert ("0 % without their worst instances" in found.reason) == bool(bad)
+
+
+async def test_a_slow_old_instance_does_not_hide_a_slow_canary():
+    shop = await released()
+    found = await shop.calls(d=[tries(ms=500)], new=[tries(ms=500)])
+
+    assert found.verdict == "worse"
+
+
+async def test_a_version_that_works_is_not_slower_than_one_that_fails_quickly():
+    shop = await released()
+    old = [tries(50, 50, ms=1), tries(50, ms=200)]
+
+    assert (await shop.calls(old=old, new=[tries(ms=200)])).verdict == "good"
+
+
+@pytest.mark.parametrize("fault", [{"errors": 20}, {"client_errors": 20}, {"ms": 900}])
+@pytest.mark.parametrize(("bad_users", "verdict"), [(1, "good"), (4, "worse")])
+async def test_one_key_is_no_proof_but_several_are(fault, bad_users, verdict):
+    shop = await released()
+    new = users(range(5), **{f"u{number}": fault for number in range(bad_users)})
+
+    assert (await shop.calls(old=users(range(GROUPS), 5), new=new)).verdict == verdict
+
+
+@pytest.mark.parametrize("fault", [{"errors": 20}, {"ms": 900}])
+async def test_a_canary_whose_only_key_does_badly_has_no_verdict(fault):
+    shop = await released()
+    found = await shop.calls(new=users([0], 100, u0=fault))
+
+    assert found.verdict == "too_few_calls"
+
+
+@pytest.mark.parametrize(("before", "verdict"), [(80, "good"), (0, "too_few_calls")])
+async def test_a_heavy_key_is_excused_only_if_it_failed_before(before, verdict):
+    shop = await released()
+    await shop.calls(d=users([9], 80, u9={"errors": before}), new=users(range(9)))
+    await shop.next_step()
+
+    found = await shop.calls(new=users(range(10), u9={"calls": 80, "errors": 80}))
+
+    assert found.verdict == verdict
+
+
+async def test_an_instance_that_is_added_later_may_warm_up_too():
+    shop = await released()
+    await shop.calls(new=[tries()])
+    await shop.start("later", "v2")
+    await shop.next_step()
+
+    found = await shop.calls(30, new=[tries()], later=[tries(ms=900)])
+    assert (found.verdict, "warming up" in found.reason) == ("too_few_calls", True)
+
+    found = await shop.calls(20, new=[tries()], later=[tries(ms=900)])
+    assert found.verdict == "worse"
+
+
+async def test_a_short_pause_does_not_prove_a_canary_slow():
+    shop = await released()
+    await shop.calls(58, step_s=2, new=[tries()])
+
+    assert (await shop.calls(2, step_s=2, new=[tries(ms=900)])).verdict != "worse"
+
+
+async def test_an_old_version_with_many_calls_is_the_baseline():
+    shop = await released()
+    found = await shop.calls(new=[tries(5)])
+
+    assert (shop.of("v1").verdict, found.verdict) == ("baseline", "too_few_calls")
+    assert shop.of("v1").period_seconds == 60
