@@ -90,7 +90,8 @@ class Canary(Struct):
     """The version that is being released, or whose release has ended lately.
 
     `pct` is its share in the split. `since` is the time of the last step; it is null if
-    the split was written by hand.
+    the split was written by hand. `old_instances` took the calls when the running
+    release began; 0 if that is not known.
     """
 
     version: Essential[str]
@@ -98,6 +99,7 @@ class Canary(Struct):
     pct: Essential[float]
     since: Time | None
     step_age_seconds: float | None
+    old_instances: int = 0
 
     @property
     def step(self) -> tuple[object, ...]:

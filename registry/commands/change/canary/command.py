@@ -1,6 +1,7 @@
 """`registry canary NAME`: compare the versions of a service, and release one."""
 
 from collections.abc import Callable
+from dataclasses import replace
 from functools import partial
 from itertools import pairwise
 
@@ -12,7 +13,11 @@ from registry.commands.arguments.options import Seconds
 from registry.commands.asking.replicas import parse_urls, target_options
 from registry.commands.change.canary import words
 from registry.commands.change.canary.asking import MAX_TRIES, Service, is_outdated
-from registry.commands.change.canary.rollout import Schedule, default_timeout_s
+from registry.commands.change.canary.rollout import (
+    Schedule,
+    default_timeout_s,
+    instances_needed,
+)
 from registry.commands.change.canary.steps import Steps
 from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
 from registry.commands.look.services import similar_names
@@ -52,12 +57,20 @@ DAY_S = 86_400.0
     help="Roll back if a step has no verdict after this time. Default: twice --every,"
     " and at least 1m.",
 )
+@click.option(
+    "--wait-for-instances",
+    "wait_s",
+    type=Seconds(0.1, DAY_S),
+    metavar="TIME",
+    help="Before each step and the promotion, wait this long for the instances that"
+    " the share needs. Roll back if they do not come.",
+)
 @click.option("--instances", is_flag=True, help="Show a row for each instance.")
 @target_options
 def canary(
     name: str, version: str | None, pct: str | None, url: str, output: str,
     *, promote: bool, abort: bool, instances: bool,
-    steps: str | None, every: float | None, timeout: float | None,
+    steps: str | None, every: float | None, timeout: float | None, wait_s: float | None,
 ) -> None:  # fmt: skip
     """Compare the versions of a service, and release one.
 
@@ -80,10 +93,13 @@ def canary(
         raise WrongSetting(
             "give only one of PCT, --promote, --abort, --steps and --instances"
         )
-    if steps is None and (every or timeout):
-        raise WrongSetting("--every and --timeout are for --steps")
+    if steps is None and (every or timeout or wait_s):
+        raise WrongSetting(
+            "--every, --timeout and --wait-for-instances are for --steps"
+        )
     if steps is not None:
         schedule = _schedule(name, version, steps, every or EVERY_S, timeout)
+        schedule = replace(schedule, wait_s=wait_s or 0.0)
         code = Steps(service, schedule, as_json=output == "json").run()
         click.get_current_context().exit(code)
     elif promote or abort:
@@ -173,21 +189,30 @@ def _show(service: Service, urls: list[str], output: str, *, instances: bool) ->
 def _change(
     service: Service, write: Callable[[], ServiceTraffic], goal: Canary, output: str
 ) -> None:
-    traffic = _written(service, write, goal)
+    before = service.read()
+    traffic = _written(service, write, goal, before)
     is_rollback = goal.phase == ReleasePhase.ROLLED_BACK
     if is_rollback and (failure := words.failed_rollback(traffic)):
         raise CommandFailed(failure, code="not_rolled_back", traffic=service.document)
     print_result(output, service.document, words.release_line(traffic))
     if is_rollback:
         note(f"registry: {words.shares_line(traffic)}")
+    elif now := traffic.canary:
+        needed = instances_needed(now.version, now.pct, before, traffic)
+        texts = [*words.overload(needed, now.pct, traffic.of(now.version))]
+        if now.phase == ReleasePhase.PROMOTED:
+            texts += words.not_judged(before.of(now.version))
+        note(*(f"registry: {text}" for text in texts))
     note(*(f"registry: {text}" for text in words.warnings(traffic)))
 
 
 def _written(
-    service: Service, write: Callable[[], ServiceTraffic], goal: Canary
+    service: Service,
+    write: Callable[[], ServiceTraffic],
+    goal: Canary,
+    traffic: ServiceTraffic,
 ) -> ServiceTraffic:
     """Write, unless a person changes the release meanwhile. Raises CommandFailed."""
-    traffic = service.read()
     before = traffic.canary
     for _ in range(MAX_TRIES):
         try:

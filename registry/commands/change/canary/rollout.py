@@ -7,14 +7,24 @@
 3. A step passes once it is ``every_s`` old and its verdict is good.
 4. Only time in which the registry answers counts against the canary.
 5. A decision to roll back is final.
+6. With ``wait_s``, a share is raised only once it has its instances. Until the first
+   step has them, the canary gets the least share. Without a split, its instances would
+   get calls like any other, and those of an unlisted version would never be listed.
 """
 
 from dataclasses import dataclass
 from enum import Enum, auto
+from math import ceil
 from typing import NamedTuple
 
 from registry.catalog.policies.policy_history import ReleasePhase
-from registry.wire.traffic import Canary, ServiceTraffic, VersionTraffic, VersionVerdict
+from registry.wire.traffic import (
+    MIN_PCT,
+    Canary,
+    ServiceTraffic,
+    VersionTraffic,
+    VersionVerdict,
+)
 
 # Replicas write the counts of a release this often, so it is no use to look more often.
 LOOK_S = 2.0
@@ -26,6 +36,13 @@ MAX_SILENCE_S = 300.0
 # How long a rollback is tried.
 ROLLBACK_S = 60.0
 MIN_TIMEOUT_S = 60.0
+# What to do after a time-out, by words in the reason of the verdict.
+ADVICE = {
+    "without their worst": "find out why it does worse than the healthy old instances",
+    "no proof yet": "it seems to do worse, so find out why before you try again",
+    "warming up": "use a longer --timeout",
+    "nothing to compare with": "keep the old version running during a release",
+}
 
 
 class Action(Enum):
@@ -64,6 +81,8 @@ class Schedule:
     steps: tuple[float, ...]
     every_s: float
     timeout_s: float
+    # How long each share waits for its instances; 0: it is set without them.
+    wait_s: float = 0.0
 
     @property
     def look_s(self) -> float:
@@ -76,12 +95,26 @@ def default_timeout_s(every_s: float) -> float:
     return max(2 * every_s, MIN_TIMEOUT_S)
 
 
+def instances_needed(version: str, pct: float, *answers: ServiceTraffic) -> int:
+    """Return how many instances carry a share with the load that the old ones had.
+
+    The largest count of old instances holds, as they may be stopped during a release.
+    """
+    counts = []
+    for traffic in answers:
+        old = (v for v in traffic.versions if v.share_pct and v.version != version)
+        counts.append(sum(one.listed for one in old))
+        if traffic.canary and traffic.canary.version == version:
+            counts.append(traffic.canary.old_instances)
+    return ceil(round(max(counts) * pct / 100, 6))
+
+
 class Rollout:
     """One run of the command. Times are monotonic."""
 
     def __init__(self, schedule: Schedule, first: ServiceTraffic, now_s: float) -> None:
         """``first`` is the first answer; pass it to ``decide``, too."""
-        self._schedule = schedule
+        self._schedule, self._first = schedule, first
         canary = self._own(first)
         # The share of the present step; 0 until the release has begun.
         self.pct = canary.pct if canary and _is_running(canary) else 0.0
@@ -91,6 +124,8 @@ class Rollout:
         self._has_come_up = self.pct > schedule.steps[0]
         # The age of the step when the canary came up, and the time watched since.
         self._up_at_s = self._watched_s = 0.0
+        # The time watched since the next share began to wait for its instances.
+        self._waited_s: float | None = None
         self._answered_s = self._settled_s = self._in_control_s = now_s
         self._rollback: Decision | None = None
         self._rollback_until_s = 0.0
@@ -99,6 +134,10 @@ class Rollout:
     def has_given_up(self) -> bool:
         """True once it has decided to roll back."""
         return self._rollback is not None
+
+    def needed(self, pct: float, traffic: ServiceTraffic) -> int:
+        """Return how many instances a share needs."""
+        return instances_needed(self._schedule.version, pct, self._first, traffic)
 
     def give_up(self, reason: str, now_s: float) -> Decision:
         """Decide to roll back. The first reason stays."""
@@ -134,6 +173,8 @@ class Rollout:
             self._settled_s = now_s + SETTLE_S
         else:
             self._watched_s += pause_s
+            if self._waited_s is not None:
+                self._waited_s += pause_s
 
     def _follow(self, traffic: ServiceTraffic, now_s: float) -> Decision | None:
         """Note a step that has taken effect. Return the end, if the release is over."""
@@ -169,19 +210,21 @@ class Rollout:
         if canary.pct != self.pct:
             self.pct, self._in_control_s = canary.pct, now_s
             self._up_at_s = self._watched_s = 0.0
+            if self.pct >= self._schedule.steps[0]:
+                self._waited_s = None
         return None
 
     def _judge(self, traffic: ServiceTraffic, now_s: float) -> Decision:
         schedule, own = self._schedule, traffic.of(self._schedule.version)
         if not self.pct:
-            return self._advance()
+            return self._advance(traffic, now_s)
         if own.verdict == VersionVerdict.WORSE:
             reason = f"it does worse than the others: {own.reason}"
             return self.give_up(reason, now_s)
         if not own.listed and (self._has_come_up or own.instances == own.remote):
             return self.give_up("none of its instances is listed any more", now_s)
         if self.pct < schedule.steps[0]:
-            return self._advance()
+            return self._advance(traffic, now_s)
         assert traffic.canary is not None
         age_s = traffic.canary.step_age_seconds or 0.0
         if not own.listed:
@@ -193,18 +236,41 @@ class Rollout:
         left_s = schedule.every_s - (age_s - self._up_at_s)
         lack = _lack(traffic, own)
         if not lack and left_s <= 0:
-            return self._advance()
+            return self._advance(traffic, now_s)
         if lack and self._watched_s >= schedule.timeout_s:
             within = f"it could not be judged within {duration(schedule.timeout_s)}"
             return self.give_up(f"{within}: {lack}; {_advice(traffic, own)}", now_s)
         self._in_control_s = now_s
         return Decision(Action.WAIT, lack or f"good, {duration(left_s)} to go")
 
-    def _advance(self) -> Decision:
-        higher = (pct for pct in self._schedule.steps if pct > self.pct)
-        self.asked_pct = next(higher, 100.0)
+    def _advance(self, traffic: ServiceTraffic, now_s: float) -> Decision:
+        schedule, own = self._schedule, traffic.of(self._schedule.version)
+        pct = next((one for one in schedule.steps if one > self.pct), 100.0)
+        if schedule.wait_s and own.listed < (needed := self.needed(pct, traffic)):
+            if self.pct or own.instances == own.remote:
+                return self._wait_for(shortage(needed, pct, own), now_s)
+            pct = MIN_PCT
+        self.asked_pct = pct
         what = Action.PROMOTE if self.asked_pct == 100 else Action.SHARE
         return Decision(what, pct=self.asked_pct)
+
+    def _wait_for(self, instances: str, now_s: float) -> Decision:
+        self._waited_s, wait_s = self._waited_s or 0.0, self._schedule.wait_s
+        if self._waited_s >= wait_s:
+            advice = "start them sooner, or use a longer --wait-for-instances"
+            waited = f"it waited {duration(wait_s)} for {instances}"
+            return self.give_up(f"{waited}; {advice}", now_s)
+        # New instances may cast doubt on the verdict, which then has its whole time.
+        self._watched_s, self._in_control_s = 0.0, now_s
+        # Pipelines read the number behind "waiting for".
+        return Decision(Action.WAIT, f"waiting for {instances}")
+
+
+def shortage(needed: int, pct: float, own: VersionTraffic) -> str:
+    """Such as "5 instances to take 25 % (2 listed, 1 not listed)"."""
+    unlisted = own.instances - own.remote - own.listed
+    has = f"{own.listed} listed" + f", {unlisted} not listed" * (unlisted > 0)
+    return f"{needed} instance{'s' * (needed != 1)} to take {pct:g} % ({has})"
 
 
 def _is_running(canary: Canary) -> bool:
@@ -227,9 +293,10 @@ def _advice(traffic: ServiceTraffic, own: VersionTraffic) -> str:
         return "`registry why` shows the cause"
     if not any(one.traffic for one in traffic.versions):
         return "callers must use the Python library, or send POST /report"
-    if own.errors * 2 >= own.calls > 0:
+    if own.verdict == VersionVerdict.FAILING or own.errors * 2 >= own.calls > 0:
         return "find out first why so many calls fail"
-    return "use larger steps, or a longer --timeout"
+    fitting = (text for words, text in ADVICE.items() if words in own.reason)
+    return next(fitting, "use larger steps, or a longer --timeout")
 
 
 def duration(seconds: float) -> str:

@@ -9,7 +9,7 @@ import signal
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 
@@ -49,6 +49,8 @@ class Steps:
         self._service, self._schedule, self._as_json = service, schedule, as_json
         self._now_s, self._sleep = now_s, sleep
         self._seen = service.read()
+        # The version before its promotion, after which it may no longer count as new.
+        self._judged = self._seen.of(schedule.version)
         self._began_s = now_s()
         self._rollout = Rollout(schedule, self._seen, self._began_s)
         self._subject = f"{service.name} {schedule.version}"
@@ -63,6 +65,8 @@ class Steps:
         """Return the exit code, once the release has ended."""
         with self._stopped_by_signals():
             decision = self._decide(self._seen)
+            if isinstance(decision.what, Action):
+                self._show_needs()
             while isinstance(decision.what, Action):
                 if decision.what is Action.WAIT:
                     decision = self._wait(decision)
@@ -99,8 +103,11 @@ class Steps:
         try:
             if decision.what is Action.ROLL_BACK:
                 return self._decide(service.roll_back(version))
-            if self._rollout.pct:
+            if self._rollout.pct >= self._schedule.steps[0]:
                 self._show_step("passed")
+            if not self._schedule.wait_s:
+                needed = self._rollout.needed(decision.pct, self._seen)
+                self._warn(words.overload(needed, decision.pct, self._seen.of(version)))
             if decision.what is Action.PROMOTE:
                 return self._decide(service.promote(version))
             return self._decide(service.share(version, decision.pct))
@@ -123,13 +130,23 @@ class Steps:
 
     # -- what it says
 
+    def _show_needs(self) -> None:
+        shares = (
+            pct for pct in (*self._schedule.steps, 100) if pct > self._rollout.pct
+        )
+        needs = [f"{self._rollout.needed(p, self._seen)} for {p:g} %" for p in shares]
+        text = f"registry: instances that {self._subject} needs: {', '.join(needs)}"
+        hint = "; --wait-for-instances TIME waits for them"
+        self._say(text if self._schedule.wait_s else text + hint, err=True)
+
     def _show_step(self, state: str) -> None:
         pct, steps = self._rollout.pct, self._schedule.steps
-        own = self._seen.of(self._schedule.version)
-        number = max(1, sum(step <= pct for step in steps))
-        text = (
-            f"step {number} of {len(steps)}, {pct:g} %: {words.figures(own)}; {state}"
+        own = self._judged = self._seen.of(self._schedule.version)
+        number = sum(step <= pct for step in steps)
+        step = (
+            f"step {number} of {len(steps)}, {pct:g} %" if number else "before step 1"
         )
+        text = f"{step}: {words.figures(own)}; {state}"
         # The numbers in a state change with each look.
         self._progress((pct, "".join(filter(str.isalpha, state))), text)
         self._warn()
@@ -146,8 +163,8 @@ class Steps:
         minutes, seconds = divmod(int(now_s - self._began_s), 60)
         self._say(f"{minutes:2}:{seconds:02}  {text}")
 
-    def _warn(self) -> None:
-        for text in words.unsteered_calls(self._seen):
+    def _warn(self, texts: Iterable[str] = ()) -> None:
+        for text in (*texts, *words.unsteered_calls(self._seen)):
             if (effect := text.partition(":")[0]) not in self._warned:
                 self._warned.add(effect)
                 self._say(f"registry: {text}", err=True)
@@ -162,7 +179,7 @@ class Steps:
             self._output(partial(print_json, self._service.document))
         reason = f": {decision.reason}" if decision.reason else ""
         self._say(f"{self._subject} is promoted{reason}", colour="green")
-        self._warn()
+        self._warn(words.not_judged(self._judged))
         return 0
 
     def _failure(self, decision: Decision) -> CommandFailed:

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 
 from registry.catalog.policies.policy_history import ReleasePhase
 from registry.commands.arguments import login_files
+from registry.commands.change.canary.rollout import duration, shortage
 from registry.commands.look.outages import some_of
 from registry.commands.printing.output import is_terminal, note, print_table
 from registry.wire.traffic import ServiceTraffic, VersionTraffic, VersionVerdict
@@ -38,7 +39,16 @@ def print_versions(traffic: ServiceTraffic) -> None:
     if traffic.versions_left_out:
         note(f"{traffic.versions_left_out} more versions are not shown")
     if any(one.traffic for one in traffic.versions):
-        note(*(f"{_name(one.version)}: {one.reason}" for one in traffic.versions))
+        for one in traffic.versions:
+            note(f"{_name(one.version)}: {one.reason}", *_basis(one))
+
+
+def _basis(one: VersionTraffic) -> Iterator[str]:
+    if one.calls and one.period_seconds:
+        yield f"  its row covers {duration(one.period_seconds)}: {figures(one)}"
+    if one.calls and one.compared:
+        yield f"  compared, by first tries: {', '.join(one.compared)}"
+    yield from (f"  {text}" for text in one.not_compared if text not in one.reason)
 
 
 def print_instances(traffic: ServiceTraffic) -> None:
@@ -59,9 +69,27 @@ def print_instances(traffic: ServiceTraffic) -> None:
 
 
 def figures(one: VersionTraffic) -> str:
-    """Such as "120 calls, 2 failed, p95 14ms"."""
+    """Such as "120 calls, 2 failed, 9 given up, p95 14ms"."""
     p95 = "" if one.p95_ms is None else f", p95 {_latency(one.p95_ms)}"
-    return f"{one.calls:,} call{'s' * (one.calls != 1)}, {one.errors:,} failed{p95}"
+    kinds = {"given up": one.given_up, "with 4xx": one.client_errors}
+    more = "".join(f", {count:,} {kind}" for kind, count in kinds.items() if count)
+    calls = f"{one.calls:,} call{'s' * (one.calls != 1)}"
+    return f"{calls}, {one.errors:,} failed{more}{p95}"
+
+
+def not_judged(one: VersionTraffic) -> list[str]:
+    """Say what the verdict on a version could not see."""
+    if one.verdict == VersionVerdict.GOOD and not one.compared:
+        what = "4xx answers" if one.p95_ms else "speed and 4xx answers"
+        return [f"{what} were not judged, and the replica is older than 0.5.0"]
+    return one.not_compared
+
+
+def overload(needed: int, pct: float, own: VersionTraffic) -> Iterator[str]:
+    """Warn if a version has fewer instances than its share needs."""
+    if 0 < own.listed < needed:
+        needs = shortage(needed, pct, own)
+        yield f"{own.version} may be overloaded, as it needs {needs}"
 
 
 def release_line(traffic: ServiceTraffic, *, with_age: bool = False) -> str:

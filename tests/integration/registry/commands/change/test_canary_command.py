@@ -488,3 +488,32 @@ def test_only_another_default_route_conflicts_with_a_release(shop, policy):
     assert policy(line, routes=[{"subset": {}}]).exit_code == 0
     assert policy(line, **ask(shop.url, POLICY).json).exit_code == 0
     assert shop.release == ("running", 5)
+
+
+def test_too_few_instances_for_a_share_are_named(shop, capsys):
+    assert "overloaded" not in shop.run("shop v2 50").stderr
+    assert "needs 2 instances to take 60 % (1 listed)" in shop.run("shop v2 60").stderr
+    assert "needs 2 instances to take 100 %" in shop.run("shop --promote").stderr
+    shop.run("shop --abort")
+
+    assert shop.steps(shop.called) == 0
+    said = capsys.readouterr().err
+    assert "shop v2 needs: 1 for 5 %, 1 for 25 %, 2 for 100 %" in said
+    assert said.count("may be overloaded") == 1
+
+
+@pytest.mark.parametrize("line", ["", "--promote", "v2 --steps 5"])
+def test_the_table_and_a_promotion_say_what_was_not_judged(line):
+    own = json.loads(answer()[1])["versions"][1] | {
+        "calls": 90,
+        "given_up": 40,
+        "client_errors": 3,
+        "period_seconds": 70,
+        "compared": ["failures"],
+        "not_compared": ["speed was not judged"],
+    }
+    canary = {"version": "v2", "phase": "promoted", "pct": 100}
+    with web_server(lambda *_: answer(versions=[own], canary=canary)) as url:
+        said = run(url, "canary", "shop", *line.split()).stderr
+    assert said.count("speed was not judged") == 1
+    assert line or "1m10s: 90 calls, 0 failed, 40 given up, 3 with 4xx" in said

@@ -1,8 +1,13 @@
 """What a release by steps decides, given what the registry answers."""
 
+import inspect
+from dataclasses import replace
+
 import pytest
 
+from registry.canaries.verdicts import judging
 from registry.commands.change.canary.rollout import (
+    ADVICE,
     MAX_SILENCE_S,
     ROLLBACK_S,
     Action,
@@ -27,9 +32,9 @@ def seen(pct=None, age_s=0.0, phase="running", *, since="then", **own):
 
 
 class Run:
-    def __init__(self, first):
+    def __init__(self, first, schedule=SCHEDULE):
         self.now_s = 0.0
-        self.rollout = Rollout(SCHEDULE, first, 0.0)
+        self.rollout = Rollout(schedule, first, 0.0)
         self.first = self.rollout.decide(first, 0.0)
 
     def look(self, traffic, after_s=2.0):
@@ -169,3 +174,58 @@ def test_a_stop_takes_back_a_first_step_that_may_still_arrive():
 def test_times():
     assert [default_timeout_s(s) for s in (5, 300)] == [60, 600]
     assert [duration(s) for s in (0.2, 59.6, 90, 7_200)] == ["1s", "1m", "1m30s", "2h"]
+
+
+WAITING = replace(SCHEDULE, wait_s=600.0)
+
+
+def beside(old, pct=None, **own):
+    """A step that is old enough, beside so many old instances and 50 retired ones."""
+    traffic = seen(pct, 100, **own)
+    traffic.versions[0] = version("v1", old, old + 3, share_pct=50.0, traffic=CALLED)
+    traffic.versions.append(version("v0", 50, 50))
+    return traffic
+
+
+def test_each_share_waits_for_its_instances_while_the_old_ones_are_stopped():
+    run = Run(beside(20, 5), WAITING)
+    for pct, old, needed, then in ((5, 19, 5, 25), (25, 15, 20, 100)):
+        for _ in range(250):
+            waiting = run.look(beside(old, pct, listed=needed - 1, instances=20))
+            assert waiting.reason.startswith(f"waiting for {needed} instances")
+        assert run.look(beside(old, pct, listed=needed, **FEW)).what is Action.WAIT
+        assert run.look(beside(old, pct, listed=needed)).pct == then
+
+
+@pytest.mark.parametrize(
+    ("traffic", "end"),
+    [
+        (beside(20, 5), Action.ROLL_BACK),
+        (beside(20, listed=0, instances=0), End.NOT_BEGUN),
+    ],
+)
+def test_the_wait_for_instances_has_its_own_time_out(traffic, end):
+    decision, took_s = Run(traffic, WAITING).waits(traffic)
+    assert (decision.what, took_s) == (end, 600)
+    assert "it waited 10m for" in decision.reason
+
+
+@pytest.mark.parametrize("pct", [0.1, 5])
+def test_a_worse_canary_is_rolled_back_while_it_waits_for_instances(pct):
+    run = Run(beside(100, pct), WAITING)
+    assert run.first.what is Action.WAIT
+    assert run.look(beside(100, pct, verdict="worse")).what is Action.ROLL_BACK
+
+
+def test_the_first_instances_get_the_least_share_until_they_are_enough():
+    run = Run(beside(100, listed=0), WAITING)
+    assert run.first.pct == 0.1
+    assert run.look(beside(100, 0.1, listed=0)).what is Action.WAIT
+    assert run.look(beside(100, 0.1, listed=5, **FEW)).pct == 5
+
+
+@pytest.mark.parametrize("words", ADVICE)
+def test_the_advice_after_a_time_out_fits_the_words_of_the_judge(words):
+    assert words in inspect.getsource(judging)
+    traffic = seen(5, verdict="too_few_calls", reason=words)
+    assert "larger steps" not in Run(traffic).waits(traffic)[0].reason
