@@ -9,6 +9,9 @@ from collections.abc import Callable, Iterable, Iterator
 
 from registry.selection.destinations import Destination, Group, Rank
 
+# Retries are expected for so many addresses, and so many for each.
+MAX_ADDRESSES, MAX_EXPECTED = 10_000, 100
+
 
 def groups_to_try(
     found: Iterable[Destination],
@@ -33,3 +36,28 @@ def groups_to_try(
             yield from ((to, g, True) for to, g in passed if g.risk < group.risk)
             yield at, group, False
             passed.append((at, group))
+
+
+class ExpectedRetries:
+    """Tells a retry from the first try of a caller that always excludes an address.
+
+    After each bad call to an address, one pick that excludes it counts as a retry.
+    Threads need no lock: at worst, a race counts one try as the wrong kind.
+    """
+
+    def __init__(self) -> None:
+        self._counts: dict[str, int] = {}
+
+    def add(self, address: str) -> None:
+        """Expect the retry of a call to this address."""
+        if len(self._counts) >= MAX_ADDRESSES:
+            self._counts.clear()
+        self._counts[address] = min(self._counts.get(address, 0) + 1, MAX_EXPECTED)
+
+    def take(self, excluded: Iterable[str]) -> bool:
+        """Return whether a pick that excludes these addresses is an expected retry."""
+        for address in excluded:
+            if count := self._counts.get(address):
+                self._counts[address] = count - 1
+                return True
+        return False

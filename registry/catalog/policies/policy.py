@@ -158,7 +158,11 @@ DEFAULT = Policy()
 
 def for_callers(policy: Policy) -> Policy | None:
     """Return the part of a policy that callers follow; None if it has only defaults."""
-    followed = msgspec.structs.replace(policy, breaker=DEFAULT.breaker)
+    statuses = BreakerSettings(
+        error_statuses=policy.breaker.error_statuses,
+        ignore_statuses=policy.breaker.ignore_statuses,
+    )
+    followed = msgspec.structs.replace(policy, breaker=statuses)
     return None if followed == DEFAULT else followed
 
 

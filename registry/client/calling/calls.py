@@ -11,18 +11,26 @@ from collections.abc import Callable, Collection, Coroutine, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any, TypedDict, TypeVar, Unpack
 
+from registry.catalog.policies.policy import DEFAULT
 from registry.client.asking.queries import Words, tags_of
 from registry.client.calling.names import UrlName, alike, choose
 from registry.client.calling.outcomes import (
     CANCELLED,
     NOT_CONNECTED,
     RESET,
+    SUCCESS,
+    ends_a_wait,
     outcome_of,
-    outcome_of_status,
     status_in,
 )
-from registry.client.calling.picking import BY_POLICY, Headers, Tags
-from registry.client.calling.reporter import Reporter, name_of
+from registry.client.calling.picking import (
+    BY_POLICY,
+    Headers,
+    Tags,
+    Tried,
+    addresses_of,
+)
+from registry.client.calling.reporter import FirstTry, Reporter, name_of
 from registry.client.calling.trials import Permit, Trials
 from registry.client.errors import NoInstance, Refused, Unavailable
 from registry.client.instance import Instance
@@ -31,9 +39,13 @@ from registry.client.watching.source import ViewSource
 from registry.client.watching.view import View
 from registry.names.addresses import NO_INSTANCE
 from registry.names.remote_names import datacenter_of
+from registry.selection.results import Meaning, key_hash_of, meaning_of
+from registry.selection.retries import ExpectedRetries
 
 # A call that takes longer counts as slow. The registry has the same default.
 SLOW_S = 2.0
+# A call that has no answer after this time counts as given up.
+HANGS_S = 30.0
 # Each called service is watched. Beyond this number, the oldest view is closed.
 MAX_VIEWS = 1_000
 # How long a name without an instance is not looked up again.
@@ -86,7 +98,7 @@ class Call:
 
     def answered(self, status: int) -> None:
         """Record the HTTP status of the answer. Reading the body is not timed."""
-        self.outcome, self.status = outcome_of_status(status), status
+        self.outcome, self.status = SUCCESS, status
         self.answered_s = time.monotonic()
 
     @property
@@ -108,6 +120,11 @@ class Calls:
         self._found: dict[UrlName, tuple[str, float]] = {}
         self._refused: dict[UrlName, tuple[Refused, float]] = {}
         self._beginning: dict[object, asyncio.Task[View]] = {}
+        self._retries = ExpectedRetries()
+        # The first tries in progress at services with several versions, each with its
+        # key's hash, and when to look for hanging ones.
+        self._compared: dict[Call, int] = {}
+        self._next_look_s = 0.0
 
     async def view(self, name: str) -> View:
         """Return the view of a service; the first call to the service creates it.
@@ -246,31 +263,61 @@ class Calls:
         slow_s = choice.get("slow_s")
         call = Call(instance, view.name)
         call.is_trial = permit is not None
+        exclude, key_hash = choice.get("exclude"), 0
+        is_first = not exclude or not self._is_retry(exclude)
+        if is_first and view.has_several_versions:
+            key_hash = self._compared[call] = key_hash_of(choice.get("key"))
+            if call.began_s >= self._next_look_s:
+                self._count_hanging()
         view.began(instance)
+        has_waited = False
         try:
             yield call
         except BaseException as error:
+            has_waited = ends_a_wait(error)
             call.status = call.status or status_in(error)
             call.outcome = call.outcome or outcome_of(error)
             raise
         finally:
-            outcome = call.outcome or outcome_of(None)
-            if outcome == "error" and call.status < 500:
-                outcome = RESET  # It is a failure, too, but no 5xx answer.
+            self._compared.pop(call, None)
+            outcome, status, took_s = call.outcome or SUCCESS, call.status, call.took_s
             is_reached = None if outcome == CANCELLED else outcome != NOT_CONNECTED
             view.ended(instance, is_reached=is_reached)
-            took_s = call.took_s
+            waited_ms = took_s * 1_000 if has_waited else 0.0
+            settings = (view.policy or DEFAULT).breaker
+            meaning = meaning_of(outcome, status, waited_ms, settings)
+            if meaning != "ok":
+                self._retries.add(instance.address)
+                outcome = _reported(outcome, status, meaning)
+            is_compared = is_first and meaning != "ignored"
+            first = FirstTry(meaning, key_hash, status) if is_compared else None
             is_slow = took_s > (SLOW_S if slow_s is None else slow_s)
             if permit:
-                self._trials.ended(view, permit, outcome, took_s, is_slow=is_slow)
+                self._trials.ended(
+                    view, permit, outcome, took_s, first, is_slow=is_slow
+                )
             else:
-                self._reporter.count(
+                name, count = name_of(instance), self._reporter.count
+                count(
                     view.name,
-                    name_of(instance),
+                    name,
                     outcome,
                     took_s=took_s,
                     is_slow=is_slow,
+                    first=first,
                 )
+
+    def _is_retry(self, exclude: Collection[str]) -> bool:
+        return isinstance(exclude, Tried) or self._retries.take(addresses_of(exclude))
+
+    def _count_hanging(self) -> None:
+        """Count calls that may never end. If one does end, its result counts, too."""
+        self._next_look_s = time.monotonic() + HANGS_S / 10
+        for call, key_hash in self._compared.copy().items():
+            if not call.outcome and call.took_s >= HANGS_S:
+                self._compared.pop(call, None)
+                name, first = name_of(call.instance), FirstTry("given_up", key_hash)
+                self._reporter.count(call.service, name, CANCELLED, first=first)
 
     def _pick(
         self, view: View, choice: Choice, tags: Tags, wait_s: float
@@ -290,9 +337,7 @@ class Calls:
             if tags and view.instances:
                 raise  # As in the registry, an empty filter is no fault of the service.
             self._source.misses.add(view.name)
-            self._reporter.count(
-                view.name, NO_INSTANCE, "error", took_s=0.0, is_slow=False
-            )
+            self._reporter.count(view.name, NO_INSTANCE, "error")
             raise
 
     def _permit(self, view: View, choice: Choice, tags: Tags) -> Permit | None:
@@ -308,6 +353,15 @@ class Calls:
             tags,
         )
         return self._trials.take(view, is_suitable)
+
+
+def _reported(outcome: str, status: int, meaning: Meaning) -> str:
+    """Return the outcome for a report that has no status."""
+    if meaning != "failed":
+        return SUCCESS if meaning == "client_error" else CANCELLED
+    if outcome in (NOT_CONNECTED, RESET, "timeout"):
+        return outcome
+    return "error" if status >= 500 else RESET  # Only 5xx answers blame the service.
 
 
 def _remember(found: dict[UrlName, tuple[T, float]], name: UrlName, what: T) -> None:

@@ -4,9 +4,11 @@ It works with every HTTP library without importing it, as it compares the names 
 exception classes.
 """
 
+from traceback import walk_tb
+
+# The instance has answered. The status may still make the call a failure.
 SUCCESS = "success"
 CANCELLED = "cancelled"
-REJECTED = "rejected"
 # No connection was made, so the instance has not received the request.
 NOT_CONNECTED = "connect_error"
 # The connection broke, so the instance may have received the request.
@@ -48,7 +50,10 @@ _BY_NAME = {
     "ClientError": "error",
     "HTTPError": "error",
 }
-TOO_MANY_REQUESTS, NOT_IMPLEMENTED = 429, 501
+# Those of asyncio and anyio, of trio, and of gevent.
+_CANCELLATIONS = ("CancelledError", "Cancelled", "GreenletExit")
+# The functions in which httpx, aiohttp and urllib3 wait for a free connection.
+_POOL_WAITS = ("wait_for_connection", "_wait_for_available_connection", "_get_conn")
 
 
 def outcome_of(error: BaseException | None) -> str:
@@ -62,11 +67,8 @@ def outcome_of(error: BaseException | None) -> str:
     >>> outcome_of(KeyError("total"))
     'cancelled'
     """
-    if error is None:
+    if error is None or status_in(error):
         return SUCCESS
-    status = status_in(error)
-    if status:
-        return outcome_of_status(status)
     # For example no route to the host. File errors are subclasses.
     if type(error) is OSError:
         return NOT_CONNECTED
@@ -83,13 +85,12 @@ def _of_last_try(error: BaseException) -> BaseException:
     return error
 
 
-def outcome_of_status(status: int) -> str:
-    """Return the outcome for an HTTP status."""
-    if status == TOO_MANY_REQUESTS:
-        return REJECTED
-    if status == NOT_IMPLEMENTED:  # The registry ignores it by default as well.
-        return CANCELLED
-    return "error" if status >= 500 else SUCCESS
+def ends_a_wait(error: BaseException) -> bool:
+    """Tell if a call was cancelled, and not while it waited for the caller's pool."""
+    if type(error).__name__ not in _CANCELLATIONS:
+        return False
+    frames = walk_tb(error.__traceback__)
+    return not any(frame.f_code.co_name in _POOL_WAITS for frame, _ in frames)
 
 
 def status_in(error: BaseException) -> int:

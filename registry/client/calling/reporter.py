@@ -24,12 +24,15 @@ from registry.client.calling.picking import key_of
 from registry.client.errors import RegistryError
 from registry.client.instance import Instance
 from registry.names.addresses import NO_INSTANCE
+from registry.selection.results import Meaning
 
 # A report is due this long after the first call, or after an instance's failure.
 SUCCESS_S = 5.0
 FAILURE_S = 0.25
 # A report may hold 1,000 entries, and an instance needs up to two.
 MAX_INSTANCES = 400
+# A larger report is sent in parts. A replica takes 256 KiB at once.
+MAX_BODY_BYTES = 128 * 1024
 # The latencies in one report: for each instance, and for all together.
 MAX_SAMPLE, MAX_SAMPLES = 32, 2_000
 # The registry refuses a report with a longer one.
@@ -57,18 +60,43 @@ def name_of(instance: Instance) -> str:
     return instance.service_id if instance.datacenter else key_of(instance)
 
 
+class FirstTry(msgspec.Struct, gc=False):
+    """A call that counts when versions are compared."""
+
+    meaning: Meaning
+    key_hash: int = 0
+    status: int = 0
+
+
+class FirstTries(msgspec.Struct, omit_defaults=True):
+    """The first tries of one group of keys, in the format of ``POST /report``."""
+
+    calls: int
+    key_hash: int = 0
+    failed: int = 0
+    given_up: int = 0
+    client_errors: int = 0
+    has_status: bool = False
+    sample_ms: list[float] = []
+
+
 class Counts(msgspec.Struct, omit_defaults=True):
     """Calls to one instance, in the format of ``POST /report``."""
 
     service: str
     instance: str
-    ok: int = 0
+    # With a factory, 0 is sent, too. The registry refuses an entry without any count.
+    ok: int = msgspec.field(default_factory=int)
     slow: int = 0
     error: int = 0
     unanswered: int = 0
     timeout: int = 0
     connect_error: int = 0
     sample_ms: list[float] = []
+    # Never empty, which would mean that all calls were first tries.
+    first_tries: tuple[FirstTries, ...] = msgspec.field(
+        default_factory=lambda: (FirstTries(0),)
+    )
 
     def add(self, other: "Counts") -> None:
         """Add other counts of the same instance."""
@@ -92,26 +120,42 @@ class _InstanceCounts:
     calls: int = 0
     # The number of the last successful call.
     last_success: int = 0
-    # The numbers and latencies of some calls.
-    sample: list[tuple[int, float]] = field(default_factory=list)
+    # The numbers, latencies and key hashes of some calls.
+    sample: list[tuple[int, float, int]] = field(default_factory=list)
+    by_key: dict[int, FirstTries] = field(default_factory=dict)
 
-    def measured(self, took_s: float) -> None:
+    def add_first(self, first: FirstTry) -> None:
+        if (group := self.by_key.get(first.key_hash)) is None:
+            group = self.by_key[first.key_hash] = FirstTries(0, first.key_hash)
+        group.calls += 1
+        group.has_status |= first.status > 0
+        if first.meaning != "ok":
+            group.failed += first.meaning == "failed"
+            group.given_up += first.meaning == "given_up"
+            group.client_errors += first.meaning in ("client_error", "rejected")
+
+    def measured(self, took_s: float, key_hash: int) -> None:
         """Give each call the same chance to be in the sample (reservoir sampling)."""
         self.calls += 1
         if self.calls <= MAX_SAMPLE:
-            self.sample.append((self.calls, took_s))
+            self.sample.append((self.calls, took_s, key_hash))
         elif (place := _random.random() * self.calls) < MAX_SAMPLE:
-            self.sample[int(place)] = self.calls, took_s
+            self.sample[int(place)] = self.calls, took_s, key_hash
 
     def finish(self, max_sample: int) -> list[Counts]:
         """Return the entries of the report, each with the latencies of its calls."""
         before, since, sample = self.before, self.since, self.sample
         if len(sample) > max_sample:
             sample = _random.sample(sample, max_sample)
-        for number, took_s in sample:
+        for number, took_s, key_hash in sample:
             counts = since if since and number > self.last_success else before
             counts.sample_ms.append(round(min(took_s, MAX_LATENCY_S) * 1000, 2))
-        return ([before] if before.ok else []) + ([since] if since else [])
+            if key_hash:
+                self.by_key[key_hash].sample_ms.append(counts.sample_ms[-1])
+        found = [before, since] if before.ok and since else [since or before]
+        if self.by_key:
+            found[0].first_tries = tuple(self.by_key.values())
+        return found
 
 
 class Tally:
@@ -137,10 +181,12 @@ class Tally:
         *,
         took_s: float,
         is_slow: bool,
+        first: FirstTry | None = None,
     ) -> bool:
         """Count one call; return True if the report is now due earlier."""
         name = _FIELDS.get(outcome)
-        if name is None and outcome != SUCCESS:
+        is_neutral = name is None and outcome != SUCCESS
+        if is_neutral and first is None:
             return False
         entry = self._entries.get((service, instance))
         if entry is None:
@@ -149,9 +195,13 @@ class Tally:
                 return self._is_sooner(now_s + FAILURE_S)  # To make room soon.
             entry = _InstanceCounts(Counts(service, instance))
             self._entries[service, instance] = entry
+        if first is not None:
+            entry.add_first(first)
+        if is_neutral:
+            return self._is_sooner(now_s + SUCCESS_S)
         is_made = instance != NO_INSTANCE
         if is_made:
-            entry.measured(took_s)
+            entry.measured(took_s, first.key_hash if first else 0)
         if name is None:
             entry.last_success = entry.calls
             if entry.since is not None:
@@ -179,7 +229,7 @@ class Tally:
     def take(self) -> list[Counts]:
         """Return all counts, and start again at zero."""
         entries, self._entries, self.due_s = self._entries, {}, None
-        self._reported = set(entries)
+        self._reported = {key for key, entry in entries.items() if entry.calls}
         found = []
         for entry in entries.values():
             found += entry.finish(MAX_SAMPLES // len(entries))
@@ -192,6 +242,8 @@ class Reporter:
     def __init__(self, asker: Asker) -> None:
         self._asker = asker
         self._tally = Tally()
+        # The parts of a report that wait. ``close`` may interrupt the task between two.
+        self._unsent: list[list[Counts]] = []
         # Reentrant: the garbage collector may end an abandoned call at any moment.
         self._lock = threading.RLock()
         self._sooner = asyncio.Event()
@@ -205,7 +257,14 @@ class Reporter:
             self._task = asyncio.create_task(self._run(), name="registry reports")
 
     def count(
-        self, service: str, instance: str, outcome: str, *, took_s: float, is_slow: bool
+        self,
+        service: str,
+        instance: str,
+        outcome: str,
+        *,
+        took_s: float = 0.0,
+        is_slow: bool = False,
+        first: FirstTry | None = None,
     ) -> None:
         """Count one call, without blocking."""
         with self._lock:
@@ -216,6 +275,7 @@ class Reporter:
                 time.monotonic(),
                 took_s=took_s,
                 is_slow=is_slow,
+                first=first,
             )
         if is_sooner and self._loop is not None:
             with suppress(RuntimeError):  # Closed: the last report has been sent.
@@ -248,8 +308,11 @@ class Reporter:
     async def _send(self) -> None:
         with self._lock:
             counts = self._tally.take()
-        if not counts:
-            return
+        self._unsent += _parts(counts)
+        while self._unsent:
+            await self._post(self._unsent.pop(0))
+
+    async def _post(self, counts: list[Counts]) -> None:
         try:
             await self._asker.report("/report", {"reports": counts})
         except RegistryError as error:
@@ -257,3 +320,10 @@ class Reporter:
         except Exception:
             # A defect must not end this task, or no more calls would be reported.
             _log.exception("A report of calls failed unexpectedly")
+
+
+def _parts(counts: list[Counts]) -> list[list[Counts]]:
+    half = len(counts) // 2
+    if half and len(msgspec.json.encode(counts)) > MAX_BODY_BYTES:
+        return _parts(counts[:half]) + _parts(counts[half:])
+    return [counts] if counts else []

@@ -29,9 +29,9 @@ from weakref import WeakKeyDictionary
 import msgspec
 
 from registry.client.asking.asker import Asker, decoded
-from registry.client.calling.outcomes import CANCELLED, REJECTED, SUCCESS
+from registry.client.calling.outcomes import CANCELLED, SUCCESS
 from registry.client.calling.picking import key_of
-from registry.client.calling.reporter import Reporter
+from registry.client.calling.reporter import FirstTry, Reporter
 from registry.client.errors import Refused, RegistryError
 from registry.client.instance import Instance
 from registry.client.watching.view import View
@@ -89,7 +89,7 @@ class _Service:
 
 
 # A trial call with its outcome, and its latency in seconds.
-_Ended = tuple[View, Permit, str, float]
+_Ended = tuple[View, Permit, str, float, FirstTry | None]
 
 
 class Trials:
@@ -127,7 +127,7 @@ class Trials:
             self._task.cancel()
             await asyncio.wait([self._task])
         while self._ended:
-            self._count(*self._ended.popleft(), is_slow=False)
+            self._count(self._ended.popleft(), is_slow=False)
 
     def take(
         self, view: View, is_suitable: Callable[[Instance], bool]
@@ -175,26 +175,34 @@ class Trials:
             self._wake_task()
 
     def ended(
-        self, view: View, permit: Permit, outcome: str, took_s: float, *, is_slow: bool
+        self,
+        view: View,
+        permit: Permit,
+        outcome: str,
+        took_s: float,
+        first: FirstTry | None,
+        *,
+        is_slow: bool,
     ) -> None:
-        """Report a trial call, unless it says nothing about the instance.
+        """Report a trial call.
 
         A report by the permit cannot say "slow", and is ignored after the permit's end.
-        Such calls are reported by address, as ordinary calls are.
+        Such calls are reported by address, like those that mean nothing to a breaker.
         """
         with self._lock:
             self._services[view].busy.discard(key_of(permit.instance))
-        if is_slow or self._clock() + REQUEST_EACH_S >= permit.ends_s:
-            self._count(view, permit, outcome, took_s, is_slow=is_slow)
-        elif outcome not in (CANCELLED, REJECTED):
-            self._ended.append((view, permit, outcome, took_s))
+        ended = view, permit, outcome, took_s, first
+        is_late = self._clock() + REQUEST_EACH_S >= permit.ends_s
+        if is_slow or is_late or outcome == CANCELLED:
+            self._count(ended, is_slow=is_slow)
+        else:
+            self._ended.append(ended)
             self._wake_task()
 
-    def _count(
-        self, view: View, permit: Permit, outcome: str, took_s: float, *, is_slow: bool
-    ) -> None:
-        key = key_of(permit.instance)
-        self._reporter.count(view.name, key, outcome, took_s=took_s, is_slow=is_slow)
+    def _count(self, ended: _Ended, *, is_slow: bool) -> None:
+        view, permit, outcome, took_s, first = ended
+        key, count = key_of(permit.instance), self._reporter.count
+        count(view.name, key, outcome, took_s=took_s, is_slow=is_slow, first=first)
 
     def _wake_task(self) -> None:
         if self._loop is not None:
@@ -224,17 +232,21 @@ class Trials:
                     # An earlier permit would expire before the call.
                     self._services[view].permit, self._wanted[view] = None, instances
         if self._ended:
-            view, permit, outcome, _ = self._ended.popleft()
-            await self._report(view, permit, outcome)
+            await self._report(self._ended.popleft())
         elif self._wanted:
             with self._lock:
                 view = next(iter(self._wanted))
                 instances = self._wanted.pop(view)
             await self._ask(view, instances)
 
-    async def _report(self, view: View, permit: Permit, outcome: str) -> None:
+    async def _report(self, ended: _Ended) -> None:
+        view, permit, outcome, _, first = ended
         # No latency: the replica would judge it by the policy, not by ``slow_s``.
-        body = {"pick": permit.pick, "outcome": outcome}
+        body: dict[str, object] = {"pick": permit.pick, "outcome": outcome}
+        if first and first.key_hash:
+            body["key_hash"] = first.key_hash
+        if first and outcome == SUCCESS and 100 <= first.status < 600:
+            body["status"] = first.status
         await self._asker.report("/report", body, to=permit.url, is_once=True)
         if outcome == SUCCESS:
             # Without this, only every second call could be a trial call.

@@ -24,6 +24,7 @@ from registry.client.calling.outcomes import NOT_CONNECTED, RESET
 from registry.client.calling.picking import Tags, Tried, check_policy
 from registry.client.errors import NoInstance
 from registry.client.watching.view import HAND_OVER_S, View
+from registry.selection.results import TOO_MANY_REQUESTS
 
 SCHEME = "registry"
 # The user with its @, the name, and the rest.
@@ -208,7 +209,8 @@ class Attempts:
     def answered(self, status: int) -> bool:
         """Record an answer; return True if another try has begun: close the answer."""
         self.call.answered(status)
-        names = self.call.outcome, str(status), f"{status // 100}xx"
+        word = REJECTED if status == TOO_MANY_REQUESTS else ""
+        names = word, str(status), f"{status // 100}xx"
         return not self._retried.isdisjoint(names) and self._try_again()
 
     def _try_again(self) -> bool:

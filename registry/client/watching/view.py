@@ -184,6 +184,7 @@ class View:
         # The policy's retries, unless they are the defaults.
         self.retry: Retry | None = None
         self.retry_budget = RetryBudget()
+        self.has_several_versions = False
         # The healthy instances that wait for trial calls; when their number changed.
         self.half_open: tuple[Instance, ...] = ()
         self.half_open_s = 0.0
@@ -442,6 +443,7 @@ class View:
         is_changed = instances != self.instances
         policy = DEFAULT if routing is None else routing.policy
         tags = _tags_in(entries)
+        self.has_several_versions = len({e.instance.version for e in entries}) > 1
         with self._lock:
             if tags != self._tags:
                 self._retag(tags)

@@ -1,19 +1,10 @@
-"""What the outcome of a call counts as, by the service's policy.
-
-| outcome | counts as |
-| --- | --- |
-| success | ok; also slow if it took longer than the policy's `slow_ms` |
-| success with a status | by the policy's `error_statuses` and `ignore_statuses` |
-| error, reset, timeout | a failure |
-| connect_error | a failure to connect |
-| rejected (429), cancelled, ignored statuses | nothing |
-"""
+"""What calls count as for breakers. ``selection.results`` says what they mean."""
 
 from enum import StrEnum
-from functools import lru_cache
 
 from registry.catalog.commands import Counts
 from registry.catalog.policies.policy import BreakerMode, BreakerSettings
+from registry.selection.results import meaning_of
 
 NOTHING = Counts()
 OK = Counts(ok=1)
@@ -22,8 +13,6 @@ ERROR = Counts(errors=1, trailing=1)
 CONNECT_ERROR = Counts(connect_errors=1, trailing=1, trailing_connect=1)
 # A trial call without a report, or with one that counts as nothing.
 UNREPORTED = Counts(expired=1)
-
-TOO_MANY_REQUESTS = 429
 
 
 class CallOutcome(StrEnum):
@@ -40,32 +29,17 @@ class CallOutcome(StrEnum):
     CANCELLED = "cancelled"
 
 
-# What an outcome counts as. For the first two, a status takes precedence.
-_ANSWERED: dict[str, Counts] = {CallOutcome.SUCCESS: OK, CallOutcome.ERROR: ERROR}
-_UNANSWERED: dict[str, Counts] = {
-    CallOutcome.CONNECT_ERROR: CONNECT_ERROR,
-    CallOutcome.TIMEOUT: ERROR,
-    CallOutcome.RESET: ERROR,
-}
-
-
 def counts_of(
     outcome: str, *, status: int, latency_ms: float, settings: BreakerSettings
 ) -> Counts:
     """Return what one call counts as. ``status`` 0: there was none."""
-    if outcome not in _ANSWERED:
-        # Outcomes that only a newer version knows count as nothing.
-        return _UNANSWERED.get(outcome, NOTHING)
-    if status:
-        if _is_listed(status, settings.ignore_statuses):
-            return NOTHING
-        if _is_listed(status, settings.error_statuses):
-            return ERROR
-        if status == TOO_MANY_REQUESTS:
-            return NOTHING
-    counts = _ANSWERED[outcome]
-    is_slow = settings.slow_rate_pct > 0 and latency_ms > settings.slow_ms
-    return SLOW if is_slow and counts is OK else counts
+    meaning = meaning_of(outcome, status, latency_ms, settings)
+    if meaning in ("ok", "client_error"):
+        is_slow = settings.slow_rate_pct > 0 and latency_ms > settings.slow_ms
+        return SLOW if is_slow else OK
+    if meaning == "failed":
+        return CONNECT_ERROR if outcome == "connect_error" else ERROR
+    return NOTHING
 
 
 def aggregated(
@@ -148,10 +122,3 @@ class Tally:
             self.trailing,
             self.trailing_connect,
         )
-
-
-@lru_cache(maxsize=4_096)
-def _is_listed(status: int, patterns: tuple[str, ...]) -> bool:
-    """Return whether a status matches a pattern such as ``503`` or ``5xx``."""
-    text = str(status)
-    return any(p in (text, f"{text[0]}xx") for p in patterns)

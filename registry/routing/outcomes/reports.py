@@ -47,13 +47,14 @@ from registry.routing.outcomes.counting import (
 from registry.routing.outcomes.gatherer import ON_TRIAL, OutcomeGatherer, Target
 from registry.routing.outcomes.stand_ins import StandIns
 from registry.routing.picks.leases import ENDED_KEPT, REMOTE_EPOCH, PickLeases, epoch_of
+from registry.selection.pools import address_of
+from registry.selection.results import FIRST_ERROR_STATUS, Meaning, meaning_of
 from registry.traffic.counter import CallCounter
+from registry.traffic.first_tries import Tries
 from registry.wire.routing import ReportAnswer
 
 # Reports are ignored in these states. Trial calls of a half-open breaker do count.
 _OPEN = frozenset((BreakerState.OPEN, BreakerState.FORCED_OPEN))
-# From here on, a status may be an error by the policy of a service that is not known.
-FIRST_ERROR_STATUS = 400
 # Traffic is shown for this time. Of a report about a longer one, only a share counts.
 TRAFFIC_WINDOW_MS = 60_000
 # Successes of the short way wait at most this long, and at most so many.
@@ -65,8 +66,8 @@ MAX_TARGETS = 20_000
 # the number of 5xx answers among the errors.
 AddTraffic = Callable[[str, int, int, Sequence[float], int], None]
 # The time of its arrival, the instance as it was then, the reporter, where its
-# traffic goes, and its latency in ms.
-_Success = tuple[float, Target, str, AddTraffic | None, float]
+# traffic goes, its latency in ms, and its status.
+_Success = tuple[float, Target, str, AddTraffic | None, float, int]
 # Looking up a member of an enum takes long.
 _SUCCESS, _CLOSED = CallOutcome.SUCCESS.value, BreakerState.CLOSED
 _ERROR = CallOutcome.ERROR.value
@@ -87,6 +88,9 @@ class Report:
     outcome: str = ""
     status: int = 0
     latency_ms: float = 0.0
+    retry: bool = False
+    # 0: the call had no key.
+    key_hash: int = 0
     ok: int = 0
     error: int = 0
     timeout: int = 0
@@ -99,6 +103,8 @@ class Report:
     window_ms: int = 0
     # The latencies of some of the counted calls.
     sample_ms: tuple[float, ...] = ()
+    # None: the client does not tell first tries from retries.
+    first_tries: Sequence[Tries] | None = None
 
     @property
     def took_ms(self) -> float:
@@ -161,7 +167,8 @@ class Reports(Listener):
             others = frozenset(m.node_id for m in view.members) - {view.node_id}
         for report in reports:
             pick = report.pick
-            if len(reports) > 1 and report.outcome == _SUCCESS and not pick:
+            is_plain = not (pick or report.retry or report.key_hash)
+            if len(reports) > 1 and report.outcome == _SUCCESS and is_plain:
                 call = (
                     report.service,
                     report.instance,
@@ -224,14 +231,16 @@ class Reports(Listener):
     ) -> bool:
         known = self._targets.get(service)
         target = (known and known.get(name)) or self._find_target(service, name)
-        if target is None:
+        if target is None or status >= FIRST_ERROR_STATUS:
             return False
         settings = target.settings
         if (status or latency_ms > settings.slow_ms) and OK is not counts_of(
             _SUCCESS, status=status, latency_ms=latency_ms, settings=settings
         ):
             return False
-        self._waiting.append((self._now_s(), target, reporter, add_traffic, latency_ms))
+        self._waiting.append(
+            (self._now_s(), target, reporter, add_traffic, latency_ms, status)
+        )
         return True
 
     def _find_target(self, service: str, name: str) -> Target | None:
@@ -267,11 +276,11 @@ class Reports(Listener):
         # a group of their own.
         groups: dict[tuple[AddTraffic, str, bool], list[float]] = defaultdict(list)
         count = self._counter.add_success
-        for at_s, target, reporter, add, latency_ms in waiting:
+        for at_s, target, reporter, add, latency_ms, status in waiting:
             self._gatherer.add_at(at_s, target, reporter, OK)
             if add is not None:
                 groups[add, target.key[0], latency_ms > 0].append(latency_ms)
-                count(target.key, target.version, latency_ms)
+                count(target.key, target.version, latency_ms, status > 0)
         for (add, name, is_timed), latencies_ms in groups.items():
             add(name, len(latencies_ms), 0, latencies_ms if is_timed else (), 0)
         self._context.observer.observe_report(_SUCCESS, len(waiting))
@@ -323,25 +332,48 @@ class Reports(Listener):
             self._in_traffic[report.pick] = None
             if len(self._in_traffic) > ENDED_KEPT:
                 self._in_traffic.popitem(last=False)
-        is_telling, share = True, 1.0
+        called = self._called(report, service, named)
+        is_telling, share, first = True, 1.0, report.first_tries
         if report.outcome:
-            counts = self._counts(report, self._gatherer.settings(service))
-            # A call that was cancelled or rejected says nothing good of its version.
-            is_telling = counts is not NOTHING
-            total, errors = 1, counts.errors + counts.connect_errors
-            sample_ms: Sequence[float] = (
-                (report.latency_ms,) if report.latency_ms else ()
-            )
+            settings, latency_ms = self._gatherer.settings(service), report.latency_ms
+            meaning = meaning_of(report.outcome, report.status, latency_ms, settings)
+            is_telling = meaning in ("ok", "client_error", "failed")
+            total, errors = 1, int(meaning == "failed")
+            sample_ms: Sequence[float] = (latency_ms,) if latency_ms else ()
+            first = self._first_try(report, meaning, sample_ms if is_telling else ())
+            if called and meaning != "ok":
+                self._leases.retries.add(address_of(called[0]))
         else:
             share = TRAFFIC_WINDOW_MS / max(TRAFFIC_WINDOW_MS, report.window_ms)
             failed = report.error + report.timeout + report.connect_error
             total, errors = round((report.ok + failed) * share), round(failed * share)
             sample_ms = report.sample_ms
+            if share < 1:
+                first = None  # They may be those of an earlier step of a release.
         if total:
             server_errors = errors and round(report.server_errors * share)
             add(service, total, errors, sample_ms, server_errors)
-            if is_telling and (called := self._called(report, service, named)):
-                self._counter.add(*called, total, errors, sample_ms)
+        if called and total and is_telling:
+            self._counter.add(*called, total, errors, sample_ms, first)
+        elif called and first:
+            self._counter.add(*called, 0, 0, (), first)
+
+    def _first_try(
+        self, report: Report, meaning: Meaning, sample_ms: Sequence[float]
+    ) -> Sequence[Tries]:
+        lease = self._leases.lease_of(report.pick) if report.pick else None
+        if meaning == "ignored" or report.retry or (lease and lease.is_retry):
+            return ()
+        one = Tries(
+            calls=1,
+            errors=int(meaning == "failed"),
+            given_up=int(meaning == "given_up"),
+            client_errors=int(meaning in ("client_error", "rejected")),
+            key_hash=report.key_hash or (lease.key_hash if lease else 0) or None,
+            sample_ms=sample_ms,
+            has_status=report.status > 0 or meaning == "rejected",
+        )
+        return (one,)
 
     def _of_pick(self, report: Report, reporter: str, others: frozenset[str]) -> str:
         lease = self._leases.end(report.pick)

@@ -16,6 +16,7 @@ from dataclasses import dataclass
 from registry.catalog.commands import Key
 from registry.errors import Overloaded
 from registry.model import Instance
+from registry.selection.retries import ExpectedRetries
 
 MAX_LEASES = 100_000
 # Ids of reported calls to remember, and as many expired leases.
@@ -32,7 +33,7 @@ def epoch_of(instance: Instance) -> int:
     return REMOTE_EPOCH if instance.registration.datacenter else instance.epoch
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class PickLease:
     """One call in flight."""
 
@@ -49,6 +50,9 @@ class PickLease:
     ends_s: float
     # The client has fetched this permit ahead, and may never make the call.
     is_ahead: bool = False
+    # The picker sets these two, for the comparison of versions.
+    is_retry: bool = False
+    key_hash: int = 0
 
 
 class PickLeases:
@@ -71,6 +75,7 @@ class PickLeases:
         self._loads: dict[str, dict[str, int]] = {}
         self._ended: OrderedDict[str, None] = OrderedDict()
         self._expired: OrderedDict[str, PickLease] = OrderedDict()
+        self.retries = ExpectedRetries()
         # Called with the instance of each lease that ends.
         self.released: Callable[[Key], None] = lambda _: None
         # Called when a new lease ends before all others: ``next_end_s`` is earlier now.

@@ -43,6 +43,7 @@ from registry.selection.destinations import (
     destinations_after,
 )
 from registry.selection.pools import ROUND_ROBIN, PickPool, ServicePools, address_of
+from registry.selection.results import key_hash_of
 
 # Policies that use the calls in flight. Their answers show the number.
 BY_LOAD = frozenset(("least_connections", "p2c"))
@@ -307,6 +308,11 @@ class Picker:
         if wanted.lease_ms and lease is None:
             lease_s, now_s = wanted.lease_ms / 1_000, self._clock.now_s()
             lease = self._lease(instance, lease_s, now_s)
+        if lease is not None and wanted.key:
+            lease.key_hash = key_hash_of(wanted.key)
+        if lease is not None and wanted.exclude:
+            excluded = self._addresses(wanted.name, wanted.exclude)
+            lease.is_retry = self._leases.retries.take(excluded)
         picked = Picked(
             service.name,
             service.index,

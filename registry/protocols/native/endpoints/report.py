@@ -12,6 +12,7 @@ from itertools import compress
 import msgspec
 import orjson
 
+from registry.budgets.pacer import SLICE
 from registry.callers.lookups import PICK
 from registry.callers.naming import Client
 from registry.errors import InvalidField, NotPermitted
@@ -100,7 +101,9 @@ class ReportApi(Endpoints):
         refused: set[str] = set()
         checked = report_rules.parsed(found, partial(warn, request))
         lane = context.pacer.lane("reports")
-        async for part in lane.slices(checked):
+        # A report with all groups of keys takes as long as 20 others.
+        size = SLICE // 20 if b"key_hash" in body else SLICE
+        async for part in lane.slices(checked, size):
             concerned = [taken.service_of(each) for each in part]
             permitted = {of: _is_permitted(request, of) for of in set(concerned)}
             refused |= {of for of in permitted if of and not permitted[of]}
@@ -114,7 +117,7 @@ class ReportApi(Endpoints):
         await context.reach()
         self._has_caught_up = True
         answer = ReportAnswer(ignored=len(found) - len(reports))
-        async for part in lane.slices(reports):
+        async for part in lane.slices(reports, size):
             answer += take(part)
         return _reported(answer)
 

@@ -18,6 +18,7 @@ import orjson
 from registry.catalog import limits
 from registry.errors import InvalidField, InvalidJson
 from registry.fields import (
+    FLAG,
     Field,
     Kind,
     Reading,
@@ -29,6 +30,7 @@ from registry.fields import (
     kind_of,
     list_schema,
     number,
+    object_schema,
     one_of,
     printable,
     reordered,
@@ -45,6 +47,8 @@ from registry.names.addresses import MAX_REMEMBERED, canonical_host
 from registry.names.remote_names import MAX_SUFFIX_LENGTH
 from registry.routing.outcomes.counting import CallOutcome
 from registry.routing.outcomes.reports import Report
+from registry.selection.results import KEY_GROUPS
+from registry.traffic.first_tries import Tries
 
 MAX_REPORTS = 1_000
 MAX_PICK_LENGTH = 512
@@ -55,6 +59,8 @@ MAX_CALLS = 1_000_000
 MAX_LATENCY_MS = 86_400_000.0
 MAX_WINDOW_MS = 3_600_000
 MAX_SAMPLE = 100
+# One for each group of keys, and one for the calls without a key.
+MAX_FIRST_TRIES = KEY_GROUPS + 1
 MIN_STATUS, MAX_STATUS = 100, 599
 
 COUNTED = ("ok", "error", "timeout", "connect_error", "slow")
@@ -93,6 +99,41 @@ def _sample(value: object, field: str, reading: Reading) -> tuple[float, ...]:
     return tuple([_LATENCY.check(one, field, reading) for one in value])
 
 
+def _first_tries(value: object, field: str, _: object) -> list[Tries]:
+    if not isinstance(value, list) or len(value) > MAX_FIRST_TRIES:
+        raise invalid(field, f"must be a list of at most {MAX_FIRST_TRIES} objects")
+    found = []
+    for place, sent in enumerate(value):
+        where = f"{field}[{place}]"
+        if not isinstance(sent, dict):
+            raise invalid(where, f"must be an object, not {kind_of(sent)}")
+        values = Reading(sent, {"has_status": False}).values(_TRIES, f"{where}.")
+        one = Tries(errors=values.pop("failed", 0), **values)
+        if one.errors + one.given_up + one.client_errors > one.calls:
+            rule = "must be at least the sum of failed, given_up and client_errors"
+            raise invalid(f"{where}.calls", rule)
+        if one.calls:
+            found.append(one)
+    return found
+
+
+# Not ``latencies_ms``: version 0.2.0 would warn that it is a typo of latency_ms.
+_SAMPLE = Field(
+    "sample_ms",
+    Kind(_sample, list_schema(_LATENCY.schema, MAX_SAMPLE)),
+    "The latencies of some of these calls, chosen at random",
+    unset=_EMPTY,
+)
+_KEY_HASH = Field(
+    "key_hash", integer(1, KEY_GROUPS), "The same for equal keys", unset=_EMPTY
+)
+_TRIES: Table = (
+    Field("calls", _COUNT, "Also the rejected and given-up ones", is_required=True),
+    *(Field(name, _COUNT) for name in ("failed", "given_up", "client_errors")),
+    Field("has_status", FLAG, "Whether the caller saw the statuses of the answers"),
+    _KEY_HASH,
+    _SAMPLE,
+)
 INSTANCE = _word(MAX_INSTANCE_LENGTH)
 _OUTCOME = Kind(
     one_of((outcome.value for outcome in CallOutcome), any_case).check,
@@ -135,17 +176,19 @@ _ONE_CALL: Table = (
         other_words=("status_code",),
     ),
     Field("latency_ms", _LATENCY, other_words=("duration_ms",)),
+    Field("retry", FLAG, "Retries do not count when versions are compared"),
+    _KEY_HASH,
 )
 _MANY_CALLS: Table = (
     *(Field(name, _COUNT) for name in COUNTED if name != "slow"),
     Field("slow", Kind(_slow, _COUNT.schema), "How many of those in `ok` were slow"),
     Field("unanswered", _COUNT, "How many of those in `error` were no 5xx answers"),
     Field("window_ms", integer(1, MAX_WINDOW_MS), unset=_EMPTY),
-    # Not ``latencies_ms``: version 0.2.0 would warn that it is a typo of latency_ms.
+    _SAMPLE,
     Field(
-        "sample_ms",
-        Kind(_sample, list_schema(_LATENCY.schema, MAX_SAMPLE)),
-        "The latencies of some of these calls, chosen at random",
+        "first_tries",
+        Kind(_first_tries, list_schema(object_schema(_TRIES), MAX_FIRST_TRIES)),
+        "The calls that were no retries, by which versions are compared",
         unset=_EMPTY,
     ),
 )

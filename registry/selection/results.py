@@ -1,0 +1,62 @@
+"""What the result of a call means, for replicas and for the library. Pure.
+
+| meaning | for breakers, error ratios and pages | when versions are compared |
+| --- | --- | --- |
+| ok | a success | good |
+| failed | a failure | bad |
+| client_error | a success | bad |
+| rejected | nothing | bad, as a client error |
+| given_up | nothing | bad |
+| ignored | nothing | nothing |
+"""
+
+from functools import lru_cache
+from typing import Literal
+
+from registry.catalog.policies.policy import BreakerSettings
+from registry.selection.routes import points_of
+
+Meaning = Literal["ok", "failed", "client_error", "rejected", "given_up", "ignored"]
+
+FIRST_ERROR_STATUS, TOO_MANY_REQUESTS = 400, 429
+# A call that is cancelled sooner says nothing about its instance.
+GIVEN_UP_MS = 50.0
+KEY_GROUPS = 32
+
+_point_of = points_of("", b"key group")
+
+
+def meaning_of(
+    outcome: str, status: int, waited_ms: float, settings: BreakerSettings
+) -> Meaning:
+    """Return what a call means by its service's policy. ``status`` 0: it has none."""
+    if outcome == "rejected":
+        status = TOO_MANY_REQUESTS
+    elif outcome == "cancelled":
+        return "given_up" if waited_ms >= GIVEN_UP_MS and not status else "ignored"
+    elif outcome not in ("success", "error"):
+        # Outcomes that only a newer version knows mean nothing.
+        is_known = outcome in ("timeout", "reset", "connect_error")
+        return "failed" if is_known else "ignored"
+    if status:
+        if _is_listed(status, settings.ignore_statuses):
+            return "ignored"
+        if _is_listed(status, settings.error_statuses):
+            return "failed"
+        if status == TOO_MANY_REQUESTS:
+            return "rejected"
+    if outcome == "error":
+        return "failed"
+    return "client_error" if status >= FIRST_ERROR_STATUS else "ok"
+
+
+def key_hash_of(key: object) -> int:
+    """Return a key's group, from 1; 0 without a key. It is independent of splits."""
+    return 1 + int(_point_of(str(key)) * KEY_GROUPS / 100) if key else 0
+
+
+@lru_cache(maxsize=4_096)
+def _is_listed(status: int, patterns: tuple[str, ...]) -> bool:
+    """Return whether a status matches a pattern such as ``503`` or ``5xx``."""
+    text = str(status)
+    return any(p in (text, f"{text[0]}xx") for p in patterns)
