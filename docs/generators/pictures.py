@@ -34,7 +34,7 @@ async def pictures(running: RunningDemo) -> dict[str, bytes]:
 
     def is_judged() -> bool:
         versions = get("/services/shop/traffic")["versions"]
-        return all(one["verdict"] == "good" for one in versions)
+        return all(one["verdict"] in ("good", "baseline") for one in versions)
 
     def has_lost_the_host() -> bool:
         return sum(one["lost"] for one in get("/states")["services"]) >= ON_THE_HOST

@@ -147,6 +147,7 @@ export function Instances({ name, instances, query, traffic, styleOf }) {
           </div>`}
         <${LongList} items=${shown} height=${hasBrief ? 80 : isNarrow ? 64 : hasCalls ? 56 : 40} keyOf=${address} label="Instances" draw=${row} />
       </div>
+      ${hasCalls && html`<p class="usage-notes">Calls, errors and p95 of instances cover the last minute.</p>`}
       ${!shown.length && html`<p>None of the ${plural(sorted.length, "instance")} matches this filter.</p>`}
     </section>`;
 }

@@ -63,6 +63,18 @@ function releaseText({ version, phase, pct, step_age_seconds: age }, versions) {
   return `${version} is the canary at ${percent(pct / 100)}${ago && `, a step that began${ago}`}.`;
 }
 
+// The reason of a verdict, and what it rests on. Older replicas send only the reason.
+function basisText(one) {
+  const parts = [
+    one.reason,
+    one.given_up && `${plural(one.given_up, "call")} given up`,
+    one.client_errors && `${plural(one.client_errors, "call")} with 4xx`,
+    one.calls && one.compared?.length && `compared: ${one.compared.join(", ")}`,
+    ...(one.not_compared ?? []).filter((text) => !one.reason.includes(text)),
+  ];
+  return parts.filter(Boolean).join("; ");
+}
+
 function Row({ one, style, isCurrent }) {
   const [level, word] = isCurrent ? verdictOf(one) : ["calm", "unknown"];
   const own = one.instances - (one.remote ?? 0);
@@ -78,7 +90,7 @@ function Row({ one, style, isCurrent }) {
     <tr data-level=${level}>
       <th scope="row"><${LineSample} style=${style} />${versionName(one.version)}</th>
       ${Object.entries(figures).map(([title, text]) => html`<td data-title=${title}>${text}</td>`)}
-      <td><${Mark} level=${level}>${word}<//> ${isCurrent && html`<span class="dim">${one.reason}</span>`}</td>
+      <td><${Mark} level=${level}>${word}<//> ${isCurrent && html`<span class="dim">${basisText(one)}</span>`}</td>
     </tr>`;
 }
 
@@ -93,8 +105,9 @@ export function Versions({ told: { traffic, trouble }, styleOf }) {
   const folded = all.filter(mayFold).length;
   const shown = isWhole ? all : all.filter((one, place) => !mayFold(one, place));
   const titles = ["Version", "Instances", "Share", "Calls", "Errors", "p95", "Verdict"];
+  const period = Math.max(...versions.map((one) => one.period_seconds ?? 0));
   const notes = [
-    `Calls, errors and p95 are counted ${isRunning && canary.since ? "since the release began, for up to an hour" : "over the last ten minutes at most"}.`,
+    period > 0 && `Calls, errors and p95 cover the last ${duration(period)}.`,
     traffic.versions_left_out > 0 && `The table leaves out ${plural(traffic.versions_left_out, "version")}.`,
     canary && ignoringText(traffic),
   ];

@@ -43,6 +43,8 @@ async def test_a_worse_canary_shows_in_table_rows_and_charts_and_is_rolled_back(
 
         await page.until_has(".versions [data-level=bad]", "<b>v2", "25 %", "worse")
         await page.until_has("#state", "Version <b>v2 does worse")
+        assert await page.has(".versions", "compared: failures", "cover the last")
+        assert await page.has(".versions", "4xx answers were not judged")
         first = "li:first-child .instance[data-level=bad]"
         await page.until_has(first, "Version <b>v2", "25 % errors", "worse version")
         assert await page.has(".instance[data-level=ok]", "v1", "0 % errors")
@@ -62,6 +64,10 @@ async def test_a_worse_canary_shows_in_table_rows_and_charts_and_is_rolled_back(
         await page.until_has(".policy", "All of the calls go to version v1", "shop-dr")
         assert len(page.complaints) == 1
         assert "412" in page.complaints[0]
+
+        await page.click(".policy button", "Reset to the default")
+        await page.until_has("dialog", "This change ends a rollback")
+        await page.press("Escape")
 
         first = (await harness.get(f"{SHOP}?version=v1")).json["instances"][0]
         await harness.request("DELETE", f"/deregister/{first['service_id']}")

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -15,7 +16,7 @@ from structlog.testing import capture_logs
 from bench.fakes.clock import FakeClock
 from bench.launchers.http import ask
 from bench.launchers.replica import environment
-from bench.launchers.waiting import MAX_WAIT_S
+from bench.launchers.waiting import MAX_WAIT_S, wait_until
 from registry.catalog.commands import NoteVersions, ServiceCounts, VersionCounts
 from registry.commands.change.canary.asking import Service
 from registry.commands.change.canary.rollout import Schedule
@@ -517,3 +518,42 @@ def test_the_table_and_a_promotion_say_what_was_not_judged(line):
         said = run(url, "canary", "shop", *line.split()).stderr
     assert said.count("speed was not judged") == 1
     assert line or "1m10s: 90 calls, 0 failed, 40 given up, 3 with 4xx" in said
+
+
+@pytest.mark.slow
+def test_the_script_of_the_guide_adds_the_instances_of_each_step(
+    shop, tmp_path, pytestconfig
+):
+    guide = (pytestconfig.rootpath / "docs/guides/canary.md").read_text()
+    script = f"""
+        registry() {{ '{sys.executable}' -m registry "$@" --every 0.1; }}
+        kubectl() {{ touch '{tmp_path}'/$5; }}
+        {re.search("set -o pipefail[^`]+", guide)[0]}"""
+    shop.lose("v2")
+    for number in range(3, 9):
+        shop.add(number, "v1")
+    scaled = {}
+
+    def has_ended():
+        for count in {int(file.name) for file in tmp_path.iterdir()} - scaled.keys():
+            before, scaled[count] = max(scaled, default=0), shop.release
+            for number in range(before, count):
+                shop.add(100 + number, "v2")
+        if shop.release:
+            shop.called()
+        return process.poll() is not None
+
+    env = environment({"SERVICE_REGISTRY_URL": shop.url})
+    with subprocess.Popen(["bash", "-c", script], env=env, process_group=0) as process:
+        try:
+            wait_until(has_ended, "the end of the release")
+        finally:
+            if process.poll() is None:
+                os.killpg(process.pid, signal.SIGKILL)
+    assert (process.returncode, shop.release) == (0, ("promoted", 100))
+    assert {n: at and at[1] for n, at in scaled.items()} == {
+        1: None,
+        2: 5,
+        4: 25,
+        8: 50,
+    }
