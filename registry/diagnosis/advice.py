@@ -363,7 +363,7 @@ ADVICE = {
     "service_all_calls_fail": "read its log, and check its last deployment and what it"
     " depends on: `registry callers {service}`. If it has a healthy failover, drain"
     " its instances to send the calls there. `registry expect {service} 0` ends this"
-    " page, but then the loss of all its instances pages nobody either",
+    " page, but also turns off the page for losing all its instances",
     "service_calls_fail_there": "its failover takes the calls: mend the instances"
     " there, or start one here. To accept the outage: `registry dismiss {service}`",
     "service_failed_over": "bring an instance back here; the calls return by"

@@ -28,7 +28,7 @@ BY_POLICY: str = _Default(ROUND_ROBIN)
 class Tried(list[str]):
     """The addresses that a call has tried. As ``exclude``, it makes a pick a retry."""
 
-    # Those of them that took no connection.
+    # The tried addresses to which the call could not connect.
     unreached: tuple[str, ...] = ()
 
 

@@ -24,7 +24,7 @@ PAGE = "docs/getting-started/try-it.md"
 
 
 def leave_the_bad_version_to_the_verdict(running, shell):
-    """Reports of several callers may add up to errors in a row, and cut it off."""
+    """With 30 % of errors, five soon come in a row and would open its breaker."""
     policy = '{"breaker": {"consecutive_errors": 0}}'
     change = f"echo '{policy}' | registry policy catalog set -"
     shell.run(f"source {running.data}/env; {change}")

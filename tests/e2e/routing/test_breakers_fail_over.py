@@ -7,6 +7,7 @@ import pytest
 
 from bench.launchers.cluster import process_cluster
 from bench.launchers.http import ask
+from bench.launchers.waiting import MAX_WAIT_S
 from registry.client import AsyncRegistry
 
 pytestmark = pytest.mark.e2e
@@ -68,7 +69,7 @@ async def test_calls_go_west_and_come_back(url, kind, caller):
     name = kind + caller.__name__
     set_up(url, name, kind)
 
-    async with AsyncRegistry(url) as client:
+    async with AsyncRegistry(url) as client, asyncio.timeout(MAX_WAIT_S):
         for broken, wanted in (({1, 2}, {3}), ((), {1, 2})):
             ports = []
             while len(ports) < 20 or set(ports[-20:]) != wanted:
@@ -80,7 +81,7 @@ async def test_calls_go_west_and_come_back(url, kind, caller):
 async def test_a_quiet_caller_stays_west_until_its_trial_call(url):
     set_up(url, "quiet", "link")
 
-    async with AsyncRegistry(url) as client:
+    async with AsyncRegistry(url) as client, asyncio.timeout(MAX_WAIT_S):
         while await call(client, "quiet", {1, 2}) != 3:
             await asyncio.sleep(0.01)
         while True:

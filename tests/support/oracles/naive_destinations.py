@@ -1,8 +1,8 @@
-"""Says who gets a call in a world of ``random_worlds``, and with which share.
+"""Says which instances of a random world get a call, and with which shares.
 
 It follows the manual, imports nothing from the product, and works everything out again
-for each question. A ``client`` is "pick", "library" or "xds". Each condition on it
-stands for a difference that python-library.md or xds.md lists.
+for each question. A ``client`` is "pick", "library" or "xds". Wherever the code
+checks ``client``, it models a difference that python-library.md or xds.md lists.
 """
 
 from collections import Counter
@@ -22,7 +22,7 @@ class Group:
 
     pct: float
     registered: list[Instance]
-    # Those that take the calls, and those that wait with weight 0.
+    # Active instances take the calls. The reserve has weight 0.
     active: list[Instance]
     reserve: list[Instance]
 
@@ -34,7 +34,7 @@ class Place:
     service: str
     rank: str
     split: Split
-    # In the order in which they take the calls of an empty share.
+    # The first group with an instance also takes the calls of the empty groups.
     groups: list[Group]
 
     def takers(self, without: Collection[int] = ()) -> list[tuple[float, Group]]:
@@ -52,7 +52,7 @@ def places(world: World, call: Call, client: str = "pick") -> list[Place]:
     """Return the places that have an instance for a call. The first one gets it."""
     routes = policy_of(world, call.service).get("routes", ())
     if client == "xds" and not any(route.get("match") for route in routes):
-        call = replace(call, is_beta=False)  # No cluster tells these calls apart.
+        call = replace(call, is_beta=False)  # xDS has no cluster for beta calls then.
     ours = split_of(world, call.service, call)
     found = []
     for rank in ("ready", "held back", "cut off"):
@@ -97,7 +97,7 @@ def summed(world: World, parts: dict[str, float], field: str) -> Counter:
 
 
 def version_pcts(world: World, call: Call) -> dict[str, float]:
-    """The versions of another service are not those of `shop`."""
+    """Return each version's percentage, without calls that go to another service."""
     ours = {i: p for i, p in shares(world, call).items() if i.startswith("shop")}
     return {v: 100 * part for v, part in summed(world, ours, "version").items()}
 
@@ -105,7 +105,7 @@ def version_pcts(world: World, call: Call) -> dict[str, float]:
 def after_excluding(
     found: list[Place], excluded: Collection[int], client: str
 ) -> list[Instance]:
-    """Return who may get a call that excludes some addresses."""
+    """Return the instances that may get a call that excludes some addresses."""
     for place in found:
         if active := [x for _, group in place.takers(excluded) for x in group.active]:
             return _except(active, excluded)
@@ -137,7 +137,7 @@ def is_proven(world: World, place: Place, instance: Instance) -> bool | None:
 
 
 def must_be_down(world: World) -> bool:
-    """For `shop`, while callers keep asking. `expect 0` accepts only an empty list."""
+    """True if calls to `shop` fail, unless it lists nothing and has `expect 0`."""
     is_accepted = world.services["shop"].expected == 0 and not listed(world, "shop")
     return not shares(world, Call()) and not is_accepted
 
@@ -201,7 +201,7 @@ def is_held_back(world: World, instance: Instance) -> bool:
     if not (is_remote(instance) and routes):
         return False
     split, version = _split(routes[0]), instance.version
-    if is_of_release(split):  # It will give a later version its share.
+    if is_of_release(split):  # A version that arrives later will get a share.
         return not version or ({"version": version}, 0) in split
     return all(
         subset.get("version", version) != version for subset, pct in split if pct

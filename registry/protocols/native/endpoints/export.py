@@ -1,7 +1,6 @@
 """`GET /export`: what links of other datacenters read. They do not count as callers."""
 
 import asyncio
-from functools import partial
 from typing import cast
 
 import msgspec
@@ -27,7 +26,7 @@ class ExportApi(Endpoints):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        render = partial(export.address, context.catalog)
+        render = export.AddressRenderer(context.catalog).render
         lane = context.pacer.lane("export")
         self._export = ExportPages(context.catalog, context.watch, lane, render)
 

@@ -10,6 +10,7 @@ from msgspec import UNSET, UnsetType
 from registry.catalog import limits
 from registry.catalog.commands import Key
 from registry.catalog.instances.name_claims import SPELLING, WHOLE, WITH_PORT
+from registry.catalog.policies.policy import DEFAULT
 from registry.catalog.views import Catalog, is_listed
 from registry.fields import FLAG, Kind, invalid, list_schema, text
 from registry.model import Instance, Registration, Status
@@ -19,7 +20,7 @@ from registry.names.remote_names import plain_name
 from registry.protocols.native.messages.parameters import Option
 from registry.protocols.native.messages.syncs import PATTERN
 from registry.protocols.registrations import shared_annotations
-from registry.selection.routes import Split, ordinary_split
+from registry.selection.routes import UNROUTED, Split, ordinary_split
 from registry.syncs.export import Cursor
 from registry.wire.syncs import ExportedAddress, ExportedInstance
 
@@ -64,16 +65,23 @@ def cursor_text(cursor: Cursor) -> str:
     return urlsafe_b64encode(msgspec.json.encode(cursor)).decode()
 
 
-def address(catalog: Catalog, key: Key) -> bytes:
-    """Render our own instances at an address."""
-    name, host, port = key
-    # If this depended on our failover, two datacenters could switch each other forever.
-    is_panic = catalog.is_all_cut_off(name)
-    split = ordinary_split(catalog.policies.in_force(name).routes)
-    found = (_instance(i, split, is_panic=is_panic) for i in catalog.instances_at(key))
-    return msgspec.json.encode(
-        ExportedAddress(name, host, port, [*filter(None, found)])
-    )
+class AddressRenderer:
+    """Keeps the last split, because the addresses of a service come together."""
+
+    def __init__(self, catalog: Catalog) -> None:
+        self._catalog = catalog
+        self._policy, self._split = DEFAULT, UNROUTED
+
+    def render(self, key: Key) -> bytes:
+        """Render our own instances at an address."""
+        catalog, name = self._catalog, key[0]
+        if (policy := catalog.policies.in_force(name)) is not self._policy:
+            self._policy, self._split = policy, ordinary_split(policy.routes)
+        # Ignore our failover, or two datacenters could switch each other forever.
+        is_panic = catalog.is_all_cut_off(name)
+        instances = catalog.instances_at(key)
+        found = (_instance(one, self._split, is_panic=is_panic) for one in instances)
+        return msgspec.json.encode(ExportedAddress(*key, [*filter(None, found)]))
 
 
 def _instance(

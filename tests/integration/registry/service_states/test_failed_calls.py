@@ -37,7 +37,7 @@ async def test_the_answers_say_that_calls_fail_and_how_to_accept_it():
         assert "Cause: instances are listed, but nearly all" in why
         assert "bring an instance back" not in why
         assert "registry expect shop 0" in why
-        assert "the loss of all its instances pages nobody" in why
+        assert "turns off the page for losing all its instances" in why
         refusal = await at.send("POST", "/services/shop/dismiss")
         assert refusal.status == 409
         assert "down until its calls succeed again" in refusal.json["detail"]

@@ -130,7 +130,7 @@ async def test_small_pages_between_writes_add_up_to_the_catalog(remembered):
     async with running() as api:
         context, cursor, got, completed = api.context, None, {}, 0
         context.watch._max_remembered = remembered
-        render = partial(export.address, context.catalog)
+        render = export.AddressRenderer(context.catalog).render
         lane = context.pacer.lane("export")
         pages = ExportPages(context.catalog, context.watch, lane, render, page_bytes=1)
         for step in range(400):

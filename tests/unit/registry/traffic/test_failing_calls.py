@@ -9,8 +9,8 @@ from tests.unit.registry.callers.world import World
 
 pytestmark = pytest.mark.slow
 
-# Of the three minutes until a page, a scrape and the alert rule take one, and the
-# client's report takes five seconds.
+# A page must come within 180 s. The scrape and the alert rule need 60 s of that, and
+# the client's report needs 5 s.
 DOWN_WITHIN_S = 115
 
 
@@ -26,7 +26,7 @@ class Traffic(World):
         self._random, self._second = random.Random(1), 0
 
     async def calls(self, seconds, *callers):
-        """Return for each second when the outage began; 0: there is none."""
+        """Return the start of the outage as seen in each second, or 0 without one."""
         found = []
         for _ in range(seconds):
             self._second += 1
