@@ -9,6 +9,7 @@ from dataclasses import replace
 from math import inf
 
 from registry.budgets.memory_budget import Worth
+from registry.canaries.verdicts.crashes import VersionCrashes
 from registry.canaries.verdicts.judging import (
     ALONE_REASON,
     MIN_CALLS_GOOD,
@@ -31,7 +32,7 @@ from registry.catalog.commands import (
     VersionTries,
 )
 from registry.catalog.machine import Listener
-from registry.catalog.outages.setbacks import began_ms
+from registry.catalog.outages.setbacks import InstanceFailure, began_ms
 from registry.catalog.policies.policy_history import Release, ReleasePhase
 from registry.catalog.views import Catalog
 from registry.ports import Clock
@@ -203,6 +204,7 @@ class Comparisons(Listener):
     def __init__(self, catalog: Catalog, clock: Clock) -> None:
         self._catalog = catalog
         self._clock = clock
+        self._crashes = VersionCrashes(catalog)
         self._services: dict[str, Comparison] = {}
         # Callers of different versions may report to different replicas.
         self._single: dict[str, str] = {}
@@ -218,6 +220,9 @@ class Comparisons(Listener):
     def policy_changed(self, name: str) -> None:
         self._judged.pop(name, None)
         self._worse.pop(name, None)
+
+    def failed(self, failures: list[InstanceFailure]) -> None:
+        self._crashes.add(failures)
 
     def versions_counted(self, command: NoteVersions) -> None:
         self._forget_old()
@@ -284,7 +289,23 @@ class Comparisons(Listener):
         return list(self._services)
 
     def of(self, name: str) -> dict[str, Judgement]:
-        """Judge each version that had calls. Empty if the service is not compared."""
+        """Judge each version whose calls are compared, and a canary that crashes."""
+        judged, release = self._by_calls(name), self._catalog.policies.release(name)
+        canary = canary_of(self._catalog.policies.in_force(name), release)
+        if not canary or (release and release.phase is ReleasePhase.PROMOTED):
+            return judged
+        now_ms, began = self._clock.wall_ms(), release.began_ms if release else 0
+        since_ms = max(began, now_ms - _minutes(release) * MINUTE_MS)
+        is_worse, reason = self._crashes.objection(name, canary, since_ms, now_ms)
+        if canary not in judged and not is_worse:
+            return judged
+        verdict = VersionVerdict.WORSE if is_worse else VersionVerdict.TOO_FEW_CALLS
+        own = judged.get(canary, Judgement(verdict, reason, Totals()))
+        if is_worse or (reason and own.verdict is VersionVerdict.GOOD):
+            own = own._replace(verdict=verdict, reason=reason)
+        return judged | {canary: own._replace(compared=(*own.compared, "crashes"))}
+
+    def _by_calls(self, name: str) -> dict[str, Judgement]:
         self._forget_old()
         if (comparison := self._present(name)) is None:
             return {}
@@ -319,6 +340,7 @@ class Comparisons(Listener):
             (version, judged.reason)
             for version, judged in self.of(name).items()
             if judged.verdict is VersionVerdict.WORSE
+            and name in self._services
             and version in self._services[name].called(now_ms)
             and not self._is_retired(name, version)
         )

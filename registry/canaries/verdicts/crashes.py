@@ -1,0 +1,166 @@
+"""Tells whether a canary crashes more often than the other versions.
+
+A crash is whatever ``catalog.outages.setbacks`` counts as the failure of an instance.
+
+1. Instances that ran side by side and failed together are one event, as they may share
+   a host. If five fail in each event, twenty instances count as four units.
+2. If the versions are equal, each event falls on the canary with its share of the
+   units. A likelihood ratio says how badly that explains the events.
+3. Of the others' crashes, those that one looping instance could have had are left out.
+4. Without proof, a canary is not good until its next crash is overdue.
+
+Like the calls, the crashes are not in a snapshot. But the catalog's own record of a
+crash loop is, and keeps the canary from being good on every replica.
+"""
+
+from collections import Counter, defaultdict
+from math import inf, log
+from statistics import fmean
+from typing import NamedTuple
+
+from registry.catalog.outages.setbacks import CRASHES, InstanceFailure
+from registry.catalog.views import Catalog
+from registry.model import ServiceName
+from registry.names.addresses import host_port
+from registry.traffic.splits import split_of
+
+# The likelihood ratio that proves a canary worse, and the one that makes it a suspect.
+PROOF, SUSPICION = 2_000, 10
+# A canary may crash so many times as often as the others.
+TOLERATED = 2
+# Each period is tested, so that a long good past does not hide a new loop.
+PERIODS_MS = (60_000, 240_000, 900_000, 3_600_000)
+# Leases and checks may notice the failure of one host so far apart.
+TOGETHER_MS = 40_000
+# The others may share a few hosts, so they get at most so many units for each new one.
+MAX_ODDS = 3
+# The others are credited with one more unit that has run so long without a crash.
+# So a fast loop needs fewer crashes for its proof than a slow one.
+CREDIT_MS = 600_000
+# How long a crash keeps a canary from being good: at least, at most, and as a suspect.
+MIN_WAIT_MS, MAX_WAIT_MS, SUSPECT_WAIT_MS = 30_000, 180_000, 600_000
+# A service's instances are counted at most once in this time.
+COUNT_EVERY_MS = 5_000
+MAX_SERVICES, MAX_CRASHES, MAX_VERSIONS = 500, 200, 32
+
+
+class _Crash(NamedTuple):
+    failure: InstanceFailure
+    # The number of instances that each version had then.
+    sizes: Counter[str]
+
+
+class VersionCrashes:
+    """The last crashes of the services that have several versions."""
+
+    def __init__(self, catalog: Catalog) -> None:
+        self._catalog = catalog
+        # The service with the oldest last crash comes first.
+        self._crashes: dict[str, list[_Crash]] = {}
+        self._sizes: dict[str, Counter[str]] = {}
+        self._counted_ms = 0
+
+    def add(self, failures: list[InstanceFailure]) -> None:
+        """Note the failures of one entry of the log."""
+        if abs(failures[0].at_ms - self._counted_ms) >= COUNT_EVERY_MS:
+            self._sizes, self._counted_ms = {}, failures[0].at_ms
+        by_service = defaultdict(list)
+        for one in failures:
+            if one.is_withdrawn:
+                crashes = self._crashes.get(one.service, [])
+                if there := [c for c in crashes if c.failure.address == one.address]:
+                    crashes.remove(there[-1])
+            elif one.version:
+                by_service[one.service].append(one)
+        for name, failed in by_service.items():
+            if name not in self._sizes:
+                self._sizes[name] = Counter(self._versions(name, failed).values())
+            if 1 < len(sizes := self._sizes[name]) <= MAX_VERSIONS:
+                new = [_Crash(one, sizes) for one in failed]
+                self._crashes[name] = (self._crashes.pop(name, []) + new)[-MAX_CRASHES:]
+            if len(self._crashes) > MAX_SERVICES:
+                del self._crashes[next(iter(self._crashes))]
+
+    def objection(
+        self, name: str, canary: str, since_ms: int, now_ms: int
+    ) -> tuple[bool, str]:
+        """Return whether a canary is worse, and why it is not good; empty: it may be.
+
+        A crash before ``since_ms`` proves nothing, and only causes a wait.
+        """
+        crashes = self._crashes.get(name, [])
+        if own := [c for c in crashes if c.failure.version == canary]:
+            last, sizes = own[-1]
+            split = split_of(self._catalog.policies.in_force(name))
+            old = {v for v in sizes if not split or split.pcts.get(v) != 0} - {canary}
+            counted = [c for c in crashes if c.failure.failed_ms >= since_ms]
+            each = [_compare(counted, canary, old, last.at_ms, p) for p in PERIODS_MS]
+            wait_ms = 0
+            for ratio, events, reason in filter(None, reversed(each)):
+                if events >= CRASHES and ratio >= log(PROOF):
+                    return True, reason
+                is_suspect = events > 1 and ratio >= log(SUSPICION)
+                wait_ms = max(wait_ms, SUSPECT_WAIT_MS * is_suspect, _overdue_ms(own))
+            if wait_ms and (left_s := (last.at_ms + wait_ms - now_ms) // 1_000) > 0:
+                return False, f"{last.address} crashed; watching it for {left_s} s more"
+        if looping := self._catalog.setbacks.crashing_addresses(ServiceName(name)):
+            known = self._versions(name, [one for one, _ in crashes])
+            if blamed := [at for at in looping if known.get(at, canary) == canary]:
+                return False, f"{min(blamed)} keeps crashing"
+        return False, ""
+
+    def _versions(self, name: str, failed: list[InstanceFailure]) -> dict[str, str]:
+        """Return the version at each address of a service, and of these failures."""
+        service = self._catalog.instances.service(name)
+        each = (one.registration for one in service.shown.values()) if service else ()
+        present = {host_port(r.host, r.port): r.version for r in each}
+        return present | {one.address: one.version for one in failed}
+
+
+def _overdue_ms(own: list[_Crash]) -> int:
+    """Return twice the time between crashes, if all instances live as the last did."""
+    last, sizes = own[-1]
+    together = sum(one.at_ms > last.at_ms - TOGETHER_MS for one, _ in own)
+    gap_ms = (last.at_ms - last.up_ms) * together // max(together, sizes[last.version])
+    return min(max(MIN_WAIT_MS, 2 * gap_ms), MAX_WAIT_MS)
+
+
+def _compare(
+    crashes: list[_Crash], canary: str, old: set[str], end_ms: int, period_ms: int
+) -> tuple[float, int, str] | None:
+    """Return the log of the likelihood ratio, the canary's events, and the figures.
+
+    Returns None if the others' crashes excuse those of the canary.
+    """
+    crashes = [c for c in crashes if c.failure.at_ms > end_ms - period_ms]
+    own = [one for one, _ in crashes if one.version == canary]
+    others = [one for one, _ in crashes if one.version in old]
+    if not own:
+        return 0, 0, ""
+    size = max(1, fmean(c.sizes[canary] for c in crashes))
+    old_size = max(1, fmean(sum(c.sizes[v] for v in old) for c in crashes))
+    events, old_rate = _count_events(own, TOGETHER_MS), float(len(others))
+    if old_size > 1:
+        old_rate = (len(others) - _count_events(others, inf)) / (old_size - 1)
+    if len(own) / size <= TOLERATED * old_rate:
+        return None if old_size > 1 else (0, events, "")
+    units, old_units = (max(1, n * events / len(own)) for n in (size, old_size))
+    old_units = min(old_units, MAX_ODDS * units)
+    share = units / (units + old_units + CREDIT_MS / period_ms)
+    sides = ((events, share), (old_rate * old_units, 1 - share))
+    total = sum(count for count, _ in sides)
+    ratio = sum(count * log(count / total / chance) for count, chance in sides if count)
+    reason = (
+        f"it crashed {len(own)} times, or {len(own) / size:.1f} per instance;"
+        f" the others {len(others) / old_size:.1f}"
+    )
+    return ratio, events, reason
+
+
+def _count_events(failures: list[InstanceFailure], within_ms: float) -> int:
+    """Skip an instance that ran beside the last counted one, and failed soon after."""
+    count, last_ms = 0, 0
+    for failed_ms, up_ms in sorted((one.failed_ms, one.up_ms) for one in failures):
+        if up_ms >= last_ms or failed_ms - last_ms > within_ms:
+            count, last_ms = count + 1, failed_ms
+    return count
