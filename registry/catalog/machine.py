@@ -72,7 +72,7 @@ class Listener(ABC):
 
         within an entry      renewed, suspected, opined, heard, counted
         after an entry       policy_changed, vacated_changed, changed,
-                             instances_changed, outputs_changed, failed, applied
+                             instances_changed, outputs_changed, instances_failed, applied
         after a snapshot     restored
 
     1. These calls announce every change that a reader can see, except the time of the
@@ -126,7 +126,7 @@ class Listener(ABC):
         """
         return
 
-    def failed(self, failures: list[InstanceFailure]) -> None:
+    def instances_failed(self, failures: list[InstanceFailure]) -> None:
         """These instances have crashed or failed, by the rules of ``setbacks``."""
         return
 
@@ -291,7 +291,7 @@ class CatalogMachine:
         if failures := state.setbacks.fresh:
             state.setbacks.fresh = []
             for listener in self.listeners:
-                listener.failed(failures)
+                listener.instances_failed(failures)
         events, state.events.fresh = state.events.fresh, []
         for listener in self._on_applied:
             listener.applied(index, events)

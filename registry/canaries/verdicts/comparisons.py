@@ -221,7 +221,7 @@ class Comparisons(Listener):
         self._judged.pop(name, None)
         self._worse.pop(name, None)
 
-    def failed(self, failures: list[InstanceFailure]) -> None:
+    def instances_failed(self, failures: list[InstanceFailure]) -> None:
         self._crashes.add(failures)
 
     def versions_counted(self, command: NoteVersions) -> None:

@@ -84,7 +84,7 @@ STORIES = {
         "beside:k0 leave " + again(KILLED.replace("VERB", "beside")),
         "worse",
     ),
-    "new address": ("up:k0 leave " + again(KILLED.replace("VERB", "up"), 5), "worse"),
+    "new address": ("up:k0 leave " + again(KILLED.replace("VERB", "up"), 7), "worse"),
     "slow loop": (again("s:300 restart:a", 7), "worse"),
     "late loop": (f"s:3000 {LOOP}", "worse"),
     "an old one loops": (again("s:7 restart:o0 s:7 restart:o0 restart:a"), "worse"),
