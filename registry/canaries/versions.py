@@ -5,6 +5,7 @@ from collections.abc import Collection
 from heapq import nlargest
 from itertools import chain
 
+from registry.canaries.verdicts.absences import Absences
 from registry.canaries.verdicts.comparisons import Comparisons
 from registry.canaries.verdicts.judging import ALONE_REASON, Judgement
 from registry.canaries.verdicts.measures import Totals
@@ -111,6 +112,8 @@ class Versions:
         canary = canary_of(policy, release)
         # The calls before a release do not count for it.
         is_released = release is not None and release.phase is ReleasePhase.RUNNING
+        absent = Absences(view.instances if view and canary else ())
+        doubt = absent.doubt(canary, shares) if canary and is_released else ""
         found = []
         for version in sorted(
             {*every, *shares, *matched, *rounds, *([canary] if canary else ())}
@@ -124,6 +127,8 @@ class Versions:
                 if is_alone
                 else Judgement(VersionVerdict.TOO_FEW_CALLS, NO_CALLS, _total([]))
             )
+            if doubt and version == canary and one.verdict is VersionVerdict.GOOD:
+                one = one._replace(verdict=VersionVerdict.TOO_FEW_CALLS, reason=doubt)
             counts, since_ms = one.counts, one.since_ms
             found.append(
                 VersionTraffic(
@@ -144,6 +149,8 @@ class Versions:
                     period_seconds=since_ms and max(1, (now_ms - since_ms) // 1_000),
                     compared=list(one.compared),
                     not_compared=list(one.not_compared),
+                    cut_off=absent.cut_off[version],
+                    on_trial=absent.on_trial[version],
                 )
             )
         return found

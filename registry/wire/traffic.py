@@ -65,6 +65,8 @@ class VersionTraffic(Struct):
     `has_only_matched_calls`: its share is 0, but a route with a `match` leads to it.
     `remote`: so many of its `instances` are in the datacenter to which its calls fail
     over. They never count as `listed`.
+    `cut_off` counts open and half-open breakers, and `on_trial` only half-open ones.
+    Both are 0 unless the service has a canary.
     """
 
     version: Essential[str]
@@ -84,6 +86,8 @@ class VersionTraffic(Struct):
     period_seconds: int | None = None
     compared: list[str] = []
     not_compared: list[str] = []
+    cut_off: int = 0
+    on_trial: int = 0
 
 
 class Canary(Struct):

@@ -18,6 +18,7 @@ from math import ceil
 from typing import NamedTuple
 
 from registry.catalog.policies.policy_history import ReleasePhase
+from registry.commands.change.canary.cut_off import CutOffWatch, is_cut_off
 from registry.wire.traffic import (
     MIN_PCT,
     Canary,
@@ -36,10 +37,12 @@ MAX_SILENCE_S = 300.0
 # How long a rollback is tried.
 ROLLBACK_S = 60.0
 MIN_TIMEOUT_S = 60.0
+CUT_OFF = "breakers have cut off its instances"
 # What to do after a time-out, by words in the reason of the verdict.
 ADVICE = {
     "without their worst": "find out why it does worse than the healthy old instances",
     "no proof yet": "it seems to do worse, so find out why before you try again",
+    "cut off or unhealthy": "`registry why` shows the cause",
     "warming up": "use a longer --timeout",
     "nothing to compare with": "keep the old version running during a release",
 }
@@ -129,6 +132,7 @@ class Rollout:
         self._answered_s = self._settled_s = self._in_control_s = now_s
         self._rollback: Decision | None = None
         self._rollback_until_s = 0.0
+        self._cut_off = CutOffWatch()
 
     @property
     def has_given_up(self) -> bool:
@@ -221,13 +225,16 @@ class Rollout:
         if own.verdict == VersionVerdict.WORSE:
             reason = f"it does worse than the others: {own.reason}"
             return self.give_up(reason, now_s)
-        if not own.listed and (self._has_come_up or own.instances == own.remote):
+        if self._has_come_up and self._cut_off.is_to_blame(traffic, own, now_s):
+            return self.give_up(f"{CUT_OFF}, while the others do fine", now_s)
+        is_missing = not (own.listed or is_cut_off(traffic, own))
+        if is_missing and (self._has_come_up or own.instances == own.remote):
             return self.give_up("none of its instances is listed any more", now_s)
         if self.pct < schedule.steps[0]:
             return self._advance(traffic, now_s)
         assert traffic.canary is not None
         age_s = traffic.canary.step_age_seconds or 0.0
-        if not own.listed:
+        if not (own.listed or self._has_come_up):
             self._up_at_s = age_s
         elif not self._has_come_up:
             self._has_come_up, self._watched_s = True, 0.0
@@ -280,7 +287,7 @@ def _is_running(canary: Canary) -> bool:
 def _lack(traffic: ServiceTraffic, own: VersionTraffic) -> str:
     """Say why a version cannot pass a step; empty if it can."""
     if not own.listed:
-        return "none of its instances is listed yet"
+        return CUT_OFF if own.cut_off else "none of its instances is listed yet"
     if not any(one.traffic for one in traffic.versions):
         return "no caller has reported a call in the last minute"
     if own.verdict != VersionVerdict.GOOD:

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from registry.canaries.verdicts import judging
+from registry.canaries.verdicts import absences, judging
 from registry.commands.change.canary.rollout import (
     ADVICE,
     MAX_SILENCE_S,
@@ -17,10 +17,11 @@ from registry.commands.change.canary.rollout import (
     default_timeout_s,
     duration,
 )
-from registry.wire.traffic import Canary
+from registry.wire.traffic import Canary, Traffic
 from tests.unit.registry.commands.change.canary.answers import CALLED, shop, version
 
 SCHEDULE = Schedule("v2", (5.0, 25.0), every_s=60.0, timeout_s=120.0)
+CUT_OFF = {"listed": 0, "cut_off": 1}
 FEW = {"verdict": "too_few_calls", "reason": "it has 12 of the 100 calls"}
 
 
@@ -88,6 +89,64 @@ def test_a_canary_that_cannot_be_judged_in_time_is_rolled_back(own, words):
     decision, took_s = Run(traffic).waits(traffic)
     assert (decision.what, took_s) == (Action.ROLL_BACK, 120)
     assert words in decision.reason
+
+
+def old_has(calls, errors, ratio=0.0, age_s=30, **own):
+    """The first arguments are the figures of the old version."""
+    traffic = seen(5, age_s, **own)
+    old = traffic.of("v1")
+    old.calls, old.errors = calls, errors
+    old.traffic = Traffic(10.0, ratio, None, None, None)
+    return traffic
+
+
+def running():
+    run = Run(old_has(1_000, 10))
+    run.look(old_has(1_000, 10))
+    return run
+
+
+def test_a_canary_that_is_cut_off_alone_is_rolled_back_within_seconds():
+    decision, took_s = running().waits(old_has(2_000, 22, **CUT_OFF | FEW))
+    assert (decision.what, took_s) == (Action.ROLL_BACK, 8)
+    assert "while the others do fine" in decision.reason
+
+
+@pytest.mark.parametrize(
+    "traffic",
+    [
+        old_has(2_000, 40, age_s=70, **CUT_OFF),
+        old_has(2_000, 20, 0.3, age_s=70, **CUT_OFF),
+        old_has(2_000, 20, age_s=70, on_trial=1, **CUT_OFF),
+    ],
+    ids=["the others fail now", "the others failed before", "no trial has failed"],
+)
+def test_a_cut_off_canary_that_may_be_innocent_has_until_the_time_out(traffic):
+    decision, took_s = running().waits(traffic)
+    assert (decision.what, took_s) == (Action.ROLL_BACK, 118)
+    assert "breakers have cut off" in decision.reason
+
+
+def test_a_canary_passes_although_its_back_off_outlasts_a_shared_fault():
+    run = running()
+    run.look(old_has(2_000, 20, 0.3, **CUT_OFF))
+    for _ in range(40):
+        assert run.look(old_has(2_000, 20, **CUT_OFF)).what is Action.WAIT
+    assert run.look(old_has(2_000, 20, age_s=70)).pct == 25
+
+
+def test_an_earlier_shared_fault_does_not_excuse_a_cut_off():
+    run = running()
+    run.look(old_has(2_000, 500, **CUT_OFF))
+    for _ in range(30):
+        run.look(old_has(3_000, 510))
+    assert run.waits(old_has(4_000, 520, **CUT_OFF))[1] == 8
+
+
+def test_a_cut_off_canary_is_rolled_back_at_once_in_a_failover():
+    traffic = old_has(2_000, 500, **CUT_OFF)
+    traffic.of("v1").listed = 0
+    assert running().look(traffic).what is Action.ROLL_BACK
 
 
 def test_the_first_step_begins_when_the_canary_has_come_up():
@@ -226,6 +285,6 @@ def test_the_first_instances_get_the_least_share_until_they_are_enough():
 
 @pytest.mark.parametrize("words", ADVICE)
 def test_the_advice_after_a_time_out_fits_the_words_of_the_judge(words):
-    assert words in inspect.getsource(judging)
+    assert words in inspect.getsource(judging) + inspect.getsource(absences)
     traffic = seen(5, verdict="too_few_calls", reason=words)
     assert "larger steps" not in Run(traffic).waits(traffic)[0].reason

@@ -1,0 +1,71 @@
+"""A canary whose calls pass, because its bad instances get none."""
+
+import pytest
+
+from registry.catalog.commands import (
+    NoteVersions,
+    ServiceCounts,
+    SetBreaker,
+    VersionCounts,
+)
+from registry.model import BreakerState
+from tests.support.api.outages import bed
+
+BREAKERS = {
+    "o": [BreakerState.OPEN],
+    "h": [BreakerState.OPEN, BreakerState.HALF_OPEN],
+    "f": [BreakerState.FORCED_OPEN],
+}
+STATUSES = {"u": "unhealthy", "d": "draining"}
+
+
+async def start(at, version, host, condition):
+    service_id = await at.start("shop", host, version=version)
+    if condition in STATUSES:
+        body = {"status": STATUSES[condition]}
+        assert (await at.send("POST", f"/heartbeat/{service_id}", body)).status == 200
+    for state in BREAKERS.get(condition, ()):
+        one = at.api.context.catalog.shown(key := ("shop", host, 80))
+        change = SetBreaker(
+            key=key, state=state, cause="failed", at_ms=0, epoch=one.epoch,
+            generation=one.registration.generation,
+        )  # fmt: skip
+        await at.api.cases.propose(change)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("old", "new", "is_good"),
+    [
+        ("....", ".o", False),
+        ("....", ".h", False),
+        ("....", "..uu", False),
+        ("o", "o", False),
+        ("....", ".u", True),
+        ("....", ".ddf", True),
+        ("..ou", ".o", True),
+        ("oo", "..", True),
+        ("....", "..........o", True),
+    ],
+)
+async def test_a_canary_is_not_good_with_more_absent_instances(old, new, is_good):
+    async with bed() as at:
+        breaker = {"max_ejection_pct": 100, "min_healthy": 0}
+        await at.send("PUT", "/services/shop/policy", {"breaker": breaker})
+        for major, conditions in enumerate((old, new), 1):
+            for number, condition in enumerate(conditions, 1):
+                await start(at, f"v{major}", f"10.0.{major}.{number}", condition)
+        await at.send("PUT", "/services/shop/canary", {"version": "v2", "pct": 10})
+        step_ms = at.api.context.catalog.policies.release("shop").step_ms
+        counts = VersionCounts("v1", 500), VersionCounts("v2", 500)
+        item = ServiceCounts("shop", 2_000, step_ms, counts)
+        await at.api.cases.propose(
+            NoteVersions(versions=(item,), instances=(), at_ms=step_ms)
+        )
+
+        _, own = (await at.get("/services/shop/traffic"))["versions"]
+
+    assert (own["verdict"] == "good") is is_good
+    assert ("cut off or unhealthy" in own["reason"]) is not is_good
+    assert own["cut_off"] == new.count("o") + new.count("h")
+    assert own["on_trial"] == new.count("h")
