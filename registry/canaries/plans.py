@@ -15,19 +15,20 @@ from typing import NamedTuple
 import msgspec
 from msgspec.structs import replace
 
+from registry.catalog.causes.cause_kinds import is_unlisted
 from registry.catalog.policies.policy import DEFAULT, Policy, Route, Share, Subset
 from registry.catalog.policies.policy_history import (
     Release,
     ReleasePhase,
     default_route,
 )
+from registry.catalog.policies.subsets import is_in
 from registry.catalog.records import ServiceView
 from registry.errors import CanaryRefused, UnknownVersion
 from registry.model import Status
 from registry.parsing.spelling import Names
 from registry.routing.policies import rules
 from registry.selection.shares import weight_of
-from registry.selection.subsets import is_in
 from registry.traffic.splits import ANY, canary_of, split_of
 from registry.wording.enumerations import listed
 
@@ -75,7 +76,7 @@ class Planner:
                 weight = weight_of(
                     one.registration, policy.balancing.policy or strategy
                 )
-                is_healthy = one.status is Status.HEALTHY
+                is_healthy = one.status is Status.HEALTHY or is_unlisted(one)
                 weights[one.registration.version] += weight * is_healthy
         self._weights = dict(weights)
 
@@ -118,11 +119,16 @@ class Planner:
         release = self._ended(version, ReleasePhase.PROMOTED, now_ms)
         return self._plan({version: 100.0}, named, replace(release, former=former))
 
-    def roll_back(self, version: str | None, now_ms: int) -> Plan | None:
+    def roll_back(
+        self, version: str | None, now_ms: int, *, unlist: bool = False
+    ) -> Plan | None:
         """Retire a version, and give its calls to the others."""
         version = version or self._canary()
-        if self._is_in(ReleasePhase.ROLLED_BACK, version):
-            return None
+        last, added = self._release, (version,) if unlist else ()
+        if last and self._is_in(ReleasePhase.ROLLED_BACK, version):
+            if not unlist or version in last.unlisted:
+                return None
+            return Plan(self._policy, replace(last, unlisted=last.unlisted + added))
         if version not in self._pcts:
             self._demand_known(version)
         if self._pcts.get(ANY):
@@ -132,7 +138,7 @@ class Planner:
         if not others:
             raise self._no_other(retired, f"the calls of {version}")
         release = self._ended(version, ReleasePhase.ROLLED_BACK, now_ms)
-        release = replace(release, keeps_proportions=keeps)
+        release = replace(release, keeps_proportions=keeps, unlisted=added)
         return self._plan(_divided(others, 100), retired | {version}, release)
 
     def adapted(self) -> Plan | None:
@@ -300,7 +306,10 @@ class Planner:
         is_too_large = len(msgspec.json.encode(policy)) > rules.MAX_POLICY_BYTES
         if is_too_large or len(policy.routes) > rules.MAX_ROUTES:
             raise CanaryRefused(f"the policy of {self._name} has no room for a split")
-        return Plan(policy, release)
+        # A version stays unlisted through later releases, for as long as it is retired.
+        marked = release.unlisted + (self._release.unlisted if self._release else ())
+        unlisted = tuple(version for version in named if version in marked)
+        return Plan(policy, replace(release, unlisted=unlisted))
 
     def _with_route(self, route: Route | None) -> Policy:
         routes = self._policy.routes

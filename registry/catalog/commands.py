@@ -53,7 +53,8 @@ BRINGS = {
     " a service is `crashing` however many of its instances keep failing;"
     " a failover also replaces cut-off instances, and avoids vacated addresses;"
     " callers that a failover does not serve make a service down;"
-    " a lead ends when its id registers at another address",
+    " a lead ends when its id registers at another address;"
+    " `registry canary --unlist`",
 }
 # The schemas that commands and stored records need. What the catalog does once a schema
 # is agreed stands in ``rules``.

@@ -961,11 +961,14 @@ def set_breaker(state: State, position: int, command: SetBreaker) -> Outcome:
 def _may_open(state: State, service: Service, key: Key) -> bool:
     """True if the policy allows one more instance to be cut off.
 
-    Breakers that an operator forced open do not count.
+    Breakers that an operator forced open do not count. Unlisted instances count as
+    healthy, because they return when the others are cut off.
     """
     policy = state.policies.in_force(service.name)
     ejected = service.ejected + (service.shown[key].status is Status.HEALTHY)
-    return ejected <= max_ejected(service.healthy, policy.breaker)
+    unlisting = state.unlistings.entries.get(service.name)
+    healthy = service.healthy + (len(unlisting.hidden) if unlisting else 0)
+    return ejected <= max_ejected(healthy, policy.breaker)
 
 
 def _breaker_of(position: int, command: SetBreaker) -> Breaker:
@@ -1011,17 +1014,20 @@ def set_policy(state: State, position: int, command: SetPolicy) -> Outcome:
     when = When(position, command.at_ms)
     state.changes.policies.append(name)
     if state.rules.policy_history:
+        if (release := command.release) and not state.rules.unlisting:
+            release = replace(release, unlisted=())
         change = PolicyChange(
             position,
             command.at_ms,
             policy,
             by=command.by,
             is_automatic=command.is_automatic,
-            release=command.release,
+            release=release,
             restores=command.restores,
         )
         replaced = NEVER_SET if former is None else former.as_change()
         state.policies.history.add(name, change, replaced)
+        state.follow_release(name)
         cause = cause_texts.policy_changed(cause, change, replaced.policy)
     service = state.services.get(name)
     if service is not None:

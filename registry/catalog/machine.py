@@ -240,6 +240,8 @@ class CatalogMachine:
         else:
             self._pass_on(position, decoded)
             outcome = Outcome(Code.OK)
+        if state.unlistings.due:
+            state.relist(When(position, decoded.at_ms))
         if marks is not None:
             failing_over.follow(state, marks, When(position, decoded.at_ms))
         return outcomes.encode(outcome)

@@ -38,6 +38,7 @@ from registry.catalog.instances.tombstones import gone_of
 from registry.catalog.limits import Limits
 from registry.catalog.outages import following
 from registry.catalog.outages.declarations import contact_in
+from registry.catalog.policies.unlistings import Unlisting
 from registry.catalog.records import (
     Changes,
     Lease,
@@ -289,10 +290,35 @@ class State(Stores):
         if (elections := self.elections.entries) and key[0] in elections:
             registration = elections[key[0]].shown(registration, slot.ids)
             is_elected = elections[key[0]].is_led_by(slot.ids)
-        return Instance(
+        instance = Instance(
             registration, status, cause, heartbeat_ms, count, since_ms,
             self.breakers.get(key), results, is_elected,
         )  # fmt: skip
+        if key[0] in self.unlistings.entries:
+            return self.unlistings.changing(key[0]).put(slot.instance_key, instance)
+        return instance
+
+    def follow_release(self, name: ServiceName) -> None:
+        """Derive a service's unlisting from its policy. ``relist`` shows the result."""
+        if former := self.unlistings.entries.pop(name, None):
+            self.unlistings.due[name] = set(former.hidden)
+        if (release := self.policies.release(name)) and release.unlisted:
+            policy, service = self.policies.in_force(name), self.services.get(name)
+            self.unlistings.entries[name] = Unlisting(release.unlisted, policy)
+            for one in service.every() if service else ():
+                self._derived(self.instances.slot_of(one.registration))
+
+    def relist(self, when: When | None) -> None:
+        """Unlist and spare instances after a command; None: after a snapshot."""
+        for key in self.unlistings.settle():
+            slot, shown = self.instances.slot(key), self.instances.get(key)
+            assert slot is not None
+            assert shown is not None
+            if when is None:
+                self.put_slot(slot)
+            elif self._derived(slot).status is not shown.status:
+                self.show(replace(slot, since_ms=max(slot.since_ms, when.at_ms)), when)
+        self.unlistings.due.clear()
 
     def show(
         self, slot: Slot, when: When, why: str = "", split_from: Instance | None = None
@@ -382,6 +408,8 @@ class State(Stores):
             return
         service = self.services[key[0]]
         shown = self.instances.pop(service, slot)
+        if key[0] in self.unlistings.entries:
+            self.unlistings.changing(key[0]).drop(slot.instance_key)
         if key in (drains := self.drains.entries) and key not in self.slots:
             drains[key] = replace(drains[key], left_at=when.position)
         self.vacate(key, when, cause)

@@ -25,6 +25,7 @@ from registry.catalog.outages.declarations import Expectation, Expectations
 from registry.catalog.outages.outages import Outages
 from registry.catalog.outages.setbacks import Setbacks
 from registry.catalog.policies.policies import Policies
+from registry.catalog.policies.unlistings import Unlistings
 from registry.catalog.rules import rules_of
 from registry.catalog.store import Store
 from registry.catalog.syncs.copies import Copies
@@ -58,6 +59,7 @@ class Stores:
         self.setbacks = Setbacks(limits.setbacks, self.history.own)
         self.expectations = Expectations(limits.expectations)
         self.vacated_addresses = VacatedAddresses(limits.vacated)
+        self.unlistings = Unlistings()
 
     def stores(self) -> list[Store]:
         """Return the stores, in the order in which they were made."""

@@ -385,6 +385,7 @@ ADVICE = {
     "starting": "it waits for its first passing check, or for a heartbeat that says"
     " that it is healthy",
     "draining": "registry undrain {id}",
+    "unlisted": "stop it, or release its version again; see `registry canary {name}`",
     "unrouted": "callers that follow the policy send nothing there. If they should,"
     " compare the instance's version and tags with `registry policy {name}`",
     "name_barred": "give the service or its tag another name. Let one token register"

@@ -11,6 +11,7 @@ from msgspec.structs import replace
 from registry.budgets.cache import Cache
 from registry.catalog.policies.policy import Policy, Route
 from registry.catalog.policies.policy_history import ReleasePhase
+from registry.catalog.policies.subsets import labels_for, subsets_of
 from registry.catalog.records import view_of
 from registry.catalog.views import Catalog
 from registry.model import Instance
@@ -22,7 +23,6 @@ from registry.selection.destinations import (
     taker,
 )
 from registry.selection.lookups import callee_in
-from registry.selection.subsets import subsets_of
 
 # The results of so many services are kept, and each takes about so much memory.
 MAX_KEPT, KEPT_BYTES = 50_000, 600
@@ -132,23 +132,15 @@ def _retired(catalog: Catalog, ours: Callee) -> int:
 def _sample(service: Callee, origin: Policy, taken: set[tuple[str, int]]) -> Callee:
     """Return a service with one instance of each kind that calls can tell apart.
 
-    A policy may have hundreds of subsets, too many to compare with each instance.
     ``origin`` and ``taken`` are the policy and the addresses of the called service.
     """
     if (view := service.view) is None:
         return service
-    subsets = [s for r in service.policy.routes + origin.routes for s in subsets_of(r)]
-    tags = frozenset(tag for subset in subsets for tag in subset.tags)
-    pairs = frozenset(pair for subset in subsets for pair in subset.metadata.items())
+    labels_of = labels_for(service.policy.routes + origin.routes)
     kinds: dict[Hashable, Instance] = {}
     for one in view.every():
         r = one.registration
-        # Python takes 1 for true, and a subset does not.
-        named = pairs and tuple(
-            (p, type(p[1])) for p in r.metadata.items() if p in pairs
-        )
-        labels = r.version, r.zone, tags and tags.intersection(r.tags), named
         remote = r.datacenter and (r.is_held_back, (r.host, r.port) in taken)
-        kinds[labels, remote, one.status, one.breaker and one.breaker.state] = one
+        kinds[labels_of(r), remote, one.status, one.breaker and one.breaker.state] = one
     view = view_of(view.name, view.index, tuple(kinds.values()), {})
     return Callee(service.name, view, service.policy, former=service)

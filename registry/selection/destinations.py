@@ -31,6 +31,7 @@ from typing import Protocol
 from msgspec import Struct
 
 from registry.catalog.policies.policy import Policy, ZoneUse, attribute_name
+from registry.catalog.policies.subsets import is_in
 from registry.catalog.records import ServiceView, is_forced_open
 from registry.model import Instance, Registration, Status
 from registry.names.addresses import canonical_host
@@ -43,7 +44,7 @@ from registry.selection.routes import (
     Split,
     asks_for_leader,
 )
-from registry.selection.subsets import has_tags, is_in
+from registry.selection.subsets import has_tags
 
 # The destinations that one service keeps. Beyond this number, it drops them all.
 MAX_KEPT = 192

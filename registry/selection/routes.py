@@ -14,8 +14,8 @@ from struct import Struct
 from msgspec.structs import replace
 
 from registry.catalog.policies.policy import Route, attribute_name
+from registry.catalog.policies.subsets import subsets_of
 from registry.names.leader_tag import LEADER
-from registry.selection.subsets import subsets_of
 
 # Splits are exact to a thousandth of a percent.
 _POINTS = 100_000

@@ -5,10 +5,10 @@ import shlex
 from registry.catalog.causes.cause_kinds import LOSSES, CauseKind, kind_of
 from registry.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.catalog.policies.policy import Route, Subset
+from registry.catalog.policies.subsets import subsets_of
 from registry.catalog.views import Catalog
 from registry.diagnosis.advice import ADVICE
 from registry.discovery.reach import reach_of
-from registry.selection.subsets import subsets_of
 from registry.service_states.verdict import Problem, ServiceVerdict
 from registry.wire.states import HealthState, ProblemCode
 from registry.wording.phrases import age

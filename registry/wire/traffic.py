@@ -127,7 +127,8 @@ class ServiceTraffic(Struct):
 
     The `instances` with the most errors come first. `policy_etag` is the `If-Match` for
     a change of the canary. `callers_without_policies` has the first of those callers
-    that the token may discover.
+    that the token may discover. `unlisted` counts the instances that are off the lists,
+    for each unlisted version. `spared_for` says in words what still needs the others.
     """
 
     service_name: Essential[str]
@@ -140,6 +141,9 @@ class ServiceTraffic(Struct):
     callers_without_policies: list[CallerWithoutPolicies]
     callers_without_policies_count: int
     versions_left_out: int = 0
+    can_unlist: bool = False
+    unlisted: dict[str, int] = {}
+    spared_for: list[str] = []
 
     def of(self, version: str) -> VersionTraffic:
         """Return a version; an unknown one has no instances and no calls."""

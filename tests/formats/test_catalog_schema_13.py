@@ -9,6 +9,8 @@ import msgspec
 
 from registry.catalog import commands, outcomes
 from registry.catalog.outcomes import Code
+from registry.catalog.policies.policy import Policy
+from registry.catalog.policies.policy_history import Release, ReleasePhase
 from registry.catalog.snapshots import snapshot
 from registry.keys.state import commands as key_commands
 from registry.keys.state.records import NodeSession, Session, Terms, Tie
@@ -47,15 +49,31 @@ def _crash(name):
     )
 
 
+def _unlist(name):
+    release = Release("v2", ReleasePhase.ROLLED_BACK, 1, 2, unlisted=("v2",))
+    return (
+        register_command(f"{name}-1", name, port=1, version="v1", at_ms=AT_MS),
+        register_command(f"{name}-2", name, port=2, version="v2", at_ms=AT_MS),
+        commands.SetPolicy(name=name, policy=Policy(), release=release, at_ms=AT_MS),
+    )
+
+
 EARLY_MOVE = _leader_moves("moved-early")
 # That leader moves away and back.
-BEFORE = (_open("early"), *EARLY_MOVE, EARLY_MOVE[0], *_crash("crashed-early"))
+BEFORE = (
+    _open("early"),
+    *EARLY_MOVE,
+    EARLY_MOVE[0],
+    *_crash("crashed-early"),
+    *_unlist("unlisted-early"),
+)
 AFTER = (
     _open("of-node"),
     _open("shared", ends_with_node=False),
     key_commands.RenewSession(session_id="of-node"),
     *_leader_moves("moved"),
     *_crash("crashed"),
+    *_unlist("unlisted"),
 )
 EVERY = (*BEFORE, *AFTER)
 FINALIZED = FIRST_INDEX + len(BEFORE)
@@ -137,6 +155,13 @@ def test_only_a_crash_after_the_upgrade_has_vacated_an_address():
 
     assert not catalog.vacated("crashed-early")
     assert catalog.vacated("crashed") == {("10.0.13.3", 80)}
+
+
+def test_only_a_rollback_after_the_upgrade_has_unlisted_its_version():
+    catalog = _restored(SNAPSHOT).catalog
+
+    assert catalog.counts("unlisted-early") == (2, 2)
+    assert catalog.counts("unlisted") == (2, 1)
 
 
 if __name__ == "__main__":

@@ -36,6 +36,7 @@ class CauseKind(StrEnum):
     PORT_CLOSED = auto()
     DRAINED = auto()
     UNDRAINED = auto()
+    UNLISTED = auto()
     LEASE_EXPIRED = auto()
     SYNC_EXPIRED = auto()
     SYNC_LOST_RIGHT = auto()
@@ -95,6 +96,7 @@ _BY_WHOLE_TEXT = {
     texts.UNDRAINED: _K.UNDRAINED,
     texts.TIME_IS_OVER: _K.UNDRAINED,
     texts.MAINTENANCE_OVER: _K.UNDRAINED,
+    texts.UNLISTED: _K.UNLISTED,
     texts.DEREGISTERED: _K.DEREGISTERED,
     texts.BY_REQUEST: _K.DEREGISTERED,
     texts.GAVE_WAY: _K.COPY_ENDED,
@@ -155,6 +157,11 @@ def kind_of(cause: str) -> CauseKind:
         if cause.startswith(beginning):
             return kind
     return _K.BREAKER if _OF_BREAKERS.match(cause) else _K.UNKNOWN
+
+
+def is_unlisted(instance: Instance) -> bool:
+    """True if only a rollback keeps a healthy instance off the lists."""
+    return instance.status is Status.DRAINING and instance.cause == texts.UNLISTED
 
 
 # What a cause names, beyond its kind

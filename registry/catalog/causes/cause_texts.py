@@ -32,6 +32,7 @@ SENDS_HEARTBEATS = "it sends heartbeats, which outrank its check"
 UNDRAINED = "undrained"
 TIME_IS_OVER = "drained: time limit reached"
 MAINTENANCE_OVER = "maintenance is over"
+UNLISTED = "its version is rolled back and unlisted"
 
 # Beginnings, which the functions below complete.
 REPORTED = "reported "

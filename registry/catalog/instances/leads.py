@@ -26,6 +26,7 @@ def elect(
     if hides:
         _show_own_leader_tags(state, name, when)
     state.show(state.instances.slot_of(leader), when)
+    state.relist(when)
     cause = lead_taken(address, service_id, when.position)
     state.history.note((name, "", 0), ServiceId(""), when, VACANT, ELECTED, cause)
 
@@ -40,6 +41,7 @@ def end_lead(state: State, name: ServiceName, end: LockEnd, when: When) -> None:
     state.elections.put(name, election, when.position)
     if leader:
         state.show(state.instances.slot_of(leader), when)
+        state.relist(when)
     if end is not LockEnd.RESTORED:  # A restore has no wall time.
         cause = lead_ended(election.address, end)
         state.history.note((name, "", 0), ServiceId(""), when, ELECTED, VACANT, cause)

@@ -4,7 +4,7 @@ from itertools import islice
 
 from msgspec.structs import replace
 
-from registry.catalog.causes.cause_kinds import CauseKind, kind_of
+from registry.catalog.causes.cause_kinds import CauseKind, is_unlisted, kind_of
 from registry.catalog.records import Lease, Service, When
 from registry.catalog.stores import Stores
 from registry.model import MARK, Instance, ServiceName, Status, Transition
@@ -32,12 +32,16 @@ def follow_outage(
         return
     name, outages, setbacks = service.name, state.outages, state.setbacks
     if before is not None:
+        if is_unlisted(before):  # Unlike a drain, this excuses no loss.
+            before = replace(before, status=Status.HEALTHY)
         is_job = state.may_be_empty(name)
         setbacks.follow_instance(
             service, line, before, alive_ms, state.rules, is_job=is_job
         )
     setbacks.follow_size(service, line.position)
-    if service.lists_any:
+    # Unlisted instances return at the end of this command, if there are no others.
+    unlistings = state.unlistings.entries
+    if service.lists_any or (name in unlistings and unlistings[name].hidden):
         setbacks.follow_listed(name, outages.down.get(name), line.position)
         outages.drop(name)
         return

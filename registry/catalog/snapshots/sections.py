@@ -176,3 +176,6 @@ def connect_sections(state: State) -> None:
     if not {*state.syncs.ids, *state.syncs.waiting.ids} <= state.syncs.records.keys():
         raise ValueError("a snapshot holds a copy without its sync")
     state.failovers.load_links(state.syncs.records)
+    for name in state.policies.history.releases:
+        state.follow_release(name)
+    state.relist(None)

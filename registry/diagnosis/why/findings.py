@@ -337,6 +337,8 @@ def _of_instance(
         if not mentions_check(instance.cause, blamed[0].id, with_output=False):
             text += f"; the check is {blamed[0].id}"
         advice = _advice_on_check(r, *blamed, known, settings)
+    elif cause_kinds.is_unlisted(instance):
+        advice = ADVICE["unlisted"].format(name=shlex.quote(r.name))
     elif r.service_id in known.in_maintenance:
         advice = ADVICE["maintenance"].format(id=r.service_id)
     elif status in (Status.DRAINING, Status.STARTING):

@@ -28,8 +28,8 @@ from registry.catalog.policies.policy import (
     Subset,
     attribute_name,
 )
+from registry.catalog.policies.subsets import subsets_of
 from registry.names.remote_names import SUFFIX_PATTERN
-from registry.selection.subsets import subsets_of
 
 # A subset whose stable name would be longer keeps its name by position.
 MAX_CLUSTER_CHARS = 1_024

@@ -47,6 +47,7 @@ def _summary(before: PolicyChange | None, change: PolicyChange) -> Iterator[str]
         and (not before or release != before.release)
     ):
         yield _PHASES[release.phase].format(release.version)
+        yield from (f"Version {one} is unlisted." for one in release.unlisted)
     if before is None:
         yield from wording.described(policy) or ["All defaults apply."]
         return

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from registry.catalog.policies.policy import Policy, Route, Share, Subset
 from registry.catalog.policies.policy_history import default_route
 from registry.catalog.policies.policy_texts import calls_text, routes_of, subset_text
+from registry.catalog.policies.subsets import is_in
 from registry.names.remote_names import datacenter_of
 from registry.parsing.spelling import Names
 from registry.replication.context import ReplicaContext
@@ -13,7 +14,6 @@ from registry.routing.policies import wording
 from registry.routing.policies.takers import paced_taker, within
 from registry.selection.destinations import Callee
 from registry.selection.shares import fractions_of, shares_of
-from registry.selection.subsets import is_in
 from registry.wire.policies import PolicyPreview, RoutePreview, VersionShare
 
 # The versions that one route shows. The largest shares are kept.

@@ -97,7 +97,7 @@ class Releases:
         steps: tuple[Step, ...] = (
             lambda planner, ms: planner.share(version, 25.0, ms),
             lambda planner, ms: planner.promote(None, ms),
-            lambda planner, ms: planner.roll_back(version, ms),
+            lambda planner, ms: planner.roll_back(version, ms, unlist=version > "v2"),
         )
         return await self._step(self._random.choice(steps), node)
 

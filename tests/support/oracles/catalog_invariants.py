@@ -36,6 +36,7 @@ from registry.model import (
 )
 from registry.names.addresses import canonical_host
 from tests.support.oracles import naive_failovers
+from tests.support.oracles.naive_unlisting import NaiveUnlisting
 
 
 class InvariantError(AssertionError):
@@ -378,8 +379,12 @@ def _check_services(state: State) -> None:
         crowded = {key for key, slots in addresses.items() if len(slots) > 1}
         _demand(service.crowds.keys() == crowded, "other crowds", name)
         representatives, crowds = [], {}
+        versions = release.unlisted if (release := state.policies.release(name)) else ()
+        every = (_shown(state, s) for at in addresses.values() for s in at.values())
+        policy = state.policies.in_force(name)
+        unlisting = NaiveUnlisting(versions, policy, [*every] if versions else [])
         for key, slots in addresses.items():
-            instances = {k: _shown(state, slot) for k, slot in slots.items()}
+            instances = {k: unlisting.shown(_shown(state, s)) for k, s in slots.items()}
             representative = _representative(instances)
             _demand(
                 state.slots[key] == slots[representative], "another representative", key

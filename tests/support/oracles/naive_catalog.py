@@ -85,6 +85,7 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
         self._now = Now(position, command.at_ms)
         names = self.names()
         outcome = self._carry_out(command)
+        self._relist()
         if set(names) - set(self.names()):
             self.last_removal = position // 256
         return outcome

@@ -19,6 +19,7 @@ from registry.catalog.records import PolicyRecord
 from registry.model import Breaker, Instance, ServiceId, Status
 from tests.support.oracles.naive_memory import Address
 from tests.support.oracles.naive_state import NaiveState
+from tests.support.oracles.naive_unlisting import CAUSE, NaiveUnlisting
 
 EJECTED = ("open", "half_open")
 CUT_OFF = (*EJECTED, "forced_open")
@@ -74,6 +75,8 @@ class NaiveRouting(NaiveState):
         if now == "open" and was not in CUT_OFF and self._is_too_many(key, breaker):
             return Code.EJECTION_LIMIT
         self._breakers[key] = breaker
+        for identity in self._at(key):  # Forced open, it does not show as unlisted.
+            self._seen[identity] = self._health(self._behind(identity)[-1])[:2]
         self._touched[key[0]] = position // 256
         if was != now or (known.cause if known else None) != command.cause:
             change = (f"breaker:{was}", f"breaker:{now}")
@@ -92,8 +95,22 @@ class NaiveRouting(NaiveState):
         policy = self._policy_of(name)
         settings = (policy.policy if policy else Policy()).breaker
         share = settings.max_ejection_pct
+        after += [one for one in self.every(name) if one.cause == CAUSE]
         most = max(len(after) * share // 100, 1 if share else 0)
         return out > max(0, min(most, len(after) - settings.min_healthy))
+
+    def _relist(self) -> None:
+        former, self._unlistings = self._unlistings, {}
+        self._unlistings = {
+            name: NaiveUnlisting(last.release.unlisted, last.policy, self.every(name))
+            for name, last in dict(self.policy_changes).items()
+            if last.release and last.release.unlisted
+        }
+        for identity in sorted(self._seen) if former or self._unlistings else ():
+            if self._instance(identity).status is not self._seen[identity][0]:
+                since_ms = max(self._own[identity].since_ms, self._now.at_ms)
+                self._own[identity] = self._own[identity]._replace(since_ms=since_ms)
+                self._look(identity)
 
     def _policy_of(self, name: str) -> PolicyRecord | None:
         return dict(self._policies).get(name)
@@ -130,6 +147,8 @@ class NaiveRouting(NaiveState):
                 self._now.at_ms,
                 **{field: getattr(command, field) for field in fields},
             )
+            if new.release and self.schema < 13:
+                new = replace(new, release=replace(new.release, unlisted=()))
             # Its words have a test of their own.
             cause = policy_changed(cause, new, known and known.policy)
             self._keep(name, new, known)

@@ -31,6 +31,7 @@ from tests.support.oracles.naive_memory import (
     gone_now,
     respelled,
 )
+from tests.support.oracles.naive_unlisting import NaiveUnlisting
 
 LOSSES = (
     "lease_expired",
@@ -75,6 +76,8 @@ class NaiveState(ABC):
         self._policies: list[tuple[str, PolicyRecord]] = []
         # The changes of all services, oldest first.
         self.policy_changes: list[tuple[str, PolicyChange]] = []
+        # By service, as of the end of the last command.
+        self._unlistings: dict[str, NaiveUnlisting] = {}
         self._diary = Diary(
             most=limits.history, max_of_service=limits.history_of_service
         )
@@ -342,6 +345,15 @@ class NaiveState(ABC):
 
     def _health(self, entry: Entry) -> Health:
         """Return what readers see of the instance with this newest registration."""
+        health = self._health_if_listed(entry)
+        if unlisting := self._unlistings.get(entry.address[0]):
+            breaker = self._breakers.get(entry.address)
+            one = Instance(entry.registration, *health[:2], 0, 1, breaker=breaker)
+            one = unlisting.shown(one)
+            return health._replace(status=one.status, cause=one.cause)
+        return health
+
+    def _health_if_listed(self, entry: Entry) -> Health:
         for word, drain in (
             ("drained", self._drains.get(entry.address)),
             ("drained: maintenance", entry.maintenance),

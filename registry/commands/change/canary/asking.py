@@ -22,8 +22,10 @@ class Service:
     Each change names the policy that was seen last, so a read must come first.
     """
 
-    def __init__(self, urls: list[str], name: str) -> None:
+    def __init__(self, urls: list[str], name: str, *, unlists: bool = False) -> None:
         self.name = name
+        # A rollback also takes the version off the lists, if the registry can do that.
+        self.unlists = unlists
         # The last answer, as it came.
         self.document: object = None
         self._urls = list(urls)
@@ -54,7 +56,10 @@ class Service:
 
     def roll_back(self, version: str | None) -> ServiceTraffic:
         """Take all calls from a version; None stands for the canary."""
-        return self._write("POST", {"version": version} if version else {}, "abort")
+        body: dict[str, object] = {"version": version} if version else {}
+        if self.unlists and self._last and self._last.can_unlist:
+            body["unlist"] = True
+        return self._write("POST", body, "abort")
 
     def _write(self, method: str, body: object, *action: str) -> ServiceTraffic:
         assert self._last is not None

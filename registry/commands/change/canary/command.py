@@ -43,6 +43,12 @@ DAY_S = 86_400.0
 @click.argument("pct", required=False)
 @click.option("--promote", is_flag=True, help="Give all calls to the canary.")
 @click.option("--abort", is_flag=True, help="Roll back: the canary gets no calls.")
+@click.option(
+    "--unlist",
+    is_flag=True,
+    help="A rollback also takes the version off the lists, for callers that ignore"
+    " policies.",
+)
 @click.option("--steps", metavar="PCT,...", help="Rising shares, such as 5,25,50.")
 @click.option(
     "--every",
@@ -69,7 +75,7 @@ DAY_S = 86_400.0
 @target_options
 def canary(
     name: str, version: str | None, pct: str | None, url: str, output: str,
-    *, promote: bool, abort: bool, instances: bool,
+    *, promote: bool, abort: bool, unlist: bool, instances: bool,
     steps: str | None, every: float | None, timeout: float | None, wait_s: float | None,
 ) -> None:  # fmt: skip
     """Compare the versions of a service, and release one.
@@ -88,7 +94,7 @@ def canary(
       registry canary shop v2 --steps 5,25,50 --every 5m
     """
     urls = parse_urls(url)
-    service = Service(urls, name)
+    service = Service(urls, name, unlists=unlist)
     if sum((pct is not None, promote, abort, steps is not None, instances)) > 1:
         raise WrongSetting(
             "give only one of PCT, --promote, --abort, --steps and --instances"
@@ -97,6 +103,8 @@ def canary(
         raise WrongSetting(
             "--every, --timeout and --wait-for-instances are for --steps"
         )
+    if unlist and steps is None and not abort:
+        raise WrongSetting("--unlist is for --steps and --abort")
     if steps is not None:
         schedule = _schedule(name, version, steps, every or EVERY_S, timeout)
         schedule = replace(schedule, wait_s=wait_s or 0.0)
@@ -194,6 +202,9 @@ def _change(
     is_rollback = goal.phase == ReleasePhase.ROLLED_BACK
     if is_rollback and (failure := words.failed_rollback(traffic)):
         raise CommandFailed(failure, code="not_rolled_back", traffic=service.document)
+    if service.unlists and (failure := words.failed_unlisting(traffic)):
+        text = f"{words.release_line(traffic)}, but {failure}"
+        raise CommandFailed(text, code="not_unlisted", traffic=service.document)
     print_result(output, service.document, words.release_line(traffic))
     if is_rollback:
         note(f"registry: {words.shares_line(traffic)}")
@@ -227,6 +238,8 @@ def _written(
                 raise
         traffic = service.read()
         if (now := traffic.canary) is not None and _is_reached(goal, now, before):
+            if service.unlists and words.failed_unlisting(traffic):
+                continue
             return traffic  # An earlier try has worked, and its answer was lost.
         if (now and now.step) != (before and before.step):
             state = words.release_line(traffic)

@@ -51,6 +51,9 @@ class Steps:
         self._seen = service.read()
         # The version before its promotion, after which it may no longer count as new.
         self._judged = self._seen.of(schedule.version)
+        if service.unlists and not self._seen.can_unlist:
+            text = f"nothing was changed, as {words.CANNOT_UNLIST}"
+            raise CommandFailed(text, code="not_begun", traffic=service.document)
         self._began_s = now_s()
         self._rollout = Rollout(schedule, self._seen, self._began_s)
         self._subject = f"{service.name} {schedule.version}"
@@ -189,6 +192,8 @@ class Steps:
             end, text = End.NOT_ROLLED_BACK, f"{text}\n  it was retired, as {reason}"
         elif end is End.ROLLED_BACK:
             text = f"{subject} is rolled back: {reason}"
+            if self._service.unlists and (more := words.failed_unlisting(self._seen)):
+                text += f"\n  {more}"
         elif end is End.NOT_BEGUN:
             text = f"{subject} was not released, and nothing was changed: {reason}"
         elif end is End.TAKEN_OVER:
@@ -200,6 +205,7 @@ class Steps:
             undo = words.command_line(
                 self._service.name, self._schedule.version, "--abort"
             )
+            undo += " --unlist" * self._service.unlists
             text = (
                 f"{subject} is NOT rolled back, and may get {pct:g} % of the calls"
                 f"\n  it must be rolled back, as {reason}"

@@ -15,6 +15,7 @@ COLUMNS = ("version", "instances", "share", "calls", "errors", "p95", "verdict")
 INSTANCE_COLUMNS = ("address", "version", "calls", "errors", "p95")
 PROTOCOLS = {"consul": "Consul", "eureka": "Eureka", "dns": "DNS"}
 MAX_NAMED = 5
+CANNOT_UNLIST = "--unlist needs replicas of 0.5.0, and `registry upgrade finalize`"
 NO_REPORTS = (
     "no caller has reported a call in the last minute; a verdict needs callers that use"
     " the Python library, or send POST /report"
@@ -162,8 +163,32 @@ def failed_rollback(traffic: ServiceTraffic) -> str:
     )
 
 
+def failed_unlisting(traffic: ServiceTraffic) -> str:
+    """Say that the canary is not unlisted; empty if it is."""
+    if traffic.canary is None or traffic.canary.version in traffic.unlisted:
+        return ""
+    if not traffic.can_unlist:
+        return f"it is NOT unlisted, so stop or drain its instances: {CANNOT_UNLIST}"
+    return f"it is NOT unlisted; run: {_unlist_line(traffic, traffic.canary.version)}"
+
+
+def _unlist_line(traffic: ServiceTraffic, version: str) -> str:
+    return command_line(traffic.service_name, version, "--abort", "--unlist")
+
+
+def _unlisted(traffic: ServiceTraffic) -> Iterator[str]:
+    for version, count in traffic.unlisted.items():
+        text = f"{version} has {count} unlisted instance{'s' * (count != 1)}"
+        if spared := traffic.of(version).listed:
+            roles = ", ".join(traffic.spared_for)
+            text += f", and {spared} still listed, as no other version serves {roles}"
+        if count or spared:
+            yield text
+
+
 def unsteered_calls(traffic: ServiceTraffic) -> Iterator[str]:
-    """Name the calls that the split does not decide."""
+    """Name the calls that the split does not decide, and what is unlisted."""
+    yield from _unlisted(traffic)
     if matched := [
         _name(v.version) for v in traffic.versions if v.has_only_matched_calls
     ]:
@@ -193,6 +218,11 @@ def _ignoring_callers(traffic: ServiceTraffic) -> Iterator[str]:
             return
         effect = f"reach {listed(retired, MAX_NAMED)} until you stop those instances"
     yield f"these callers ignore policies, and {effect}: {which}"
+    if (canary := traffic.canary) and traffic.can_unlist and failed_unlisting(traffic):
+        if canary.phase == ReleasePhase.RUNNING:
+            yield "a rollback protects them only with --unlist"
+        elif canary.phase == ReleasePhase.ROLLED_BACK:
+            yield f"to protect them: {_unlist_line(traffic, canary.version)}"
 
 
 def command_line(*arguments: str) -> str:

@@ -46,8 +46,12 @@ class CanaryApi(Endpoints):
     @handles("POST /services/{service_name}/canary/abort")
     async def abort(self, request: web.Request) -> web.Response:
         body = await self._body(request)
-        version = orders.canary_version(body, partial(warn, request))
-        return await self._step(request, lambda p, ms: p.roll_back(version, ms))
+        version, unlist = orders.rollback(body, partial(warn, request))
+        if unlist and not self._context.catalog.rules.unlisting:
+            warn(request, "`unlist` is ignored until `registry upgrade finalize`")
+        return await self._step(
+            request, lambda p, ms: p.roll_back(version, ms, unlist=unlist)
+        )
 
     async def _body(self, request: web.Request) -> bytes:
         # The answer, and a refusal, tell of the service's versions.

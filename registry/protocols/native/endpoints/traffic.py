@@ -1,5 +1,8 @@
 """The calls of a service, by version and by instance."""
 
+from collections import Counter
+from heapq import nsmallest
+
 from aiohttp import web
 
 from registry.errors import UpgradePending
@@ -18,6 +21,7 @@ from registry.service_states.dependencies import Dependencies
 from registry.wire.traffic import ServiceTraffic
 
 SHOWN_INSTANCES = 1_000
+SHOWN_ROLES = 5
 
 
 class TrafficApi(Endpoints):
@@ -74,6 +78,13 @@ async def traffic_answer(
     callers = await Dependencies(context, context.versions, sees).without_policies(name)
     matched = await context.versions.matched(name)
     etag = present_etag(context, name)
-    return context.versions.of(
+    found = context.versions.of(
         name, instances=instances, callers=callers, matched=matched, etag=etag
     )
+    found.can_unlist = context.catalog.rules.unlisting
+    if unlisting := context.catalog.unlistings.entries.get(name):
+        counts = Counter(unlisting.hidden.values())
+        found.unlisted = {version: counts[version] for version in unlisting.versions}
+        roles = unlisting.candidates.keys() - unlisting.covered
+        found.spared_for = nsmallest(SHOWN_ROLES, roles)
+    return found

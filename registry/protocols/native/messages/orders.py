@@ -6,6 +6,7 @@ other name.
 
 from registry.catalog.limits import MAX_EXPECTED, MAX_LABEL_LENGTH, MAX_REASON_LENGTH
 from registry.fields import (
+    FLAG,
     Field,
     Reading,
     Table,
@@ -93,6 +94,9 @@ CANARY_SHARE_SCHEMA = described(
 )
 CANARY_END_SCHEMA = described("CanaryEnd", "The version that is meant.", _CANARY_END)
 _KNOWN_OF_SHARE, _KNOWN_OF_END = KnownFields(_CANARY_SHARE), KnownFields(_CANARY_END)
+_ROLLBACK = (*_CANARY_END, Field("unlist", FLAG, "Also take it off the lists"))
+ROLLBACK_SCHEMA = described("Rollback", "The version to roll back.", _ROLLBACK)
+_KNOWN_OF_ROLLBACK = KnownFields(_ROLLBACK)
 
 _POSITION = whole(0, 2**63 - 1)
 _POLICY_UNDO: Table = (
@@ -150,10 +154,17 @@ def canary_share(body: bytes, warn: Warn = ignore) -> tuple[str, float]:
 
 
 def canary_version(body: bytes, warn: Warn = ignore) -> str | None:
-    """Parse the optional body of a promotion or a rollback."""
+    """Parse the optional body of a promotion."""
     sent, _ = _KNOWN_OF_END.renamed(optional_object(body), warn)
     version: str | None = Reading(sent).values(_CANARY_END).get("version")
     return version
+
+
+def rollback(body: bytes, warn: Warn = ignore) -> tuple[str | None, bool]:
+    """Parse the optional body of a rollback; return its version and ``unlist``."""
+    sent, _ = _KNOWN_OF_ROLLBACK.renamed(optional_object(body), warn)
+    found = Reading(sent).values(_ROLLBACK)
+    return found.get("version"), found.get("unlist", False)
 
 
 def policy_undo(body: bytes, warn: Warn = ignore) -> tuple[int, int | None]:

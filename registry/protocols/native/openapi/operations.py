@@ -355,7 +355,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             ServiceTraffic,
             _CANARY,
             policy_conditions.CONDITIONS,
-            orders.CANARY_END_SCHEMA,
+            orders.ROLLBACK_SCHEMA,
             is_body_needed=False,
             example={"version": "v2"},
         ),

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from registry.budgets.cache import Cache
 from registry.budgets.pacer import Pacer
 from registry.catalog.policies.policy import Policy
+from registry.catalog.policies.subsets import is_in
 from registry.catalog.records import key_of
 from registry.catalog.views import is_listed
 from registry.discovery.reads import EVERY, Discovery
@@ -25,7 +26,6 @@ from registry.protocols.native.stream.event_text import (
     instance_event,
     joined,
 )
-from registry.selection.subsets import is_in
 
 MAX_CACHED_BYTES = 64 * 1024 * 1024
 # What a cached service costs in addition to its text, about.

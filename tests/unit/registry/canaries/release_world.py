@@ -46,8 +46,10 @@ class Shop:
     async def promote(self, version=None):
         await self._carry_out(self._planner().promote(version, self.clock.wall_ms()))
 
-    async def roll_back(self, version=None):
-        await self._carry_out(self._planner().roll_back(version, self.clock.wall_ms()))
+    async def roll_back(self, version=None, **how):
+        await self._carry_out(
+            self._planner().roll_back(version, self.clock.wall_ms(), **how)
+        )
 
     async def wait(self, seconds=0):
         """Let the leader look before and after this time."""

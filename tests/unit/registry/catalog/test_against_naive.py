@@ -18,7 +18,6 @@ from registry.catalog.commands import (
     ReleaseName,
     ReportSync,
     ReserveNames,
-    SetPolicy,
     Shipped,
 )
 from tests.support import random_commands
@@ -77,7 +76,7 @@ def compared(seed: int) -> Iterator[tuple[type, bool]]:
 def test_the_catalogs_agree_on_every_type_of_command() -> None:
     undrawn = set(get_args(AnyCommand))
     # The naive catalog carries these out, too, but they change other state.
-    others = {Forget, ReleaseName, ReportSync, ReserveNames, SetPolicy, Shipped}
+    others = {Forget, ReleaseName, ReportSync, ReserveNames, Shipped}
     others |= {*CHANGE_NO_INSTANCE}
     without_effect = undrawn - others
     # A new command changes every log, so rare commands may need further seeds.

@@ -8,6 +8,8 @@ from msgspec.structs import replace
 from registry.catalog import commands
 from registry.catalog.commands import AnyCommand
 from registry.catalog.machine import CatalogMachine
+from registry.catalog.policies.policy import Policy
+from registry.catalog.policies.policy_history import Release, ReleasePhase
 from registry.model import (
     COPY_MARK,
     CheckFinding,
@@ -48,7 +50,19 @@ class VariedCommands(EveryCommand):
             self._meet_copy: 6,
             self._respell: 4,
             self._note_callers: 0.5,
+            self._unlist: 3,
         }
+
+    def draw(self, schema: int) -> AnyCommand:
+        command = super().draw(schema)
+        if isinstance(command, commands.Register) and self._chance(0.4):
+            return replace(command, version="v2")
+        return command
+
+    def _unlist(self) -> AnyCommand:
+        release = Release("v2", ReleasePhase.ROLLED_BACK, 1, 2, unlisted=("v2",))
+        name = self._pick(NAMES)
+        return commands.SetPolicy(name=name, policy=Policy(), release=release, at_ms=0)
 
     def _sometimes(self, command: Any, **fields: Any) -> Any:
         """Set each of the fields with a chance of one in five."""

@@ -15,9 +15,9 @@ from registry.catalog.expiring import Retention
 from registry.catalog.limits import Limits
 from registry.catalog.outcomes import Code
 from registry.catalog.policies.policy import Policy, Route, Subset
+from registry.catalog.policies.subsets import is_in
 from registry.leases.apply_times import ApplyTimes
 from registry.leases.record_expiry import EACH_S, RecordExpiry
-from registry.selection.subsets import is_in
 from registry.service_states.survey import since_ms
 from tests.support.catalog_driver import CatalogDriver
 from tests.support.simulation.virtual import virtually

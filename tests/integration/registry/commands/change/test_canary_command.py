@@ -40,8 +40,11 @@ class Shop:
         for number, version in enumerate(("v1", "v1", "v2"), 1):
             self.add(number, version)
 
-    def add(self, number, version):
-        self._do(self._harness.add("shop", number, version=version))
+    def add(self, number, version, **fields):
+        self._do(self._harness.add("shop", number, version=version, **fields))
+
+    def agree(self, schema):
+        self._harness.cases.machine.agreed(schema)
 
     def lose(self, version):
         for one in ask(self.url, "/services/shop")["instances"]:
@@ -557,3 +560,27 @@ def test_the_script_of_the_guide_adds_the_instances_of_each_step(
         4: 25,
         8: 50,
     }
+
+
+def test_steps_say_what_they_have_unlisted_and_spared(shop, capsys):
+    shop.add(4, "v2", tags=["admin"])
+    service = Service([shop.url], "shop", unlists=True)
+    assert shop.steps(lambda: shop.called(errors=50), service) == 1
+    assert (
+        "v2 has 1 unlisted instance, and 1 still listed, as no other version serves"
+        " the tag admin"
+    ) in capsys.readouterr().err
+    why = " ".join(run(shop.url, "why", "shop").stdout.split())
+    assert "its version is rolled back and unlisted" in why
+    assert "release its version again" in why
+
+
+def test_before_the_upgrade_unlist_refuses_steps_but_not_a_rollback(shop):
+    shop.agree(12)
+    assert shop.run("shop v2 5 --unlist").exit_code == 2
+    refused = shop.run("shop v2 --steps 5 --unlist")
+    assert (refused.exit_code, shop.release) == (1, None)
+    assert "upgrade finalize" in refused.stderr
+    done = shop.run("shop v2 --abort --unlist")
+    assert (done.exit_code, shop.release) == (1, ("rolled_back", 0))
+    assert "is rolled back, but it is NOT unlisted" in done.stderr

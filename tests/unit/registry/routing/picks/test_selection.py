@@ -12,6 +12,7 @@ from registry.catalog.policies.policy import (
     Share,
     Subset,
 )
+from registry.catalog.policies.subsets import is_in
 from registry.catalog.records import view_of
 from registry.discovery.reads import InstanceFilter
 from registry.model import (
@@ -27,7 +28,6 @@ from registry.model import (
 from registry.selection.destinations import Callee, CallKind, destinations, taker
 from registry.selection.pools import warmth
 from registry.selection.routes import Split, points_of
-from registry.selection.subsets import is_in
 
 _SPLIT = (Share(Subset(version="v1"), 95.0), Share(Subset(version="v2"), 5.0))
 
