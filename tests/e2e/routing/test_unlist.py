@@ -4,6 +4,7 @@ import hashlib
 import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing
 
 import dns.message
 import dns.query
@@ -81,7 +82,7 @@ def clients(tmp_path):
         }
 
     with (
-        ReservedPorts() as ports,
+        closing(ReservedPorts()) as ports,
         process_cluster(
             tmp_path, with_key=True, settings=settings, start=False
         ) as cluster,
