@@ -31,6 +31,8 @@ def meaning_of(
 ) -> Meaning:
     """Return what a call means by its service's policy. ``status`` 0: it has none."""
     if outcome == "rejected":
+        if _is_listed(status, settings.ignore_statuses):
+            return "ignored"
         status = TOO_MANY_REQUESTS
     elif outcome == "cancelled":
         return "given_up" if waited_ms >= GIVEN_UP_MS and not status else "ignored"

@@ -192,6 +192,10 @@ TARGETS: dict[str, Target] = {
         (
             b'{"pick":"a-1-1","outcome":"success","latency_ms":1.5}',
             b'{"reports":[{"service":"web","instance":"h:80","ok":9,"slow":1}]}',
+            b'{"pick":"a","outcome":"cancelled","retry":true,"key_hash":32}',
+            b'{"service":"web","instance":"h:80","ok":2,"error":1,"first_tries":['
+            b'{"calls":4,"failed":1,"given_up":1,"client_errors":1,"key_hash":7,'
+            b'"has_status":true,"sample_ms":[1.5]},{"calls":0}]}',
             b'{"service":"web","instance":"h:80","outcome":"error"}\n{"pick":"b","outcome":"reset"}\n',
         ),
         _reports,

@@ -102,7 +102,7 @@ def reported(registry: ScriptedRegistry, at: Service) -> dict[str, int]:
         for report in body.get("reports", ()) if isinstance(body, dict) else ():
             if report["instance"] == at.address:
                 for name in ("ok", "slow", "error", "timeout", "connect_error"):
-                    if name in report:
+                    if report.get(name):
                         sums[name] = sums.get(name, 0) + report[name]
     return sums
 

@@ -27,10 +27,10 @@ from tests.support.until import until
 
 
 def reports(replica: ScriptedRegistry) -> list[dict[str, object]]:
-    """Return the reports of calls, without their latencies."""
+    """Return the reports of calls, with only the counts that breakers use."""
     bodies = [b for b in replica.bodies if isinstance(b, dict) and "reports" in b]
     return [
-        {name: value for name, value in report.items() if name != "sample_ms"}
+        {n: v for n, v in report.items() if v and not isinstance(v, list)}
         for body in bodies
         for report in body["reports"]
     ]

@@ -377,7 +377,9 @@ async def test_reports_go_to_a_working_replica() -> None:
             "instance": "10.0.0.1:1",
             "error": 3,
             "unanswered": 3,
+            "ok": 0,
             "sample_ms": [ANY] * 3,
+            "first_tries": [{"calls": 3, "failed": 3}],
         }
         assert replica.bodies[replica.asked.index("POST /report")] == {
             "reports": [report]

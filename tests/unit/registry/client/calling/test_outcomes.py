@@ -37,9 +37,7 @@ def answered(status: int) -> httpx.HTTPStatusError:
         (httpx.ConnectTimeout(""), "connect_error"),
         (httpx.ReadTimeout(""), "timeout"),
         (httpx.ReadError(""), "reset"),
-        (answered(503), "error"),
-        (answered(501), "cancelled"),
-        (answered(429), "rejected"),
+        (answered(503), "success"),  # The policy judges the status.
         (answered(404), "success"),
         (requests.ConnectTimeout(), "connect_error"),
         (requests.ReadTimeout(), "timeout"),

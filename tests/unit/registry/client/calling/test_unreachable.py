@@ -122,9 +122,7 @@ class Silent(Reporter):
     def __init__(self) -> None:
         self.counted: list[str] = []
 
-    def count(
-        self, service: str, instance: str, outcome: str, *, took_s: float, is_slow: bool
-    ) -> None:
+    def count(self, service: str, instance: str, outcome: str, **_: object) -> None:
         self.counted.append(outcome)
 
 

@@ -142,3 +142,23 @@ def test_a_reporter_has_one_name_over_ipv4_and_ipv6(
     remote: str | None, reporter: str
 ) -> None:
     assert reporter_of(remote) == reporter
+
+
+@pytest.mark.parametrize(
+    ("first_tries", "error"),
+    [
+        ([{"calls": 1, "failed": 1, "given_up": 1}], r"\[0\].calls must be at least"),
+        ([{"calls": 1}, {"failed": 1}], r"\[1\].calls is missing"),
+        ([{"calls": 1, "key_hash": 33}], r"\[0\].key_hash must be from 1 to 32"),
+        ([7], r"\[0\] must be an object"),
+        ([{"calls": 1}] * 34, " must be a list of at most 33"),
+    ],
+)
+def test_wrong_first_tries_are_refused(first_tries: object, error: str) -> None:
+    with pytest.raises(InvalidField, match=f"^first_tries{error}"):
+        _report(SUMS | {"first_tries": first_tries})
+
+
+def test_unset_fields_of_serializers_mean_neither_retries_nor_one_key() -> None:
+    assert _report(SUMS | {"first_tries": []}) == _report(SUMS)
+    assert _report(CALL | {"key_hash": 0, "retry": False}) == _report(CALL)
