@@ -111,6 +111,9 @@ def test_every_protocol_follows_the_unlisting(clients):
     clients.start(3, "v2")
     clients.see(1)
     assert clients.ask("/services/shop/state")["health"] == "healthy"
+    why = " ".join(clients.run("why shop").stdout.split())
+    assert "its version is rolled back and unlisted" in why
+    assert "release its version again" in why
     clients.ask(f"/deregister/{old}", method="DELETE")
     clients.see(2, 3)
     clients.start(4, "v1")

@@ -41,6 +41,7 @@ STORED = {
     "drained: time limit reached": "undrained",
     "undrained": "undrained",
     "maintenance is over": "undrained",
+    "its version is rolled back and unlisted": "unlisted",
     "lease_expired": "lease_expired",
     "lease_expired: no heartbeat for 30 s; before: crashed: 3": "lease_expired",
     "lease_expired: only expired registrations are left": "lease_expired",
