@@ -38,7 +38,8 @@ MAX_ADDRESSES = 16
 # A service is crashing after this many outages, crashes, or failures at one address,
 # each soon after the last.
 CRASHES = 3
-# So many look-ups that get nothing are a miss. A person who has a look makes fewer.
+# After this many empty look-ups, a service counts as missed by its callers. A person
+# who only checks on the service makes fewer.
 LOOKS_OF_A_MISS = 4
 # The history also has lines about breakers.
 _STATUSES = frozenset(status.value for status in Status)
@@ -182,7 +183,7 @@ class Looks(_Stored, frozen=True, gc=False):
 
     @property
     def is_miss(self) -> bool:
-        """True only in a failover. Otherwise an outage replaces so many look-ups."""
+        """True if callers miss it. Without a failover, an outage is stored instead."""
         return self.count >= LOOKS_OF_A_MISS
 
     @property

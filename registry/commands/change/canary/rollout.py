@@ -302,6 +302,8 @@ def _advice(traffic: ServiceTraffic, own: VersionTraffic) -> str:
         return "callers must use the Python library, or send POST /report"
     if own.verdict == VersionVerdict.FAILING or own.errors * 2 >= own.calls > 0:
         return "find out first why so many calls fail"
+    if any(is_cut_off(traffic, one) for one in traffic.versions):
+        return "breakers have cut off the old version; mend it, or use --promote"
     fitting = (text for words, text in ADVICE.items() if words in own.reason)
     return next(fitting, "use larger steps, or a longer --timeout")
 

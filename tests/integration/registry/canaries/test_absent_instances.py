@@ -55,6 +55,10 @@ async def test_a_canary_is_not_good_with_more_absent_instances(old, new, is_good
         for major, conditions in enumerate((old, new), 1):
             for number, condition in enumerate(conditions, 1):
                 await start(at, f"v{major}", f"10.0.{major}.{number}", condition)
+        # Recent crashes would hold the verdict back by themselves.
+        clock = at.api.context.clock
+        later_ms = clock.wall_ms() + 2 * 3_600_000
+        clock.wall_ms = lambda: later_ms
         await at.send("PUT", "/services/shop/canary", {"version": "v2", "pct": 10})
         step_ms = at.api.context.catalog.policies.release("shop").step_ms
         counts = VersionCounts("v1", 500), VersionCounts("v2", 500)

@@ -149,6 +149,12 @@ def test_a_cut_off_canary_is_rolled_back_at_once_in_a_failover():
     assert running().look(traffic).what is Action.ROLL_BACK
 
 
+def test_a_time_out_says_that_the_old_version_is_cut_off():
+    traffic = seen(5, **FEW)
+    traffic.versions[0] = version("v1", 0, 1, cut_off=1)
+    assert "cut off the old version" in Run(traffic).waits(traffic)[0].reason
+
+
 def test_the_first_step_begins_when_the_canary_has_come_up():
     run = Run(seen(listed=0))
     for age_s in range(0, 102, 2):
