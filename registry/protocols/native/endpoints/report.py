@@ -101,8 +101,8 @@ class ReportApi(Endpoints):
         refused: set[str] = set()
         checked = report_rules.parsed(found, partial(warn, request))
         lane = context.pacer.lane("reports")
-        # A report with all groups of keys takes as long as 20 others.
-        size = SLICE // 20 if b"key_hash" in body else SLICE
+        # A report with all groups of keys takes as long as five others.
+        size = SLICE // 5 if b"key_hash" in body else SLICE
         async for part in lane.slices(checked, size):
             concerned = [taken.service_of(each) for each in part]
             permitted = {of: _is_permitted(request, of) for of in set(concerned)}
