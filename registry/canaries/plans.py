@@ -79,8 +79,11 @@ class Planner:
                 is_healthy = one.status is Status.HEALTHY or is_unlisted(one)
                 weights[one.registration.version] += weight * is_healthy
         self._weights = dict(weights)
+        self._view = view
 
-    def share(self, version: str, pct: float, now_ms: int) -> Plan | None:
+    def share(
+        self, version: str, pct: float, now_ms: int, *, counts_old: bool = False
+    ) -> Plan | None:
         """Give a version a share of the calls. Also raises UnknownVersion."""
         self._demand_known(version)
         release, is_going_on = self._release, self._is_running(version)
@@ -93,8 +96,17 @@ class Planner:
         if not any(map(self._weights.get, others)):
             raise self._no_other(retired, "the rest of the calls")
         step_ms = max(now_ms, release.step_ms + 1 if release else 0)
-        began_ms = release.began_ms if release and is_going_on else step_ms
-        release = Release(version, ReleasePhase.RUNNING, began_ms, step_ms, keeps)
+        if release and is_going_on:
+            began_ms, old = release.began_ms, release.old_instances
+        else:
+            every = self._view.listed if self._view and counts_old else ()
+            began_ms, old = (
+                step_ms,
+                sum(i.registration.version in others for i in every),
+            )
+        release = Release(
+            version, ReleasePhase.RUNNING, began_ms, step_ms, keeps, old_instances=old
+        )
         return self._plan(
             _divided(others, 100 - pct) | {version: pct}, retired, release
         )

@@ -184,7 +184,8 @@ class Versions:
         if release is None:
             return Canary(version, ReleasePhase.RUNNING, pct, None, None)
         age_s = max(0, self._clock.wall_ms() - release.step_ms) / 1000
-        return Canary(version, release.phase, pct, time_of(release.step_ms), age_s)
+        since = time_of(release.step_ms)
+        return Canary(version, release.phase, pct, since, age_s, release.old_instances)
 
 
 def _remote_instances(found: Destination | None) -> Counter[str]:

@@ -103,6 +103,8 @@ class SchemaRules:
         # Empty look-ups count during a failover, and after that of a service that has
         # never run here.
         self.misses_in_failover: Final = schema >= 13
+        # A release has ``old_instances``. An older replica would drop that field.
+        self.release_counts_instances: Final = schema >= 13
         # A rollback can take its version off the lists.
         self.unlisting: Final = schema >= 13
 

@@ -41,6 +41,8 @@ class Release(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     keeps_proportions: bool = False
     # After a promotion: the versions that had calls until then; "" is no version.
     former: tuple[str, ...] = ()
+    # While it runs: the listed instances that took the calls when it began.
+    old_instances: int = 0
     # Schema 13: the retired versions that are off the lists; see ``unlistings``.
     unlisted: tuple[str, ...] = ()
 

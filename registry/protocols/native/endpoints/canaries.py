@@ -35,7 +35,10 @@ class CanaryApi(Endpoints):
     async def share(self, request: web.Request) -> web.Response:
         body = await self._body(request)
         version, pct = orders.canary_share(body, partial(warn, request))
-        return await self._step(request, lambda p, ms: p.share(version, pct, ms))
+        counts = self._context.catalog.rules.release_counts_instances
+        return await self._step(
+            request, lambda p, ms: p.share(version, pct, ms, counts_old=counts)
+        )
 
     @handles("POST /services/{service_name}/canary/promote")
     async def promote(self, request: web.Request) -> web.Response:

@@ -584,3 +584,14 @@ def test_before_the_upgrade_unlist_refuses_steps_but_not_a_rollback(shop):
     done = shop.run("shop v2 --abort --unlist")
     assert (done.exit_code, shop.release) == (1, ("rolled_back", 0))
     assert "is rolled back, but it is NOT unlisted" in done.stderr
+
+
+@pytest.mark.parametrize(
+    ("shop", "is_kept"), [({}, True), ({"schema": 12}, False)], indirect=["shop"]
+)
+def test_a_later_command_knows_how_many_old_instances_there_were(shop, is_kept):
+    shop.run("shop v2 5")
+    shop.lose("v1")
+    shop.add(4, "v1")
+    shop.run("shop v2 50")
+    assert ("needs 2 instances" in shop.run("shop --promote").stderr) == is_kept
