@@ -165,7 +165,8 @@ async def test_the_preview_warns_that_calls_for_the_leader_fail():
         policy = {"routes": [writes], "failover": ["shop@west"]}
         preview = (await at.send("POST", f"{POLICY}/preview", policy)).json
 
-    usual, of_writes = preview["warnings"]
+    ending, usual, of_writes = preview["warnings"]
+    assert "ends a running release" in ending
     assert usual.endswith("go to the service shop@west.")
     assert of_writes.endswith("write fail.")
 
