@@ -1,0 +1,47 @@
+"""Simulates releases, prints the manual's table, and fails if a bound is exceeded."""
+
+# ruff: noqa: T201
+
+import argparse
+import gc
+import sys
+from concurrent.futures import ProcessPoolExecutor
+from functools import partial
+
+from tests.programs.canaries.kinds import KINDS, scenario_of
+from tests.programs.canaries.release import release
+from tests.programs.canaries.results import HEAD, ending_of, row, violations
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="make canaries", description=__doc__)
+    add = parser.add_argument
+    add("kinds", nargs="*", help=f"by default all: {', '.join(KINDS)}")
+    add("--seeds", type=int, default=300, help="the releases of each kind")
+    add("--start", type=int, default=0, help="the first seed")
+    add("--jobs", type=int, default=1, help="the number of processes")
+    add("--replay", type=int, metavar="SEED", help="print each verdict of one release")
+    options = parser.parse_args()
+    names = options.kinds or list(KINDS)
+    if unknown := [name for name in names if name not in KINDS]:
+        parser.error(f"there is no kind {unknown[0]}; --help lists the kinds")
+    if options.replay is not None:
+        for name in names:
+            print(scenario := scenario_of(name, options.replay))
+            print(release(scenario, print))
+        return 0
+    seeds, has_failed = range(options.start, options.start + options.seeds), False
+    print(HEAD, flush=True)
+    with ProcessPoolExecutor(options.jobs, initializer=gc.freeze) as pool:
+        for name in names:
+            found = pool.map(partial(ending_of, name), seeds)
+            endings = dict(zip(seeds, found, strict=True))
+            print(row(name, endings), flush=True)
+            for line in violations(name, endings):
+                has_failed = True
+                print(line, file=sys.stderr)
+    return int(has_failed)
+
+
+if __name__ == "__main__":
+    sys.exit(main())

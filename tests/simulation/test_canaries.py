@@ -1,0 +1,36 @@
+"""A few simulated releases. `make canaries` runs enough of them to check the bounds."""
+
+import pytest
+
+from tests.programs.canaries.kinds import scenario_of
+from tests.programs.canaries.release import Ending, release
+from tests.programs.canaries.results import ending_of, violations
+
+
+@pytest.mark.parametrize("name", ["plain", "fails"])
+def test_a_release_of_each_kind_ends_as_it_should(name):
+    assert violations(name, {0: ending_of(name, 0)}) == []
+
+
+def test_a_seed_repeats_each_verdict_and_each_trial_of_a_breaker():
+    first, second = [], []
+    for lines in (first, second):
+        release(scenario_of("host-fails", 0), lines.append)
+    assert first == second
+    assert any("from half_open" in line for line in first)
+
+
+@pytest.mark.parametrize(
+    ("name", "wrong", "allowed"),
+    [
+        ("plain", Ending(False, True, "", ()), 1),
+        ("plain", Ending(False, False, "", ()), 5),
+        ("fails", Ending(True, False, "", ()), 1),
+        ("untimed", Ending(True, False, "", ()), 0),
+    ],
+)
+def test_one_mistake_more_than_a_bound_allows_is_a_violation(name, wrong, allowed):
+    right = Ending(not wrong.is_promoted, False, "", ())
+    endings = {seed: wrong if seed < allowed else right for seed in range(100)}
+    assert not violations(name, endings)
+    assert f"{name} --replay 99" in violations(name, endings | {99: wrong})[-1]
