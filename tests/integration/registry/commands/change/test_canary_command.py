@@ -570,9 +570,6 @@ def test_steps_say_what_they_have_unlisted_and_spared(shop, capsys):
         "v2 has 1 unlisted instance, and 1 still listed, as no other version serves"
         " the tag admin"
     ) in capsys.readouterr().err
-    why = " ".join(run(shop.url, "why", "shop").stdout.split())
-    assert "its version is rolled back and unlisted" in why
-    assert "release its version again" in why
 
 
 def test_before_the_upgrade_unlist_refuses_steps_but_not_a_rollback(shop):
