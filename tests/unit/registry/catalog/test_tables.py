@@ -17,7 +17,14 @@ from tests.support.oracles.naive_catalog import MESSAGES
 COMMANDS = set(get_args(AnyCommand))
 IN_THE_HEADER = {"index", "rules"}
 # These are parts of stores, or they matter only within one entry or one process.
-NOT_STORED = {"leases", "slots", "services", "concerned", "concerned_while"}
+NOT_STORED = {
+    "unlistings",
+    "leases",
+    "slots",
+    "services",
+    "concerned",
+    "concerned_while",
+}
 NOT_STORED |= {"changes", "limits"}
 # Their sections fill several stores, so they are in `sections.py`.
 SPANNING = {"elections", "failovers", "instances", "machines"}
