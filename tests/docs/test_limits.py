@@ -8,7 +8,7 @@ from cluster.config import Limits
 from cluster.raft import compaction, disk_room, node
 from registry import errors
 from registry.callers import lookups
-from registry.canaries.verdicts import comparisons
+from registry.canaries.verdicts import comparisons, crashes
 from registry.canaries.versions import MAX_SHOWN as MAX_SHOWN_VERSIONS
 from registry.catalog import limits
 from registry.catalog.policies.policy_history import MAX_UNDONE
@@ -228,6 +228,7 @@ BOUNDS = {
     "time that the library": f"{HAND_OVER_S:g} s",
     "locks that one library": f"{LOCK_WATCHES} held, {LOCK_WATCHES} wanted",
     "time for a client to read": f"{catch_up.SLOW_S:g} s",
+    "crashes that": f"{crashes.MAX_CRASHES} each for {crashes.MAX_SERVICES} services",
     "services whose versions": (
         f"{comparisons.MAX_SERVICES:,}, or {comparisons.MAX_WITH_RELEASES:,}"
         f" with canaries; {comparisons.MAX_VERSIONS} versions each"

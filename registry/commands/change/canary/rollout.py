@@ -40,6 +40,7 @@ MIN_TIMEOUT_S = 60.0
 CUT_OFF = "breakers have cut off its instances"
 # What to do after a time-out, by words in the reason of the verdict.
 ADVICE = {
+    "crash": "`registry history` shows the crashes",
     "without their worst": "find out why it does worse than the healthy old instances",
     "no proof yet": "it seems to do worse, so find out why before you try again",
     "cut off or unhealthy": "`registry why` shows the cause",

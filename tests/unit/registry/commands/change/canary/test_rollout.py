@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from registry.canaries.verdicts import absences, judging
+from registry.canaries.verdicts import absences, crashes, judging
 from registry.commands.change.canary.rollout import (
     ADVICE,
     MAX_SILENCE_S,
@@ -291,6 +291,6 @@ def test_the_first_instances_get_the_least_share_until_they_are_enough():
 
 @pytest.mark.parametrize("words", ADVICE)
 def test_the_advice_after_a_time_out_fits_the_words_of_the_judge(words):
-    assert words in inspect.getsource(judging) + inspect.getsource(absences)
+    assert words in "".join(map(inspect.getsource, (judging, absences, crashes)))
     traffic = seen(5, verdict="too_few_calls", reason=words)
     assert "larger steps" not in Run(traffic).waits(traffic)[0].reason
