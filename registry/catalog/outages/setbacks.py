@@ -248,7 +248,6 @@ class Setbacks(Store):
         if is_job and kind is not CauseKind.CRASHED:
             return
         failed_ms = _failed_ms(before, line, alive_ms)
-        times = (before.since_ms, failed_ms, line.at_ms)
         if is_lost and (name, line.host, line.port) not in service.shown:
             self._lose(service, line, _successors_after_ms(before, failed_ms))
             if not is_job:
@@ -257,12 +256,13 @@ class Setbacks(Store):
             return  # Only ``follow_restart`` counts these.
         if not was_failing and (is_lost or fails(line.after, line.cause)):
             self._fail(name, line.position, _address(line), line.cause, rules)
-            if is_lost or before.status is Status.HEALTHY:  # Not just a slow start.
-                self._announce(before.registration, *times)
+            if (up_ms := self._up_ms(before, is_lost=is_lost)) is not None:
+                self._announce(before.registration, (up_ms, failed_ms, line.at_ms))
         elif not line.after and not is_lost:
             self._clear_failures(name, _address(line))
             if was_failing:
-                self._announce(before.registration, *times, is_withdrawn=True)
+                times = (0, failed_ms, line.at_ms)
+                self._announce(before.registration, times, is_withdrawn=True)
 
     def follow_restart(
         self, service: Service, killed: Lease, when: When, cause: str,
@@ -272,8 +272,9 @@ class Setbacks(Store):
 
         If no other address is listed, the service had an outage.
         """
-        address = host_port(killed.registration.host, killed.registration.port)
-        self._announce(killed.registration, 0, killed.heartbeat_ms, when.at_ms)
+        r = killed.registration
+        address = host_port(r.host, r.port)
+        self._announce(r, (r.registered_at_ms, killed.heartbeat_ms, when.at_ms))
         self._fail(service.name, when.position, address, cause, rules)
         if service.healthy == 1:
             began = (when.position, when.at_ms, cause, address)
@@ -294,15 +295,26 @@ class Setbacks(Store):
         records = [*self.flaps.of(name), self.crashes.get(name)]
         return {one.address for one in records if one and one.count >= CRASHES}
 
+    def _up_ms(self, failed: Instance, *, is_lost: bool) -> int | None:
+        """Return since when an instance had worked; None if it is slow to start."""
+        r = failed.registration
+        if is_lost or failed.status is Status.HEALTHY:
+            return max(failed.since_ms, r.registered_at_ms)
+        # A client of Eureka passes through "starting" when it says DOWN.
+        lines = [t for t in self._history.of(r.name) if t.service_id == r.service_id]
+        if not any(t.before == Status.HEALTHY for t in lines[-2:]):
+            return None
+        return max([t.at_ms for t in lines if t.after == Status.HEALTHY], default=0)
+
     def _announce(
-        self, r: Registration, since_ms: int, failed_ms: int, at_ms: int,
-        *, is_withdrawn: bool = False,
-    ) -> None:  # fmt: skip
-        address = host_port(r.host, r.port)
-        times = (max(since_ms, r.registered_at_ms), failed_ms, at_ms)
-        self.fresh += [
-            InstanceFailure(r.name, r.version, address, *times, is_withdrawn)
-        ]
+        self,
+        r: Registration,
+        times: tuple[int, int, int],
+        *,
+        is_withdrawn: bool = False,
+    ) -> None:
+        at = host_port(r.host, r.port)
+        self.fresh.append(InstanceFailure(r.name, r.version, at, *times, is_withdrawn))
 
     def _fail(
         self, name: ServiceName, position: int, address: str, cause: str,
