@@ -158,7 +158,7 @@ def test_the_verdicts_need_as_many_calls_as_the_reference_says() -> None:
     slow = [measures.SLOW_FACTOR, 90, measures.SLOW_MS]
 
     assert numbers(*good) == [judging.MIN_CALLS_GOOD, *margins]
-    assert numbers(*worse) == [judging.MIN_CALLS_WORSE, *slow]
+    assert numbers(*worse) == [judging.MIN_CALLS_WORSE, 4, *slow]  # 4xx
 
 
 def test_the_guide_explains_every_verdict() -> None:
@@ -182,7 +182,7 @@ SENTENCES = {
     ROUTING: [
         f"up to {comparisons.RELEASE_MINUTES} minutes",
         f"they cover {comparisons.USUAL_MINUTES} minutes",
-        f"In its first {comparisons.WARM_UP_MS / 1000:g} s",
+        f"instance's first {comparisons.WARM_UP_MS / 1000:g} s",
     ],
     "docs/guides/canary.md": [f"answered for {MAX_SILENCE_S / 60:g} minutes"],
     "docs/reference/locks.md": [f"The TTL is {LOCK_TTL_S:g} s by default"],
