@@ -51,6 +51,7 @@ class Shop(ThreadingHTTPServer):
         self.port = self.server_address[1]
         self.name = name or str(self.port)
         self.is_healthy = True
+        self.status, self.delay_s = 200, 0.0
 
     def fail(self) -> None:
         self.is_healthy = False
@@ -62,7 +63,8 @@ class _ShopHandler(BaseHTTPRequestHandler):
     def do_GET(self) -> None:
         is_failing = self.path == "/health" and not self.server.is_healthy
         body = self.server.name.encode()
-        self.send_response(503 if is_failing else 200)
+        time.sleep(self.server.delay_s)
+        self.send_response(503 if is_failing else self.server.status)
         self.send_header("Content-Length", str(len(body)))
         self.end_headers()
         self.wfile.write(body)

@@ -6,15 +6,16 @@ import signal
 import sys
 from collections.abc import Callable
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from bench.launchers.ports import LOOPBACK
 from bench.launchers.programs import END_S, spring_command
-from bench.launchers.waiting import wait_until
+from bench.launchers.waiting import wait_for, wait_until
 from registry.http.access.grants import Right
 from tests.clients.running import SOURCES, installed
-from tests.clients.site import Site, answering
+from tests.clients.site import Site, Uses, answering
 from tests.support.pages import TOP, Shell, block_with, replaced
 
 pytestmark = pytest.mark.clients
@@ -69,6 +70,23 @@ def dotnet(site: Site) -> Command:
     return *command, "built/shop.dll"
 
 
+def expect_status_and_latency(site: Site, uses: Uses) -> None:
+    shop = site.shop()
+    shop.status, shop.delay_s = 404, 0.05
+    body = {"name": "shop", "host": LOOPBACK, "port": shop.port, "version": "v2"}
+    site.ask("POST", "/register", body)
+
+    def counted() -> Any:
+        uses()
+        versions = site.ask("GET", "/services/shop/traffic")["versions"]
+        return next((one for one in versions if one["client_errors"]), None)
+
+    shown = wait_for(counted, "reports with the status")
+    assert (shown["version"], shown["errors"]) == ("v2", 0)
+    assert 40 < shown["p95_ms"] < 15_000
+    shop.status, shop.delay_s = 200, 0.0
+
+
 @pytest.mark.parametrize("is_secured", [True, False])
 @pytest.mark.parametrize(
     ("language", "ca_setting"),
@@ -119,6 +137,8 @@ def test_a_service_is_registered_and_calls_by_the_policy(
     wait_until(calls_leave_a_breaker_open, "an open breaker")
     site.shop(late)
     wait_until(lambda: not calls_leave_a_breaker_open(), "a closed breaker")
+
+    expect_status_and_latency(site, uses)
 
     site.lose_replica(signal.SIGSTOP)
     assert 0 not in uses()
