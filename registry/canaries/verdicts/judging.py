@@ -99,6 +99,8 @@ def judge(
         verdict, reason = _without_proof(results, speed, step_ms, now_ms)
     compared, missing = _scope(total, speed)
     if verdict is VersionVerdict.GOOD:
+        if any(_excused(one, step_ms)[0] < 1 for one in results):
+            missing += ("one or two keys with many bad calls were not judged",)
         reason = "; ".join((reason, *missing))
     return Judgement(verdict, reason, total, since_ms, compared, missing)
 
@@ -179,10 +181,7 @@ def _without_proof(
     if errors >= FAILING_SHARE * calls > 0:
         reason = f"{_pct(errors / calls)} of its last {calls:,} calls failed"
         return VersionVerdict.FAILING, reason
-    reason = when + _figures(failures, found)
-    if any(_excused(one, step_ms)[0] < 1 for one in results):
-        reason += "; one or two keys with many bad calls do not count against it"
-    return VersionVerdict.GOOD, reason
+    return VersionVerdict.GOOD, when + _figures(failures, found)
 
 
 def _doubt(series: Series, step_ms: int | None) -> str:
