@@ -1,9 +1,6 @@
 """Releases by `registry canary --steps`: three replicas, tokens, TLS, real calls."""
 
 import asyncio
-import hashlib
-import subprocess
-import sys
 from collections import Counter
 from contextlib import AsyncExitStack, ExitStack
 from functools import partial
@@ -11,30 +8,23 @@ from functools import partial
 import pytest
 from aiohttp import web
 
-from bench.launchers.certificates import Authority
-from bench.launchers.cluster import process_cluster
 from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK
-from bench.launchers.replica import environment
 from bench.launchers.waiting import wait_until
 from registry.client import AsyncRegistry
 from registry.client.integrations.aiohttp import ServiceSession
-from tests.support.api.tls import files_of
 from tests.support.processes.background import Background
+from tests.support.processes.releasing import release, secured_cluster, serve
 
 pytestmark = pytest.mark.e2e
 
 # Version 2 of `bad` fails each tenth call.
 NAMES = ("bad", "equal")
-RIGHTS = {
-    "ops": "admin = true",
-    "apps": 'register = ["*"]\ndiscover = ["*"]',
-    **{name: f'discover = ["{name}"]\npolicy = ["{name}"]' for name in NAMES},
-}
+STEPS = "--steps 25,50 --every 2s"
 
 
 class Platform(Background):
-    """Both services, and a caller of each. The tokens are the names in RIGHTS."""
+    """Both services, and a caller of each."""
 
     def __init__(self, urls):
         super().__init__("platform")
@@ -51,11 +41,7 @@ class Platform(Background):
             registry = await enter(AsyncRegistry(self._urls, token="apps"))
             for name in NAMES:
                 for version in ("v1", "v1", "v2"):
-                    server = web.Server(partial(self._serve, name, version))
-                    await (runner := web.ServerRunner(server)).setup()
-                    stack.push_async_callback(runner.cleanup)
-                    await web.TCPSite(runner, LOOPBACK, 0).start()
-                    port = runner.addresses[0][1]
+                    port = await serve(stack, partial(self._serve, name, version))
                     await registry.register(name, LOOPBACK, port, version=version)
             session = await enter(ServiceSession(registry))
             await asyncio.gather(*(self._call(session, name) for name in NAMES))
@@ -81,56 +67,15 @@ class Platform(Background):
         return set(self.served - before)
 
 
-def secured(folder, monkeypatch):
-    """Return the settings of replicas, and let all clients trust them."""
-    authority, tokens = Authority(folder), folder / "tokens.toml"
-    files = files_of(authority)
-    tokens.write_text(
-        "".join(
-            f'[[token]]\nname = "{name}"\n{rights}\n'
-            f'sha256 = "{hashlib.sha256(name.encode()).hexdigest()}"\n'
-            for name, rights in RIGHTS.items()
-        )
-    )
-    monkeypatch.setenv("SSL_CERT_FILE", str(authority.ca_file))
-    return {
-        "SERVICE_REGISTRY_TLS_CERT_FILE": files.cert_file,
-        "SERVICE_REGISTRY_TLS_KEY_FILE": files.key_file,
-        "SERVICE_REGISTRY_TOKENS_FILE": str(tokens),
-    }
-
-
-def release(stack, urls, name, log):
-    line = f"registry canary {name} v2 --steps 25,50 --every 2s"
-    settings = {"SERVICE_REGISTRY_URL": ",".join(urls), "SERVICE_REGISTRY_TOKEN": name}
-    process = subprocess.Popen(
-        [sys.executable, "-m", *line.split()],
-        env=environment(settings),
-        stdout=stack.enter_context(log.open("w")),
-        stderr=subprocess.STDOUT,
-    )
-    stack.enter_context(process)
-    stack.callback(process.kill)
-    return process
-
-
 @pytest.mark.parametrize(
     "has_kills", [True, pytest.param(False, marks=pytest.mark.before_release)]
 )
 def test_a_bad_version_is_rolled_back_and_an_equal_one_is_promoted(
     tmp_path, monkeypatch, has_kills
 ):
-    settings, logs = secured(tmp_path, monkeypatch), {n: tmp_path / n for n in NAMES}
+    logs = {name: tmp_path / name for name in NAMES}
     with ExitStack() as stack:
-        cluster = stack.enter_context(
-            process_cluster(
-                tmp_path, with_key=True, settings=lambda _: settings, start=False
-            )
-        )
-        for replica in cluster:
-            replica.url = replica.url.replace(f"http://{LOOPBACK}", "https://localhost")
-            replica.headers = {"Authorization": "Bearer ops"}
-        cluster.start()
+        cluster = stack.enter_context(secured_cluster(tmp_path, monkeypatch, NAMES))
         leader = cluster.leader()
         other, last = cluster.others(leader)
         urls = [leader.url, other.url, last.url]
@@ -140,7 +85,7 @@ def test_a_bad_version_is_rolled_back_and_an_equal_one_is_promoted(
 
         with Platform(urls) as platform:
             wait_until(lambda: len(platform.served) == 4, "calls of all versions")
-            commands = {name: release(stack, urls, name, logs[name]) for name in NAMES}
+            commands = {n: release(stack, urls, n, STEPS, logs[n]) for n in NAMES}
             wait_until(lambda: all(has_said(n, "step 1") for n in NAMES), "two splits")
             if has_kills:
                 leader.kill()
@@ -148,7 +93,7 @@ def test_a_bad_version_is_rolled_back_and_an_equal_one_is_promoted(
             if has_kills:
                 wait_until(lambda: has_said("equal", "step 2"), "the second step")
                 commands["equal"].kill()
-                commands["equal"] = release(stack, urls, "equal", logs["equal"])
+                commands["equal"] = release(stack, urls, "equal", STEPS, logs["equal"])
 
             wait_until(
                 lambda: all(one.poll() is not None for one in commands.values()),
