@@ -696,7 +696,7 @@ class VersionTries(msgspec.Struct, gc=False, array_like=True):
 
     version: str
     total: TryCounts
-    # How many were reported without a status, and how many went to a new instance.
+    # How many succeeded without a status, and how many went to a new instance.
     without_status: int = 0
     cold: int = 0
     # By the group of the key, and by that of the instance.

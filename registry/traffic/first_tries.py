@@ -50,7 +50,7 @@ def add_tries(own: VersionTries, tries: Tries, instance_group: int | None) -> No
     """Add first tries to those of their version."""
     add_kinds(own.total, tries)
     if not tries.has_status:
-        own.without_status += tries.calls
+        own.without_status += tries.calls - tries.errors - tries.given_up
     if instance_group is not None:
         add_kinds(own.by_instance.setdefault(instance_group, TryCounts()), tries)
     if tries.key_hash is not None:

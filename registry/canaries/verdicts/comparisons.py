@@ -182,7 +182,7 @@ def _first_tries(item: ServiceCounts) -> Iterator[tuple[VersionTries, Totals]]:
     each = {one.version: one for one in item.first_tries or ()}
     for version in counts | each:
         one = counts.get(version) or VersionCounts(version)
-        unknown = one.calls if item.first_tries is None else 0
+        unknown = one.calls - one.errors if item.first_tries is None else 0
         tries = each.get(version) or VersionTries(
             version, TryCounts(one.calls, one.errors), unknown
         )

@@ -111,9 +111,10 @@ def _scope(
     """Return what was compared, and a sentence on each thing that could not be."""
     compared, missing = ["failures"], []
     if speed and total.calls:
-        if total.without_status < total.calls:
+        answered = max(1, total.calls - total.errors - total.given_up)
+        if total.without_status < answered:
             compared += ["given-up calls", "4xx answers"]
-        if part := total.without_status / total.calls:
+        if part := total.without_status / answered:
             some = f" for {_pct(part)} of the calls" if part < 1 else ""
             cause = "as the reports have no status"
             missing.append(f"4xx answers were not judged{some}, {cause}")

@@ -11,6 +11,7 @@ from collections import Counter
 from contextlib import AsyncExitStack, ExitStack, suppress
 from functools import partial
 from itertools import count
+from typing import ClassVar
 
 import aiohttp
 import httpx
@@ -215,14 +216,14 @@ class OneUser(Service):
 
 class ErrorStatus(Service):
     exit_code, reason = 1, WORSE + "calls failed;"
-    policy = {"breaker": {"error_statuses": ["5xx", "409"]}}
+    policy: ClassVar = {"breaker": {"error_statuses": ["5xx", "409"]}}
 
     async def new(self, at, request):
         return 200 if self.served[at] % 4 else 409
 
 
 class IgnoredStatus(Service):
-    policy = {"breaker": {"ignore_statuses": ["404", "503"]}}
+    policy: ClassVar = {"breaker": {"ignore_statuses": ["404", "503"]}}
 
     async def new(self, at, request):
         return (200, 404, 200, 503)[self.served[at] % 4]

@@ -176,3 +176,13 @@ async def test_an_old_version_with_many_calls_is_the_baseline():
 
     assert (shop.of("v1").verdict, found.verdict) == ("baseline", "too_few_calls")
     assert shop.of("v1").period_seconds == 60
+
+
+@pytest.mark.parametrize("has_status", [True, False])
+async def test_calls_without_an_answer_need_no_status(has_status):
+    shop = await released()
+    first = [tries(has_status=has_status), tries(2, 1, given_up=1, has_status=False)]
+    found = await shop.calls(old=first, new=first)
+
+    assert ("4xx answers" in found.compared) == has_status
+    assert bool(found.not_compared) != has_status
