@@ -16,14 +16,15 @@ from tests.programs.canaries.results import HEAD, ending_of, row, violations
 def main() -> int:
     parser = argparse.ArgumentParser(prog="make canaries", description=__doc__)
     add = parser.add_argument
-    add("kinds", nargs="*", help=f"by default all: {', '.join(KINDS)}")
+    kinds = f"KIND, or KIND@CALLS_PER_S; by default all: {', '.join(KINDS)}"
+    add("kinds", nargs="*", help=kinds)
     add("--seeds", type=int, default=300, help="the releases of each kind")
     add("--start", type=int, default=0, help="the first seed")
     add("--jobs", type=int, default=1, help="the number of processes")
     add("--replay", type=int, metavar="SEED", help="print each verdict of one release")
     options = parser.parse_args()
     names = options.kinds or list(KINDS)
-    if unknown := [name for name in names if name not in KINDS]:
+    if unknown := [name for name in names if name.partition("@")[0] not in KINDS]:
         parser.error(f"there is no kind {unknown[0]}; --help lists the kinds")
     if options.replay is not None:
         for name in names:

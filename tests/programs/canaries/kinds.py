@@ -170,7 +170,7 @@ def failing_blips(scenario: Scenario) -> None:
 
 
 def dependency(scenario: Scenario) -> None:
-    whole_s = scenario.every_s() * len(scenario.steps)
+    whole_s = sum(scenario.every_s(pct / 100) for pct in scenario.steps)
     from_s = _draw(scenario, "outage from", 0, whole_s)
     until_s = from_s + _draw(scenario, "for", 4, 30)
     effect = _any_effect(scenario, fails=fails, hangs=hangs, crawls=crawls)
@@ -383,9 +383,15 @@ KINDS = {
 }
 
 
+def kind_of(name: str) -> Kind:
+    """Return a kind. The name may have a rate, as for ``scenario_of``."""
+    return KINDS[name.partition("@")[0]]
+
+
 def scenario_of(name: str, seed: int) -> Scenario:
-    """Draw a scenario of a kind."""
-    scenario = any_scenario(Random(f"{name} {seed}"))
+    """Draw a scenario of a kind. `plain@200` is `plain` at 200 calls a second."""
+    name, _, rate = name.partition("@")
+    scenario = any_scenario(Random(f"{name} {seed}"), int(rate or 0))
     for trait in KINDS[name].traits:
         trait(scenario)
     return scenario

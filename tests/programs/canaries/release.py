@@ -19,6 +19,7 @@ from structlog.testing import capture_logs
 from registry.client.calling import reporter, trials
 from registry.client.watching.mirror import Mirror
 from registry.commands.change.canary.rollout import (
+    LOOK_S,
     Action,
     Rollout,
     Schedule,
@@ -106,7 +107,7 @@ class _World:
         # The first step falls on any second of a minute.
         self._zero_s = 4_000 + self._random.uniform(0, 60)
         self._pct = self._step_s = 0.0
-        self._every_s = scenario.every_s()
+        self._every_s = inf
 
     def _now_s(self) -> float:
         return time.monotonic() - self._zero_s
@@ -126,34 +127,33 @@ class _World:
         await self._sleep_until(0)
         if scenario.replaced_each_s < inf:
             self._spawn(self._replace_instances())
-        return await self._roll_out(await self._begin())
+        return await self._roll_out()
 
-    async def _begin(self) -> Schedule:
-        """Set the first share, and plan the time that its calls need.
+    async def _begin_step(self, pct: float) -> Rollout:
+        """Set a share, and continue the command with the time that its calls need.
 
         With keys, that depends on the users that the canary gets. If they make less
-        than half of the share's calls, the release begins with the next step.
+        than half of the share's calls, the step is left out.
         """
         steps = self._scenario.steps
-        while True:
-            await self._step(steps[0])
+        for step in steps[steps.index(pct) :]:
+            await self._share(step)
             await asyncio.sleep(3 * PUSH_S)
-            share = self._share_of_users() if self._keys else steps[0] / 100
-            if share >= steps[0] / 200 or len(steps) == 1:
+            share = self._share_of_users() if self._keys else step / 100
+            if share >= step / 200:
                 break
-            steps = steps[1:]
-        self._every_s = every_s = self._scenario.every_s(share)
+        self._every_s = every_s = self._scenario.every_s(share or step / 100)
+        self._say(f"{step:g} % for {every_s:.0f} s, on {self._counts[NEW]} instances")
         schedule = Schedule(NEW, steps, every_s, default_timeout_s(every_s))
-        self._say(str(schedule))
-        return schedule
+        return Rollout(schedule, await self._replicas.traffic(), self._now_s())
 
     def _share_of_users(self) -> float:
         pick = self._callers[0].view.pick
         users = zip(self._keys, self._scenario.users, strict=True)
         return sum(share for key, share in users if pick(key=key).version == NEW)
 
-    async def _roll_out(self, schedule: Schedule) -> Ending:
-        rollout = Rollout(schedule, await self._replicas.traffic(), self._now_s())
+    async def _roll_out(self) -> Ending:
+        rollout = await self._begin_step(self._scenario.steps[0])
         was_worse, said = False, ""
         while True:
             traffic = await self._replicas.traffic()
@@ -162,14 +162,14 @@ class _World:
             if said != (said := f"{own.verdict}: {own.reason}"):
                 self._say(said)
             if decision.what is Action.SHARE:
-                await self._step(decision.pct)
+                rollout = await self._begin_step(decision.pct)
             elif decision.what is not Action.WAIT:
                 reason = f"at {self._pct:g} %, {decision.reason or said}"
                 is_promoted = decision.what is Action.PROMOTE
                 return Ending(is_promoted, was_worse, reason, (*own.not_compared,))
-            await asyncio.sleep(schedule.look_s)
+            await asyncio.sleep(LOOK_S)
 
-    async def _step(self, pct: float) -> None:
+    async def _share(self, pct: float) -> None:
         await self._scale(NEW, pct)
         # The planner refuses a step while a version has no instance.
         while (
@@ -178,7 +178,6 @@ class _World:
             await asyncio.sleep(RESTART_S)
         await self._replicas.share(pct)
         self._pct, self._step_s = pct, self._now_s()
-        self._say(f"{NEW} gets {pct:g} %, with {self._counts[NEW]} instances")
 
     async def _scale(self, version: str, pct: float) -> None:
         while self._counts[version] < ceil(self._scenario.old_instances * pct / 100):

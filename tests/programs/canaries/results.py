@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 
-from tests.programs.canaries.kinds import KINDS, Truth, scenario_of
+from tests.programs.canaries.kinds import Truth, kind_of, scenario_of
 from tests.programs.canaries.release import Ending, release
 
 HEAD = (
@@ -37,7 +37,7 @@ def ending_of(name: str, seed: int) -> Ending:
 
 def row(name: str, endings: Mapping[int, Ending]) -> str:
     """Return a kind's row of the table. ``endings`` are by seed."""
-    kind = KINDS[name]
+    kind = kind_of(name)
     promoted = sum(one.is_promoted for one in endings.values())
     worse = sum(one.was_worse for one in endings.values())
     return f"| {kind.truth} | {kind.words} | {len(endings)} | {promoted} | {worse} |"
@@ -46,7 +46,7 @@ def row(name: str, endings: Mapping[int, Ending]) -> str:
 def violations(name: str, endings: Mapping[int, Ending]) -> list[str]:
     """Describe each bound that a kind exceeds, with commands that replay its seeds."""
     lines = []
-    for mistake, max_pct, has_it in BOUNDS[KINDS[name].truth]:
+    for mistake, max_pct, has_it in BOUNDS[kind_of(name).truth]:
         seeds = [seed for seed, ending in endings.items() if has_it(ending)]
         if 100 * len(seeds) > max_pct * len(endings):
             count = f"{len(seeds)} of {len(endings)}"

@@ -9,6 +9,8 @@ from random import Random
 SERVICE, OLD, NEW = "shop", "v1", "v2"
 # The manual asks for so many calls to the canary in each step.
 STEP_CALLS = 300
+# Calls a second, and the percentage of the releases. Both ends cost much more CPU.
+RATES = {2: 8, 5: 17, 10: 27, 20: 25, 50: 15, 200: 6, 1_000: 2}
 
 
 class Reporting(Enum):
@@ -108,19 +110,19 @@ class Scenario:
     # What the kind has drawn, for a replay.
     notes: list[str] = field(default_factory=list)
 
-    def every_s(self, share: float = 0.0) -> float:
-        """Return `--every`: the time in which the first step gets its calls."""
-        calls_per_s = self.calls_per_s * (share or self.steps[0] / 100)
-        return max(self.min_every_s, STEP_CALLS / calls_per_s)
+    def every_s(self, share: float) -> float:
+        """Return `--every`: the time in which such a share gets the calls of a step."""
+        return max(self.min_every_s, STEP_CALLS / (self.calls_per_s * share))
 
     def lasts(self, every_s: float) -> None:
         """Let each step last at least this long."""
         self.min_every_s = max(self.min_every_s, every_s)
 
 
-def any_scenario(random: Random) -> Scenario:
-    """Draw an undisturbed service. High rates are rarer, as they cost more CPU."""
-    calls_per_s = round(2 * 500 ** random.random() ** 2, 1)
+def any_scenario(random: Random, calls_per_s: float = 0) -> Scenario:
+    """Draw an undisturbed service."""
+    (drawn,) = random.choices(list(RATES), list(RATES.values()))
+    calls_per_s = calls_per_s or drawn
     # As in the manual, a quiet service begins with a quarter of its calls.
     steps = [(25, 50)] if calls_per_s < 20 else [(5, 25, 50), (10, 50), (25, 50)]
     median_s = round(0.005 * 40 ** random.random(), 4)
