@@ -714,9 +714,8 @@ class ServiceCounts(msgspec.Struct, gc=False, array_like=True):
     versions: tuple[VersionCounts, ...]
     # How long these counts have waited for room in the log.
     late_ms: int = 0
-    # Only for versions of which it says more than ``versions`` does. Version 0.4.0
-    # neither writes nor reads it.
-    first_tries: tuple[VersionTries, ...] | None = None
+    # Empty without versions to compare. Version 0.4.0 neither writes nor reads it.
+    first_tries: tuple[VersionTries, ...] = ()
 
 
 class InstanceCounts(msgspec.Struct, gc=False, array_like=True):

@@ -105,6 +105,9 @@ class SchemaRules:
         self.misses_in_failover: Final = schema >= 13
         # A release has ``old_instances``. An older replica would drop that field.
         self.release_counts_instances: Final = schema >= 13
+        # A round's counts may have only given-up or rejected calls, and so no
+        # ``versions``. An older replica would fail on that.
+        self.rounds_without_calls: Final = schema >= 13
         # A rollback can take its version off the lists.
         self.unlisting: Final = schema >= 13
 

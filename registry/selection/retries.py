@@ -9,7 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 
 from registry.selection.destinations import Destination, Group, Rank
 
-# Retries are expected for so many addresses, and so many for each.
+# The most addresses with expected retries, and the most retries for each address.
 MAX_ADDRESSES, MAX_EXPECTED = 10_000, 100
 
 

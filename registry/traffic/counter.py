@@ -35,13 +35,7 @@ from registry.model import ServiceName
 from registry.names.addresses import host_port
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import encode
-from registry.traffic.first_tries import (
-    WARM_UP_MS,
-    Tries,
-    add_tries,
-    group_of,
-    is_plain,
-)
+from registry.traffic.first_tries import WARM_UP_MS, Tries, add_key, add_tries, group_of
 from registry.traffic.instance_rows import packed
 from registry.traffic.latencies import bucket_of, in_whole_calls
 from registry.traffic.meter import RESTS_S
@@ -61,6 +55,11 @@ MAX_WAIT_S = 300.0
 MAX_VERSIONS, MAX_INSTANCES = 16, 2_000
 # With more versions, the latencies by key could make a command too large.
 MAX_WITH_KEY_LATENCIES = 4
+# The services that are counted by key, and the same limit for a running release. Keys
+# make the counts ten times larger, so without a limit other services would starve.
+MAX_WITH_KEYS, MAX_RELEASES_WITH_KEYS = 50, 500
+# The waiting counts by key of one service take about so much memory.
+KEYS_BYTES = 40_000
 # A call is reported within about this time.
 REPORTED_WITHIN_MS = 5_000
 # The instances that have counts waiting. Running releases may have as many again.
@@ -89,10 +88,8 @@ class _Pending(msgspec.Struct, Generic[K], gc=False):
     has_several_versions: bool = False
     # True if these counts did not fit into an earlier round.
     is_late: bool = False
-    # True if its policy may give a version a share.
-    has_routes: bool = False
-    # Only for the versions of which they say more than ``counts`` does.
-    first_tries: dict[str, VersionTries] = {}
+    # By version; None if the service has no versions to compare.
+    first_tries: dict[str, VersionTries] | None = None
 
     def calls(self) -> int:
         return sum([one.calls for one in self.counts.values()])
@@ -135,6 +132,7 @@ class CallCounter:
         self._versions: dict[ServiceName, _Pending[str]] = {}
         self._instances: dict[ServiceName, _Pending[tuple[Key, str]]] = {}
         self._instance_count = 0
+        self._with_keys: set[ServiceName] = set()
         self._successes: list[tuple[Key, str, float, bool]] = []
         # The next command. It stays until the log has taken it.
         self._batch = _Batch()
@@ -151,7 +149,8 @@ class CallCounter:
 
     @property
     def memory_bytes(self) -> int:
-        return PENDING_BYTES * (len(self._versions) + self._instance_count)
+        waiting = len(self._versions) + self._instance_count
+        return PENDING_BYTES * waiting + KEYS_BYTES * len(self._with_keys)
 
     def names(self) -> list[str]:
         return list(dict.fromkeys([*self._instances, *self._versions]))
@@ -165,6 +164,7 @@ class CallCounter:
         has_ended = self._catalog.instances.service(name) is None
         if has_ended and (versions := self._versions.pop(name, None)):
             self._dropped_of_versions += versions.calls()
+            self._with_keys.discard(name)
 
     def add(
         self,
@@ -184,12 +184,13 @@ class CallCounter:
         own = pending and pending.counts.get(version)
         own = own or self._new_version(key[0], version)
         pending = pending or self._versions[key[0]]
-        is_usual = first is None or first is _SUCCESS or is_plain(first, calls, errors)
-        is_compared = pending.has_routes or pending.has_several_versions
-        if is_compared or pending.first_tries or not is_usual:
+        if pending.first_tries is not None:
             if first is None:
                 first = (Tries(calls, errors, has_status=False),)
-            self._add_first(pending, key, own, first)
+            if (total := pending.first_tries.get(version)) is None:
+                total = VersionTries(version, TryCounts())
+                pending.first_tries[version] = total
+            self._add_first(total, key, pending.step_ms, first)
         if not calls:
             return
         instances = self._instances.get(key[0])
@@ -210,22 +211,26 @@ class CallCounter:
                 of_instance[bucket] = of_instance.get(bucket, 0) + weight
 
     def _add_first(
-        self,
-        pending: _Pending[str],
-        key: Key,
-        own: VersionCounts,
-        first: Sequence[Tries],
+        self, total: VersionTries, key: Key, step_ms: int, first: Sequence[Tries]
     ) -> None:
-        if (total := pending.first_tries.get(own.version)) is None:
-            total = VersionTries(own.version, TryCounts(own.calls, own.errors))
-            pending.first_tries[own.version] = total
-        group = group_of(key, pending.step_ms) if pending.has_routes else None
+        # Only a version with a share must prove that it is good.
+        has_routes = self._catalog.policies.in_force(key[0]).routes
+        group = group_of(key, step_ms) if has_routes else None
         shown = self._catalog.shown(key)
         warm_ms = self._clock.wall_ms() - WARM_UP_MS - REPORTED_WITHIN_MS
         for tries in first:
             add_tries(total, tries, group)
+            if tries.key_hash is not None and self._admits_keys(key[0]):
+                add_key(total, tries, tries.key_hash)
             if shown is not None and shown.since_ms > warm_ms:
                 total.cold += tries.calls
+
+    def _admits_keys(self, name: ServiceName) -> bool:
+        if name not in self._with_keys:
+            most = MAX_RELEASES_WITH_KEYS if self._is_released(name) else MAX_WITH_KEYS
+            if len(self._with_keys) < most:
+                self._with_keys.add(name)
+        return name in self._with_keys
 
     def add_success(
         self, key: Key, version: str, latency_ms: float, has_status: bool = False
@@ -257,10 +262,18 @@ class CallCounter:
             since_s = self._releases_s if self._is_released(name) else self._round_s
             step_ms = release.step_ms if release else 0
             pending = self._versions[name] = _Pending(since_s, {}, step_ms)
-            pending.has_routes = bool(self._catalog.policies.in_force(name).routes)
+            pending.first_tries = {} if self._is_compared(name) else None
         pending.has_several_versions = bool(pending.counts)
         counts = pending.counts[version] = VersionCounts(version)
         return counts
+
+    def _is_compared(self, name: ServiceName) -> bool:
+        """Decide once for a round, so that all versions are counted alike."""
+        if self._catalog.policies.in_force(name).routes:
+            return True
+        service = self._catalog.instances.service(name)
+        instances = service.every() if service else ()
+        return len({one.registration.version for one in instances}) > 1
 
     def _new_instance(self, key: Key, version: str, calls: int) -> VersionCounts:
         """Return the counts of an instance. Beyond MAX_PENDING they are dropped."""
@@ -296,6 +309,7 @@ class CallCounter:
         self._round_s = self._releases_s = self._clock.now_s()
         if not self._catalog.rules.version_traffic:
             self._versions, self._instances, self._instance_count = {}, {}, 0
+            self._with_keys.clear()
             return
         spreader = Spreader(self._lane, self._sleep, RESTS_S)
         if await self._send():
@@ -378,13 +392,11 @@ class CallCounter:
     def _take_versions(self, name: ServiceName) -> Iterator[_Item]:
         """Keep the canary, and the versions with the most calls."""
         pending = self._versions.pop(name)
+        self._with_keys.discard(name)
         kept = list(pending.counts.values())
         all_calls = pending.calls()
         if self._is_too_old(pending):
             kept = []
-        elif not all_calls:  # Version 0.4.0 cannot read a round without such calls.
-            self._versions[name] = pending
-            return
         elif len(kept) > MAX_VERSIONS:
             catalog = self._catalog
             policies = catalog.policies
@@ -397,11 +409,13 @@ class CallCounter:
         for one in kept:  # Whole numbers take a fraction of the bytes.
             one.latencies = in_whole_calls(one.latencies)
             one.squares = round(one.squares)
-        first = tuple(filter(None, [pending.first_tries.get(v.version) for v in kept]))
+        tries = pending.first_tries
+        first = tuple([tries[one.version] for one in kept]) if tries else ()
         has_room = len(first) <= MAX_WITH_KEY_LATENCIES
-        for group in (group for tries in first for group in tries.by_key.values()):
+        for group in (group for one in first for group in one.by_key.values()):
             group.latencies = in_whole_calls(group.latencies) if has_room else {}
-        if called := tuple([one for one in kept if one.calls]):
+        called = tuple([one for one in kept if one.calls])
+        if called or (first and self._catalog.rules.rounds_without_calls):
             span_ms, late_ms = self._times_ms(pending)
             step_ms = pending.step_ms
             yield ServiceCounts(name, span_ms, step_ms, called, late_ms, first), calls

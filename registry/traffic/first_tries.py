@@ -34,7 +34,7 @@ class Tries(NamedTuple):
 
 
 def group_of(key: Key, step_ms: int) -> int:
-    """Return the group of an instance. Each step of a release mixes the groups anew."""
+    """Return the group of an instance. Each step of a release has other groups."""
     return crc32(f"{step_ms} {key[1]} {key[2]}".encode()) % _MIX % GROUPS
 
 
@@ -53,12 +53,10 @@ def add_tries(own: VersionTries, tries: Tries, instance_group: int | None) -> No
         own.without_status += tries.calls - tries.errors - tries.given_up
     if instance_group is not None:
         add_kinds(own.by_instance.setdefault(instance_group, TryCounts()), tries)
-    if tries.key_hash is not None:
-        group = own.by_key.setdefault(tries.key_hash % GROUPS, TryCounts())
-        add_kinds(group, tries)
-        add_sample(group.latencies, tries.calls, tries.sample_ms)
 
 
-def is_plain(first: Sequence[Tries], calls: int, errors: int) -> bool:
-    """True if the numbers of calls and errors say all about these first tries."""
-    return len(first) == 1 and first[0][:5] == (calls, errors, 0, 0, None)
+def add_key(own: VersionTries, tries: Tries, key_hash: int) -> None:
+    """Add first tries to the group of their key."""
+    group = own.by_key.setdefault(key_hash % GROUPS, TryCounts())
+    add_kinds(group, tries)
+    add_sample(group.latencies, tries.calls, tries.sample_ms)

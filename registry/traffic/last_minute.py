@@ -105,7 +105,7 @@ class LastMinute(Listener):
     def versions_counted(self, command: NoteVersions) -> None:
         if command.at_ms in recent_ms(self._clock.wall_ms()):
             plain = [
-                replace(one, first_tries=None) if one.first_tries else one
+                replace(one, first_tries=()) if one.first_tries else one
                 for one in command.versions
             ]
             self._versions.add(command.at_ms, plain)

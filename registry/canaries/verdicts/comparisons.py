@@ -179,10 +179,10 @@ class Comparison:
 def _first_tries(item: ServiceCounts) -> Iterator[tuple[VersionTries, Totals]]:
     """Yield those of each version, and their sum with the latencies."""
     counts = {one.version: one for one in item.versions}
-    each = {one.version: one for one in item.first_tries or ()}
+    each = {one.version: one for one in item.first_tries}
     for version in counts | each:
         one = counts.get(version) or VersionCounts(version)
-        unknown = one.calls - one.errors if item.first_tries is None else 0
+        unknown = one.calls - one.errors
         tries = each.get(version) or VersionTries(
             version, TryCounts(one.calls, one.errors), unknown
         )
@@ -245,12 +245,11 @@ class Comparisons(Listener):
             return len(self._services) < MAX_WITH_RELEASES
         if len(self._single) >= MAX_SINGLE:
             self._single.clear()
-        version = item.versions[0].version
+        versions = item.first_tries or item.versions
+        version = versions[0].version
         last = self._single.get(item.service, version)
         self._single[item.service] = version
-        has_several = (
-            max(len(item.versions), len(item.first_tries or ())) > 1 or last != version
-        )
+        has_several = len(versions) > 1 or last != version
         return has_several and len(self._services) < MAX_SERVICES
 
     def _present(self, name: str) -> Comparison | None:

@@ -265,7 +265,7 @@ class Calls:
         call.is_trial = permit is not None
         exclude, key_hash = choice.get("exclude"), 0
         is_first = not exclude or not self._is_retry(exclude)
-        if is_first and view.has_several_versions:
+        if is_watched := is_first and view.has_several_versions:
             key_hash = self._compared[call] = key_hash_of(choice.get("key"))
             if call.began_s >= self._next_look_s:
                 self._count_hanging()
@@ -279,7 +279,7 @@ class Calls:
             call.outcome = call.outcome or outcome_of(error)
             raise
         finally:
-            self._compared.pop(call, None)
+            has_hung = is_watched and self._compared.pop(call, None) is None
             outcome, status, took_s = call.outcome or SUCCESS, call.status, call.took_s
             is_reached = None if outcome == CANCELLED else outcome != NOT_CONNECTED
             view.ended(instance, is_reached=is_reached)
@@ -289,7 +289,8 @@ class Calls:
             if meaning != "ok":
                 self._retries.add(instance.address)
                 outcome = _reported(outcome, status, meaning)
-            is_compared = is_first and meaning != "ignored"
+            is_counted = has_hung and meaning in ("ok", "given_up")
+            is_compared = is_first and meaning != "ignored" and not is_counted
             first = FirstTry(meaning, key_hash, status) if is_compared else None
             is_slow = took_s > (SLOW_S if slow_s is None else slow_s)
             if permit:
@@ -311,11 +312,16 @@ class Calls:
         return isinstance(exclude, Tried) or self._retries.take(addresses_of(exclude))
 
     def _count_hanging(self) -> None:
-        """Count calls that may never end. If one does end, its result counts, too."""
+        """Count calls that may never end as given up.
+
+        Such a call counts again only if it ends with an error. If late successes
+        counted, a canary would lack them at first, and its long polls would look worse.
+        """
         self._next_look_s = time.monotonic() + HANGS_S / 10
         for call, key_hash in self._compared.copy().items():
-            if not call.outcome and call.took_s >= HANGS_S:
-                self._compared.pop(call, None)
+            hangs = not call.outcome and call.took_s >= HANGS_S
+            # Of several threads, only one gets the entry.
+            if hangs and self._compared.pop(call, None) is not None:
                 name, first = name_of(call.instance), FirstTry("given_up", key_hash)
                 self._reporter.count(call.service, name, CANCELLED, first=first)
 

@@ -349,7 +349,7 @@ class Reports(Listener):
             total, errors = round((report.ok + failed) * share), round(failed * share)
             sample_ms = report.sample_ms
             if share < 1:
-                first = None  # They may be those of an earlier step of a release.
+                first = None  # Only a share of these calls counts.
         if total:
             server_errors = errors and round(report.server_errors * share)
             add(service, total, errors, sample_ms, server_errors)

@@ -8,6 +8,7 @@ from registry.canaries.versions import MAX_SHOWN
 from registry.errors import NoLeader
 from registry.traffic import counter
 from registry.traffic.counter import CallCounter
+from registry.traffic.first_tries import Tries
 from tests.unit.registry.traffic.figures_world import World
 
 OF_VERSIONS = "registry_version_calls_dropped_total"
@@ -213,3 +214,34 @@ async def test_rounding_the_weights_of_a_sample_loses_no_slow_call():
     v1, v2 = command.versions[0].versions
     assert (sum(v1.latencies.values()), len(v1.latencies), v1.squares) == (14, 10, 20)
     assert (v2.latencies, v2.squares) == ({0: 1}, 1)
+
+
+async def test_a_given_up_call_does_not_stretch_the_time_of_later_calls():
+    world = World(replicas="a")
+    world.a.counter.add(("shop", "h", 80), "v1", 0, 0, (), [Tries(1, given_up=1)])
+    await world.run(200, step_s=10)
+    await world.run(10, lambda: world.a.count("v1", 1_000), step_s=10)
+
+    assert world.a.rates() == {"v1": 100}
+
+
+async def test_first_tries_need_two_versions_and_releases_keep_their_keys(monkeypatch):
+    monkeypatch.setattr(counter, "MAX_WITH_KEYS", 1)
+    world = World(replicas="a")
+    for name in ("alone", "a", "b"):
+        await world.start("h", "v1", name)
+        await world.start("i", "v1" if name == "alone" else "v2", name)
+    await world.release("v2", 10)
+
+    for early, late in ("ab", "ba"):
+        for name in ("alone", early, late, "shop"):
+            world.a.counter.add((name, "h", 80), "v1", 1, 0, (), [Tries(1, key_hash=1)])
+        assert world.a.counter.memory_bytes > 2 * counter.KEYS_BYTES
+        await world.a.counter.report()
+
+        ((command, _),) = world.written()
+        keys = {
+            item.service: [len(one.by_key) for one in item.first_tries]
+            for item in command.versions
+        }
+        assert keys == {"alone": [], early: [1], late: [0], "shop": [1]}

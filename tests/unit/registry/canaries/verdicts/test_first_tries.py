@@ -87,13 +87,26 @@ async def test_failed_retries_count_as_traffic_but_not_against_their_version():
     assert (found.verdict, found.errors, found.traffic.error_ratio) == ("good", 0, 0.5)
 
 
-async def test_given_up_calls_wait_for_a_round_that_older_replicas_can_read():
+@pytest.mark.parametrize("has_release", [True, False])
+async def test_given_up_calls_count_if_a_replica_hears_of_no_others(has_release):
     shop = await released()
+    if not has_release:
+        await shop.set_policy(None)
+    await shop.calls(10)
+    shop.add("new", [tries(given_up=100, ms=0)])
+    await shop.a.counter.report()
+
+    assert shop.of("v2").given_up == 100
+
+
+async def test_older_replicas_get_no_counts_without_calls(monkeypatch):
+    shop = await released()
+    monkeypatch.setattr(shop.catalog.rules, "rounds_without_calls", False)
     shop.add("new", [tries(given_up=100, ms=0)])
     await shop.a.counter.report()
     assert shop.written() == []
 
-    assert (await shop.calls(10)).given_up == 100
+    await shop.calls(10, new=[tries(given_up=100, ms=0)])
     ((command, _),) = shop.written()
     assert [one.version for one in command.versions[0].versions] == ["v1"]
 

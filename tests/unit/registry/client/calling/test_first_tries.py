@@ -144,6 +144,26 @@ async def test_a_call_that_hangs_counts_once_but_a_stream_does_not(status, sums)
         assert await client.sums() == sums
 
 
+@pytest.mark.parametrize(
+    ("error", "more"),
+    [
+        (None, {"ok": 1}),
+        (asyncio.CancelledError, {}),
+        (TimeoutError, {"timeout": 1, "first": 2, "failed": 1}),
+    ],
+)
+async def test_a_call_that_has_hung_counts_again_only_if_it_fails(error, more):
+    client = Client()
+    with suppress(error), client.calls.made(client.view) as call:
+        call.began_s -= HANGS_S
+        client.calls._next_look_s = 0
+        client.call(KeyError())
+        if error:
+            raise error
+
+    assert await client.sums() == GIVEN_UP | more
+
+
 async def test_a_retry_is_no_first_try_but_a_standing_exclusion_is():
     client, own = Client(), TWO_VERSIONS[0].address
     tried = client.call(ConnectionResetError(), exclude=[own])
