@@ -15,7 +15,7 @@ def test_a_release_of_each_kind_ends_as_it_should(name):
 def test_a_seed_repeats_each_verdict_and_each_trial_of_a_breaker():
     first, second = [], []
     for lines in (first, second):
-        release(scenario_of("host-fails", 0), lines.append)
+        release(scenario_of("fix@10", 0), lines.append)
     assert first == second
     assert any("from half_open" in line for line in first)
 

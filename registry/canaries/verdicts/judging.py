@@ -170,10 +170,8 @@ def _without_proof(
     for one in (*results, *map(_warm, speed)):
         if hint := _proof(one, now_ms, SUSPICION):
             return VersionVerdict.TOO_FEW_CALLS, f"{hint}, but that is no proof yet"
-    for one in (_of_step(each, step_ms) for each in speed):
-        is_warm = _sum(_warm(one)).calls >= MIN_CALLS_GOOD
-        if not is_warm and (hint := _proof(one, now_ms, SUSPICION)):
-            doubt = f"{hint}, but it may still be warming up"
+    for one in speed:
+        if doubt := _doubt_of_speed(_of_step(one, step_ms), now_ms):
             return VersionVerdict.TOO_FEW_CALLS, doubt
     for one in results:
         if doubt := _doubt(one, step_ms):
@@ -209,6 +207,21 @@ def _doubt(series: Series, step_ms: int | None) -> str:
     return ""
 
 
+def _doubt_of_speed(step: Series, now_ms: int) -> str:
+    """Like ``_doubt``. Reports may have few latencies, so it needs a visible excess."""
+    if _sum(_warm(step)).calls >= MIN_CALLS_GOOD:
+        step = _warm(step)
+    elif hint := _proof(step, now_ms, SUSPICION):
+        return f"{hint}, but it may still be warming up"
+    found, margin = _sum(step).scaled(_excused(step, None)), step.measure.margin
+    if (
+        found.share - found.other_share >= margin / 2
+        and largest_difference(found) >= margin + found.other_share / 2
+    ):
+        return f"{_figures(step, found)}, so it may still be slower"
+    return ""
+
+
 def _is_close(found: Evidence, measure: Measure) -> bool:
     most = MAX_GOOD_MARGIN * (1 if measure is FAILED else 2)
     return largest_difference(found) < min(most, GOOD_MARGIN + found.other_share / 2)
@@ -224,8 +237,11 @@ def _excused(series: Series, step_ms: int | None) -> tuple[float, float]:
     before = _sum(_only(series, lambda period: step_ms not in (None, period.step_ms)))
     if before.calls and _overall(_sum(step)) - _overall(before) >= GOOD_MARGIN:
         return 1.0, 1.0
-    rows = (period.by_key.get(series.version, {}) for period, _ in step.each)
-    return _without_outliers(rows, series.measure, EXCUSED_KEYS)
+    keys: Groups = {}
+    for period, _ in step.each:
+        add_groups(keys, period.by_key.get(series.version, {}), series.measure)
+    left_out = outliers(keys, GROUPS)
+    return kept_parts(keys, left_out if len(left_out) <= EXCUSED_KEYS else [])
 
 
 def _overall(found: Evidence) -> float:

@@ -199,3 +199,22 @@ async def test_calls_without_an_answer_need_no_status(has_status):
 
     assert ("4xx answers" in found.compared) == has_status
     assert bool(found.not_compared) != has_status
+
+
+async def test_no_key_is_excused_if_more_than_two_stand_out():
+    shop = await released()
+    failing = {f"u{n}": {"calls": c, "errors": c} for n, c in enumerate((40, 30, 5))}
+    new = users(range(GROUPS), **failing)
+
+    found = await shop.calls(old=users(range(GROUPS)), new=new)
+
+    assert found.verdict == "too_few_calls"
+
+
+async def test_few_latencies_with_a_slow_tail_are_not_good_yet():
+    shop = await released()
+
+    found = await shop.calls(10, new=[tries(90), tries(2, ms=900), tries(20)])
+    assert (found.verdict, "longer than" in found.reason) == ("too_few_calls", True)
+
+    assert (await shop.calls(20, new=[tries()] * 3)).verdict == "good"
