@@ -304,19 +304,18 @@ class State(Stores):
             self.unlistings.due[name] = set(former.hidden)
         if (release := self.policies.release(name)) and release.unlisted:
             policy, service = self.policies.in_force(name), self.services.get(name)
-            self.unlistings.entries[name] = Unlisting(release.unlisted, policy)
-            for one in service.every() if service else ():
-                self._derived(self.instances.slot_of(one.registration))
+            shown = service.every() if service else ()
+            self.unlistings.entries[name] = Unlisting(release.unlisted, policy, shown)
+            self.unlistings.changing(name)
 
     def relist(self, when: When | None) -> None:
         """Unlist and spare instances after a command; None: after a snapshot."""
         for key in self.unlistings.settle():
-            slot, shown = self.instances.slot(key), self.instances.get(key)
+            slot = self.instances.slot(key)
             assert slot is not None
-            assert shown is not None
             if when is None:
                 self.put_slot(slot)
-            elif self._derived(slot).status is not shown.status:
+            else:
                 self.show(replace(slot, since_ms=max(slot.since_ms, when.at_ms)), when)
         self.unlistings.due.clear()
 

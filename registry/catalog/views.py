@@ -22,6 +22,7 @@ from collections.abc import Iterator, Sequence
 
 from msgspec.structs import replace
 
+from registry.catalog.causes.cause_kinds import is_unlisted
 from registry.catalog.commands import InstanceKey, Key
 from registry.catalog.expiring import Retention
 from registry.catalog.instances.elections import Election
@@ -256,12 +257,15 @@ class Catalog(Stores):
     def lists(self, name: str, service_id: str) -> bool:
         """True if a service lists this registration, which is ours and lives.
 
-        A failover makes no difference, as no stand-in could take over a lead.
+        A failover makes no difference, as no stand-in could take over a lead. An
+        instance that a rollback has unlisted counts, because a lead lists it again.
         """
         lease, instance = self.lease(service_id), self.instance(service_id)
         if lease is None or instance is None or lease.expired or is_remote(name):
             return False
         is_own = lease.registration.name == name
+        if is_unlisted(instance):
+            return is_own and not instance.is_cut_off
         return is_own and is_listed(instance, is_panic=self.is_all_cut_off(name))
 
     def barred(self, name: str) -> int:

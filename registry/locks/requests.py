@@ -13,6 +13,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from typing import Literal
 
+from registry.catalog.causes.cause_kinds import is_unlisted
 from registry.catalog.instances.elections import claimant
 from registry.catalog.instances.name_claims import rights_that_matter
 from registry.catalog.outcomes import Code
@@ -40,6 +41,9 @@ from registry.replication.command_groups import CommandGroups
 from registry.replication.context import ReplicaContext
 from registry.replication.write_queue import WriteQueue
 from registry.wire.locks import Lock
+
+# An instance that a rollback has unlisted leaves a free lead to the others for so long.
+HEAD_START_S = 0.5
 
 # What has happened to the last holder, behind "the lock" or "the lead".
 ENDS = {
@@ -118,6 +122,7 @@ class Locks:
         ties = (Tie(ServiceId(service_id), listed_in=service),) if service else ()
         # True once this replica has all that was acknowledged before this request.
         is_current = False
+        has_waited = False
         while (left_s := deadline_s - clock.now_s()) > 0:
             if (ahead := self._taking.get(name)) is not None:
                 with suppress(TimeoutError):
@@ -133,6 +138,11 @@ class Locks:
             )
             obstacle = self._obstacle(command, holder)
             if obstacle is None and not self._elsewhere(service_id, address):
+                instance = self._context.catalog.instance(service_id)
+                if instance and is_unlisted(instance) and not has_waited:
+                    await asyncio.sleep(HEAD_START_S)
+                    has_waited = True
+                    continue
                 is_done = await self._propose_alone(command, deadline_s, is_abandoned)
                 held = self._held_by(contender)
                 is_done = is_done and not self._elsewhere(service_id, address)

@@ -15,6 +15,7 @@ from dataclasses import dataclass, replace
 import msgspec
 import structlog
 
+from registry.catalog.causes.cause_kinds import is_unlisted
 from registry.catalog.causes.cause_texts import UNDRAINED
 from registry.catalog.commands import Drain, Key, Undrain
 from registry.catalog.outcomes import Code
@@ -118,10 +119,12 @@ class Drains:
         return replace(undrained, services=frozenset(name for name, *_ in keys))
 
     def still_held(self, service_id: str) -> list[str]:
-        """Say which machines keep an instance off the list by their maintenance."""
+        """Say what else keeps an instance off the list: a rollback, or its machines."""
         registration = self._catalog.registration(service_id)
         if registration is None:
             return []
+        if (instance := self._catalog.instance(service_id)) and is_unlisted(instance):
+            return [f"{instance.cause}; see `registry canary {registration.name}`"]
         return _maintenances(self._catalog.machines.over(registration))
 
     async def still_held_at(self, host: str) -> list[str]:

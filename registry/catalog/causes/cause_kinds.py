@@ -164,6 +164,11 @@ def is_unlisted(instance: Instance) -> bool:
     return instance.status is Status.DRAINING and instance.cause == texts.UNLISTED
 
 
+def status_if_listed(instance: Instance) -> Status:
+    """Return the status that an instance would have without an unlisting."""
+    return Status.HEALTHY if is_unlisted(instance) else instance.status
+
+
 # What a cause names, beyond its kind
 
 

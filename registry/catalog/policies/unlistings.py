@@ -4,92 +4,133 @@ Only ``Release.unlisted`` is stored. Everything here is derived (I8).
 
 1. Readers see a healthy instance of such a version as draining, in every protocol.
 2. An instance has *roles*: its service, each of its tags, and each route that leads to
-   it. A role is *covered* while another version has a healthy instance in it that is
-   not cut off.
-3. An instance is spared if it is elected, or if one of its roles is not covered. All
-   instances of that role are spared, as a single one might not bear the load.
-4. ``covered`` changes only after a command, because handlers leave instances half
-   changed meanwhile. ``State.relist`` then updates the instances of these roles.
+   it. A role needs such a version unless another version has a healthy instance in it
+   that is not cut off.
+3. The service and its default route then spare all their instances, as a single one
+   might not bear the load. A tag or another route spares only one. Otherwise the tag
+   ``canary``, or a route for testers, would keep the whole version listed.
+4. An elected instance is always spared.
+5. The choice changes only after a command, because handlers leave instances half
+   changed meanwhile. ``State.relist`` then updates the instances.
 """
 
-from collections.abc import Hashable
+from bisect import bisect_left, insort
+from collections.abc import Hashable, Iterable
 
 from msgspec.structs import replace
 
+from registry.catalog.causes.cause_kinds import is_unlisted, status_if_listed
 from registry.catalog.causes.cause_texts import UNLISTED
 from registry.catalog.commands import InstanceKey, Key
 from registry.catalog.policies.policy import Policy, ZoneUse
+from registry.catalog.policies.policy_history import default_route
 from registry.catalog.policies.policy_texts import calls_text
 from registry.catalog.policies.subsets import is_in, labels_for, subsets_of
-from registry.catalog.records import is_forced_open
+from registry.catalog.records import instance_key, is_forced_open
 from registry.catalog.store import Store, free
 from registry.model import Instance, Registration, ServiceId, ServiceName, Status
 
 # The routes are cached for so many combinations of labels.
 MAX_CACHED = 1_000
-# A role is named by its words for people.
-SERVICE = "the service"
+# The names of roles are shown to people.
+SERVICE, DEFAULT_ROUTE = "the service", "the default route"
 
-ByRole = dict[str, set[InstanceKey]]
+# Orders the usable instances of a role: whether the version is unlisted, whether the
+# instance is cut off, whether it is not elected, and its key.
+Rank = tuple[bool, bool, bool, InstanceKey]
 
 
 class Unlisting:
     """The unlisted versions of one service, under one policy."""
 
-    def __init__(self, versions: tuple[str, ...], policy: Policy) -> None:
+    def __init__(
+        self, versions: tuple[str, ...], policy: Policy, shown: Iterable[Instance]
+    ) -> None:
         self.versions = versions
-        # The last share of a release takes any version, but only after the retired.
         self._routes = {
-            f"the route for {calls_text(r)}": subsets_of(r)[: None if r.match else -1]
+            f"the route for {calls_text(r)}": subsets_of(r)
             for r in policy.routes
+            if r.match
         }
+        if route := default_route(policy):
+            # The last share takes any version, but only after the retired ones.
+            self._routes[DEFAULT_ROUTE] = subsets_of(route)[:-1]
         self._requires_zone = policy.balancing.zone is ZoneUse.REQUIRE
         self._labels_of = labels_for(policy.routes)
         self._cached: dict[Hashable, list[str]] = {}
-        # The usable instances of these versions, and of the others. No set is empty.
-        self.candidates: ByRole = {}
-        self._others: ByRole = {}
-        self._places: dict[InstanceKey, tuple[ByRole, tuple[str, ...]]] = {}
+        # The usable instances of each role, sorted, and the reverse.
+        self._members: dict[str, list[Rank]] = {}
+        self._places: dict[InstanceKey, tuple[Rank, tuple[str, ...]]] = {}
         self._changed: set[str] = set()
-        self.covered: set[str] = set()
+        # The one instance that a role spares, or None. A missing role spares all.
+        self._spared: dict[str, InstanceKey | None] = {}
         # The version of each instance that is off the lists.
         self.hidden: dict[InstanceKey, str] = {}
+        for one in shown:
+            self._add(key := instance_key(one.registration), one)
+            if is_unlisted(one):
+                self.hidden[key] = one.registration.version
 
     def put(self, key: InstanceKey, instance: Instance) -> Instance:
         """Add or replace an instance; return what readers see of it."""
         self.drop(key)
-        version = instance.registration.version
-        is_meant = version in self.versions
-        is_off = is_forced_open(instance) if is_meant else instance.is_cut_off
-        if is_off or instance.status is not Status.HEALTHY:
+        self._add(key, instance)
+        if not self._hides(key):
             return instance
-        side = self.candidates if is_meant else self._others
-        roles = self._roles(instance.registration)
-        self._places[key] = side, roles
-        self._changed.update(roles)
-        for role in roles:
-            side.setdefault(role, set()).add(key)
-        if not is_meant or instance.is_elected or not self.covered.issuperset(roles):
-            return instance
-        self.hidden[key] = version
+        self.hidden[key] = instance.registration.version
         return replace(instance, status=Status.DRAINING, cause=UNLISTED)
 
     def drop(self, key: InstanceKey) -> None:
         """Remove an instance, if it is there."""
         self.hidden.pop(key, None)
-        side, roles = self._places.pop(key, (self._others, ()))
+        if key in self._places:
+            rank, roles = self._places.pop(key)
+            self._changed.update(roles)
+            for role in roles:
+                del self._members[role][bisect_left(self._members[role], rank)]
+
+    def _hides(self, key: InstanceKey) -> bool:
+        if key not in self._places:
+            return False
+        (is_rolled_back, _, is_not_elected, _), roles = self._places[key]
+        is_spared = key in [self._spared.get(role, key) for role in roles]
+        return is_rolled_back and is_not_elected and not is_spared
+
+    def sparing_roles(self) -> list[str]:
+        """Return the roles that keep an instance of these versions listed."""
+        return [role for role in self._members if self._spared.get(role, True)]
+
+    def settle(self, due: set[InstanceKey]) -> set[InstanceKey]:
+        """Choose what each changed role spares; return the instances to update."""
+        keys: set[InstanceKey | None] = set(due)
+        for role in self._changed:
+            members, had_choice = self._members[role], role in self._spared
+            keys.add(self._spared.pop(role, None))
+            if not members:
+                del self._members[role]
+                continue
+            is_rolled_back, *_, first = members[0]
+            if not is_rolled_back:
+                self._spared[role] = None
+            elif not role.startswith((SERVICE, DEFAULT_ROUTE)):
+                self._spared[role] = first
+                keys.add(first)
+            if had_choice != (role in self._spared):
+                keys.update(rank[-1] for rank in members)
+        self._changed.clear()
+        return {key for key in keys if key and self._hides(key) != (key in self.hidden)}
+
+    def _add(self, key: InstanceKey, one: Instance) -> None:
+        is_rolled_back = one.registration.version in self.versions
+        is_off = is_forced_open(one) if is_rolled_back else one.is_cut_off
+        if is_off or status_if_listed(one) is not Status.HEALTHY:
+            return
+        rank = is_rolled_back, one.is_cut_off, not one.is_elected, key
+        roles = self._roles(one.registration)
+        self._places[key] = rank, roles
         self._changed.update(roles)
         for role in roles:
-            side[role].remove(key)
-            if not side[role]:
-                del side[role]
-
-    def settle(self) -> set[InstanceKey]:
-        """Update ``covered``; return the instances that this may list or unlist."""
-        roles = {r for r in self._changed if (r in self._others) != (r in self.covered)}
-        self._changed.clear()
-        self.covered ^= roles
-        return {key for role in roles for key in self.candidates.get(role, ())}
+            insort(self._members.setdefault(role, []), rank)
 
     def _roles(self, one: Registration) -> tuple[str, ...]:
         if (labels := self._labels_of(one)) not in self._cached:
@@ -111,7 +152,7 @@ class Unlistings(Store):
 
     def __init__(self) -> None:
         self.entries: dict[ServiceName, Unlisting] = {}
-        # The instances to update after the present command, by each changed service.
+        # The services that this command changed, each with what its former policy hid.
         self.due: dict[ServiceName, set[InstanceKey]] = {}
         self.concerns_while = self.entries
 
@@ -125,8 +166,10 @@ class Unlistings(Store):
 
     def settle(self) -> list[InstanceKey]:
         """Settle the changed services; return the instances to update, sorted."""
-        settled = [self.entries[n].settle() for n in self.due if n in self.entries]
-        return sorted(set().union(*self.due.values(), *settled))
+        keys: list[InstanceKey] = []
+        for name, due in self.due.items():
+            keys += self.entries[name].settle(due) if name in self.entries else due
+        return sorted(keys)
 
     def discard(self, count: int) -> bool:
         return free(count, self.entries)

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterator
 
-from registry.catalog.causes.cause_kinds import EXPIRIES, kind_of
+from registry.catalog.causes.cause_kinds import EXPIRIES, kind_of, status_if_listed
 from registry.catalog.commands import SYNC_RIGHTS, Key
 from registry.catalog.instances.instances import Instances
 from registry.catalog.instances.name_claims import NameClaims
@@ -53,7 +53,7 @@ class Copies(Store):
         """True if a sync has a copy that is neither drained nor in maintenance."""
         own = (self._leases[one].registration for one in self._syncs.copies_of(sync))
         shown = (self._instances.get(instance_key(one)) for one in own)
-        return any(one and one.status is not Status.DRAINING for one in shown)
+        return any(i and status_if_listed(i) is not Status.DRAINING for i in shown)
 
     def keep_waiting(self, lease: Lease, position: int) -> None:
         """Add a waiting copy, or replace the one with its id."""

@@ -16,6 +16,7 @@ from registry.catalog.syncs.syncs import SyncRecord
 from registry.model import Registration, Status
 from tests.support.oracles.naive_memory import Address, Entry, address_of, respelled
 from tests.support.oracles.naive_state import NaiveState
+from tests.support.oracles.naive_unlisting import CAUSE
 
 GAVE_WAY = "deregistered: the instance has registered itself, and needs no copy"
 
@@ -138,7 +139,8 @@ class NaiveSyncs(NaiveState):
             return self._end_unrenewed(sync, command.expected)
         if not record or record.position != command.expected:
             return Outcome(Code.RENEWED_SINCE)
-        statuses = {self._instance(one.identity).status for one in self._copies(sync)}
+        shown = [self._instance(one.identity) for one in self._copies(sync)]
+        statuses = {Status.HEALTHY if i.cause == CAUSE else i.status for i in shown}
         if self.schema >= 12 and record.term and statuses <= {Status.DRAINING}:
             report = replace(record.report, ended_empty=True)
             for r in [one.registration for one in self._copies(sync)][:1]:

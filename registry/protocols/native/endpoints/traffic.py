@@ -85,6 +85,5 @@ async def traffic_answer(
     if unlisting := context.catalog.unlistings.entries.get(name):
         counts = Counter(unlisting.hidden.values())
         found.unlisted = {version: counts[version] for version in unlisting.versions}
-        roles = unlisting.candidates.keys() - unlisting.covered
-        found.spared_for = nsmallest(SHOWN_ROLES, roles)
+        found.spared_for = nsmallest(SHOWN_ROLES, unlisting.sparing_roles())
     return found

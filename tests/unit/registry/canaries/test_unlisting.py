@@ -1,8 +1,10 @@
 """A rollback that takes its version off the lists."""
 
+import asyncio
 from random import Random
 
 import pytest
+from msgspec.structs import replace
 
 from registry.canaries.keeper import NEEDLESS_S
 from registry.canaries.plans import Planner
@@ -16,11 +18,16 @@ from registry.catalog.policies.policy import (
     ZoneUse,
 )
 from registry.discovery.reach import reach_of
+from registry.errors import NotDrained
+from registry.keys.barriers import SharedBarriers
 from registry.keys.state.records import Terms, Tie
+from registry.locks import requests
+from registry.locks.requests import Contender
 from registry.locks.state.commands import ReleaseLock, TakeLock
 from registry.model import BreakerState, Status
 from registry.replication.state_machine import ReplicatedCatalog
 from registry.routing.policies.document import full
+from tests.support.api import syncs
 from tests.support.catalog_driver import T0_MS, CatalogDriver
 from tests.support.examples import examples
 from tests.support.oracles import catalog_invariants
@@ -117,6 +124,54 @@ def test_a_leader_is_spared_until_its_lead_ends(end):
     assert web.listed == {"v1a"}
 
 
+def test_a_tag_or_route_of_the_canary_spares_one_instance_and_the_service_all():
+    web = Web("v1a")
+    web.set_policy("web", Policy(routes=(Route({"tester": "1"}, Subset("v2")),)))
+    for one in ("v2a", "v2b", "v2c", "v2d"):
+        web.start(one, tags=("canary",))
+    web.roll_back()
+    assert web.listed == {"v1a", "v2a"}
+    web.deregister("v2a")
+    assert web.listed == {"v1a", "v2b"}
+    web.set_breaker(key("v2b"), BreakerState.OPEN)
+    assert web.listed == {"v1a", "v2c"}
+    web.deregister("v1a")
+    assert web.listed == {"v2c", "v2d"}
+
+
+@pytest.mark.parametrize("contenders", [["v2"], ["v2", "v1"]])
+async def test_an_unlisted_instance_leads_if_no_other_wants_to(contenders, monkeypatch):
+    monkeypatch.setattr(requests, "HEAD_START_S", 0.01)
+    shop = await rolled_back()
+    context = shop.cases.context
+    locks = requests.Locks(context, SharedBarriers(shop.cases.consensus))
+    terms = {"ttl_s": 15.0, "holder": "", "deadline_s": shop.cases.now_s + 5}
+    takes = [
+        locks.take(Contender("leader:shop", v), service_id=shop.ids[v][0], **terms)
+        for v in contenders
+    ]
+    await asyncio.gather(*takes, return_exceptions=True)
+    leaders = [one for one in shop.catalog.service(SHOP).listed if one.is_elected]
+    assert [one.registration.version for one in leaders] == contenders[-1:]
+
+
+async def test_a_sync_is_still_needed_if_all_its_copies_are_unlisted():
+    async with syncs.registry() as bed:
+        await bed.once(syncs.pod(1, host="127.0.0.1", port=2, version="v2"))
+        old = {"name": "shop", "host": "127.0.0.1", "port": 1, "version": "v1"}
+        await bed.api.request("POST", "/register", body=old)
+        order = {"version": "v2", "unlist": True}
+        await bed.api.request("POST", "/services/shop/canary/abort", body=order)
+        assert len(bed.listed()) == 1
+        assert bed.catalog.copies.has_undrained("east")
+
+
+async def test_undrain_says_why_the_instance_stays_off_the_lists():
+    shop = await rolled_back()
+    with pytest.raises(NotDrained, match="rolled back and unlisted"):
+        await shop.cases.drains.undrain(shop.ids["v2"][0], deadline_s=shop.cases.now_s)
+
+
 def test_a_registration_does_not_look_at_the_other_instances(monkeypatch):
     web, seen = Web("v1a", *(f"v2-{n}" for n in range(20))), []
     web.roll_back()
@@ -175,6 +230,30 @@ def test_unlisting_neither_causes_nor_hides_an_outage():
             differences += web.listed != plain.listed
             assert what_callers_find(web) == what_callers_find(plain), (seed, step)
     assert differences > 50
+
+
+@pytest.mark.slow
+def test_a_replica_that_restores_snapshots_does_not_diverge():
+    for seed in range(examples(20)):
+        steady, restored = twins = Web("v1a", "v2a"), Web("v1a", "v2a")
+        for web in twins:
+            web.roll_back()
+        for step in range(40):
+            for web in twins:
+                change_at_random(web, random := Random(f"{seed} {step}"))
+                match random.randrange(8):
+                    case 0:
+                        web.elect(random.choice(["v1a", "v2a", "v2b"]))
+                    case 1:
+                        web.apply(ReleaseLock(name="leader:web", owner="me", at_ms=0))
+                    case 2:
+                        policy = web.catalog.policies.in_force("web")
+                        balancing = Balancing(zone=random.choice(list(ZoneUse)))
+                        web.set_policy("web", replace(policy, balancing=balancing))
+            chunks = restored.snapshot()
+            assert chunks == steady.snapshot(), (seed, step)
+            list(restored.machine.restore(iter(chunks)))
+            assert restored.listed == steady.listed, (seed, step)
 
 
 async def rolled_back(*more):
