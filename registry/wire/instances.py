@@ -118,6 +118,7 @@ class Routing(Struct):
 
     `starting` has the milliseconds since each address in slow start became available.
     `vacated` has each `[host, port]` at which a failover must call no remote instance.
+    `breaker` has `error_statuses` and `ignore_statuses`, unless they are the defaults.
     """
 
     service_name: str
@@ -125,6 +126,7 @@ class Routing(Struct):
     starting: dict[str, int]
     instances: list[RoutedInstance]
     vacated: list[list[str | int]] | UnsetType = UNSET
+    breaker: dict[str, list[str]] | UnsetType = UNSET
 
 
 class Explained(Shown, kw_only=True):

@@ -370,6 +370,9 @@ BOUNDS = {
     "rows of `/dependencies`": f"{outages.SHOWN_DEPENDENCIES}",
     # Versions and their calls
     "counts of versions": f"{counter.VERSIONS_BYTES // 1024} KiB",
+    "services counted by key": (
+        f"{counter.MAX_WITH_KEYS}; with releases {counter.MAX_RELEASES_WITH_KEYS}"
+    ),
     "counts of instances": f"{counter.INSTANCES_BYTES // 1024} KiB",
     "time that counts": f"{counter.MAX_WAIT_S:g} s",
     "versions counted per": f"{counter.MAX_VERSIONS}",

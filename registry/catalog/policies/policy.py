@@ -162,9 +162,13 @@ def for_callers(policy: Policy) -> Policy | None:
         error_statuses=policy.breaker.error_statuses,
         ignore_statuses=policy.breaker.ignore_statuses,
     )
-    if statuses == DEFAULT.breaker:
-        statuses = DEFAULT.breaker  # The encoder omits a default only by identity.
     followed = msgspec.structs.replace(policy, breaker=statuses)
+    return None if followed == DEFAULT else followed
+
+
+def for_picks(policy: Policy) -> Policy | None:
+    """Like ``for_callers``, but without the statuses."""
+    followed = msgspec.structs.replace(policy, breaker=DEFAULT.breaker)
     return None if followed == DEFAULT else followed
 
 

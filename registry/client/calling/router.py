@@ -18,7 +18,13 @@ import msgspec
 from registry import model
 from registry.balancing import POLICIES
 from registry.balancing.policy import BalancingPolicy, Pool
-from registry.catalog.policies.policy import DEFAULT, Policy, ZoneUse, attribute_name
+from registry.catalog.policies.policy import (
+    DEFAULT,
+    Policy,
+    ZoneUse,
+    attribute_name,
+    for_picks,
+)
 from registry.catalog.records import ServiceView, view_of
 from registry.client.calling.picking import (
     BY_POLICY,
@@ -143,8 +149,7 @@ class Router:
         if self._unreachable.avoided or self._avoided:
             self._update_avoided()
         if exclude or (self._avoided and policy in NEED_KEYS):
-            is_plain = self._routing.policy is DEFAULT and not tags
-            if not (is_plain and policy in NEED_KEYS):
+            if tags or policy not in NEED_KEYS or for_picks(self._routing.policy):
                 return None
             if exclude:
                 return self._next_on_ring(policy, key, zone, exclude)

@@ -161,7 +161,7 @@ class Feed:
         """Use a list of a watched service if the stream has not reached its index."""
         if listing.index > max(self._min_index, self._mirror.index):
             self._mirror.put(name, listing)
-            if listing.policy.policy != next(iter(self._views[name])).policy:
+            if listing.policy.with_statuses() != next(iter(self._views[name])).policy:
                 # During an upgrade, only one of the two replicas may send policies.
                 self._min_index = listing.index
                 self._reconnect()

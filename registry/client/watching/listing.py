@@ -6,7 +6,7 @@ from typing import Self
 import msgspec
 from msgspec.structs import replace
 
-from registry.catalog.policies.policy import DEFAULT, Policy
+from registry.catalog.policies.policy import DEFAULT, BreakerSettings, Policy
 from registry.client.instance import Instance
 from registry.model import CUT_OFF, BreakerState, Status
 from registry.names.leader_tag import without_leader_tag
@@ -69,6 +69,13 @@ class PolicyEvent(msgspec.Struct, frozen=True, kw_only=True):
     # For how many milliseconds each instance in slow start has been available.
     starting: dict[str, float] = {}
     vacated: frozenset[tuple[str, int]] = frozenset()
+    breaker: BreakerSettings | None = None
+
+    def with_statuses(self) -> Policy | None:
+        """Return the policy, with the statuses that are sent beside it."""
+        if self.breaker is None:
+            return self.policy
+        return replace(self.policy or DEFAULT, breaker=self.breaker)
 
 
 class Listing(msgspec.Struct, frozen=True):

@@ -212,12 +212,12 @@ class Mirror:
         return changed
 
     def _set_policy(self, name: str, event: PolicyEvent) -> None:
-        if event.policy is None:
+        if (policy := event.with_statuses()) is None:
             self._policies.pop(name, None)
             return
         now_s = time.monotonic()
         since_s = {key: now_s - ms / 1000 for key, ms in event.starting.items()}
-        self._policies[name] = event.policy, since_s, event.vacated
+        self._policies[name] = policy, since_s, event.vacated
 
     def _reset(self, new_cluster_s: float | None) -> set[str]:
         if new_cluster_s is not None:

@@ -11,7 +11,7 @@ import msgspec
 import orjson
 
 from registry.catalog.commands import Key
-from registry.catalog.policies.policy import Policy
+from registry.catalog.policies.policy import DEFAULT, Policy, for_picks
 from registry.errors import InvalidField
 from registry.model import Drain, Instance
 from registry.protocols.native.messages.render import (
@@ -110,8 +110,11 @@ def policy_event(
     vacated: Sequence[tuple[str, int]] = (),
 ) -> bytes:
     """Return the event for a policy. ``starting``: ages in milliseconds, by address."""
-    document = msgspec.to_builtins(policy)
+    document = msgspec.to_builtins(policy and for_picks(policy))
     fields = {"service_name": name, "policy": document, "starting": starting}
+    # Beside the policy, because any policy changes where released libraries retry.
+    if policy and policy.breaker != DEFAULT.breaker:
+        fields["breaker"] = msgspec.to_builtins(policy.breaker)
     return _event("policy", fields | {"vacated": vacated} if vacated else fields)
 
 

@@ -87,6 +87,17 @@ async def test_the_policy_says_what_a_status_means(policy, status, sums):
         assert await client.sums() == sums
 
 
+def test_statuses_do_not_change_where_a_key_is_retried():
+    listed = instances(5)
+    plain, own = view_of(listed), view_of(listed)
+    own.update(listed, Routing.of(listed, OWN))
+
+    for key in "abcdefgh":
+        choice = {"policy": "consistent_hash", "key": key}
+        choice["exclude"] = [plain.pick(**choice).address]
+        assert own.pick(**choice) == plain.pick(**choice)
+
+
 async def test_after_a_failover_the_policy_of_the_called_service_counts():
     client = Client((), Policy(failover=("spare",)))
     spare = View("spare", Freshness(), lambda _: None)

@@ -224,3 +224,14 @@ async def test_vacated_addresses_come_in_the_block_of_the_loss_and_are_bounded(
         replica.log.deregister(host)
     await settle()
     assert picture.events[-1].data.keys() == {"service_name", "policy", "starting"}
+
+
+@virtually
+async def test_statuses_alone_give_released_libraries_no_policy():
+    replica, breaker = Replica(), BreakerSettings(min_calls=1, ignore_statuses=())
+    replica.log.set_policy("web", Policy(breaker=breaker))
+    picture = follow(replica, "web").picture
+    await settle()
+
+    (sent,) = [e.data for e in picture.events if e.kind == "policy"]
+    assert (sent["policy"], sent["breaker"]) == (None, {"ignore_statuses": []})
