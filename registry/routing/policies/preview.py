@@ -38,12 +38,15 @@ class Previewer:
             one.registration.version for one in (view.listed if view else ())
         )
 
-    async def preview(self) -> PolicyPreview:
-        """Return the answer."""
+    async def preview(self, position: int | None = None) -> PolicyPreview:
+        """With the position of a former policy, this previews the undo to it."""
         routes: list[RoutePreview] = []
         warnings: list[str] = []
         if default_route(self._policy) != default_route(self._present):
-            warnings += wording.ending(self._catalog.policies.release(self._name))
+            policies = self._catalog.policies
+            former = {c.position: c for c in policies.changes(self._name)[:-1]}
+            restored = former[position].release if position in former else None
+            warnings += wording.ending(policies.release(self._name), restored)
         unused, present = set(self._listed), routes_of(self._present)
         new, old = (
             Callee(self._name, self._view, p) for p in (self._policy, self._present)

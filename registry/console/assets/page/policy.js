@@ -53,7 +53,7 @@ export function Policy({ name, tag }) {
   });
   const bringBack = ({ at: time, policy, position }) => openDialog({
     title: `Bring back the ${time ? `policy of ${localTime(time)}` : "default policy"}?`,
-    body: html`<${Consequences} name=${name} before=${current.document} after=${complete(policy)} />`,
+    body: html`<${Consequences} name=${name} before=${current.document} after=${complete(policy)} position=${position} />`,
     label: "Bring it back",
     run: () => write(`${at}/undo`, { method: "POST", body: { to: position } }, `${name} has its earlier policy again.`),
   });

@@ -32,13 +32,13 @@ function Changes({ of }) {
   return html`<ul class="sentences">${of.map(([path, before, after]) => html`<li key=${path}><code>${path}</code>: ${shown(before)} → ${shown(after)}</li>`)}</ul>`;
 }
 
-// What it means to replace one policy by another.
-export function Consequences({ name, before, after }) {
+// What it means to replace one policy by another. position: of a former policy, which comes back with its release.
+export function Consequences({ name, before, after, position }) {
   const now = new Set(sentencesOf(before)), then = sentencesOf(after).filter((text) => !now.has(text));
   const changes = differences(before, after), ofRoutes = changes.filter(([path]) => path === "routes");
   return html`
     ${then.length > 0 && html`<p>After this change, the policy says:</p><${Sentences} of=${then} />`}
-    <${PolicyPreview} name=${name} policy=${after} />
+    <${PolicyPreview} name=${name} policy=${{ ...after, position }} />
     <${Changes} of=${changes.filter((one) => !ofRoutes.includes(one))} />
     ${ofRoutes.length > 0 && html`<details class="raw"><summary>The routes change; show them as JSON</summary><${Changes} of=${ofRoutes} /></details>`}`;
 }

@@ -124,13 +124,13 @@ class PolicyApi(Endpoints):
         """Writes nothing, so every reader of the service may ask."""
         context, name = self._context, own_name(request)
         _, consistency = options.services_options(request.rel_url)
-        policy, _ = _taken(json_object(await context.read_body(request)), name)
+        policy, position = _taken(json_object(await context.read_body(request)), name)
         # The answer says whether these services have instances.
         permit(request, Right.DISCOVER, *policy.failover)
         headers = age_headers(await context.reach(consistency))
         headers[INDEX_HEADER] = str(context.catalog.index)
         strategy = context.config.load_balancing.strategy
-        preview = await Previewer(context, name, policy, strategy).preview()
+        preview = await Previewer(context, name, policy, strategy).preview(position)
         return fast_struct_response(preview, headers)
 
     @handles("GET /services/{service_name}/policy/history")

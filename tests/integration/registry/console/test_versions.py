@@ -111,6 +111,16 @@ async def test_the_split_of_a_release_survives_the_editor_and_can_be_brought_bac
         assert page.complaints == []
 
 
+async def test_bringing_back_an_earlier_step_does_not_claim_to_end_the_release():
+    async with running() as harness, browsing() as page:
+        await _release(harness)
+        await harness.send("PUT", f"{SHOP}/canary", json=CANARY | {"pct": 50})
+        await page.open(f"{harness.url}/#{SHOP}")
+        await page.click(".policy-changes button", "Bring back")
+        await page.until_has("dialog .preview", "really go to")
+        assert not await page.has("dialog", "This change ends")
+
+
 async def test_a_token_without_the_right_cannot_release():
     async with running(gate=gate_of("ops", "shop")) as harness, browsing() as page:
         harness.consensus.elect_all()
