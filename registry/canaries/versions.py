@@ -113,7 +113,8 @@ class Versions:
         # The calls before a release do not count for it.
         is_released = release is not None and release.phase is ReleasePhase.RUNNING
         absent = Absences(view.instances if view and canary else ())
-        doubt = absent.doubt(canary, shares) if canary and is_released else ""
+        has_ended = release is not None and not is_released
+        doubt = absent.doubt(canary, shares) if canary and not has_ended else ""
         found = []
         for version in sorted(
             {*every, *shares, *matched, *rounds, *([canary] if canary else ())}
@@ -128,7 +129,7 @@ class Versions:
                 else Judgement(VersionVerdict.TOO_FEW_CALLS, NO_CALLS, _total([]))
             )
             if doubt and version == canary and one.verdict is VersionVerdict.GOOD:
-                one = one._replace(verdict=VersionVerdict.TOO_FEW_CALLS, reason=doubt)
+                one = one._replace(verdict=VersionVerdict.UNSTABLE, reason=doubt)
             counts, since_ms = one.counts, one.since_ms
             found.append(
                 VersionTraffic(
@@ -151,6 +152,7 @@ class Versions:
                     not_compared=list(one.not_compared),
                     cut_off=absent.cut_off[version],
                     on_trial=absent.on_trial[version],
+                    unhealthy=absent.unhealthy[version],
                 )
             )
         return found

@@ -98,7 +98,7 @@ GROUPS: dict[str, dict[str, Row]] = {
             " percentiles 50, 95 and 99, within 10%",
             "service_name version percentile"),
         "registry_version_verdict": (GAUGE, "1 for the verdict on a version: good,"
-            " worse, too_few_calls, failing, alone or baseline",
+            " worse, too_few_calls, failing, alone, baseline or unstable",
             "service_name version verdict"),
         "registry_versions_left_out": (GAUGE, "Versions without their own series,"
             " because of a limit"),

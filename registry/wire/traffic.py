@@ -15,6 +15,8 @@ MAX_INSTANCES = 5_000
 MIN_PCT, MAX_PCT = 0.1, 99.9
 # To compare versions, keys and instances are hashed into so many groups.
 GROUPS = 32
+# One crash keeps a canary unstable for at most this time.
+MAX_CRASH_WAIT_S = 180
 
 # The protocols that know no policies.
 Protocol = Literal["consul", "eureka", "dns"]
@@ -52,6 +54,8 @@ class VersionVerdict(StrEnum):
     ALONE = auto()
     # An older version with enough calls, which is neither proved good nor worse.
     BASELINE = auto()
+    # A canary whose calls are good, but whose instances crash, or are out of service.
+    UNSTABLE = auto()
 
 
 class VersionTraffic(Struct):
@@ -66,7 +70,7 @@ class VersionTraffic(Struct):
     `remote`: so many of its `instances` are in the datacenter to which its calls fail
     over. They never count as `listed`.
     `cut_off` counts open and half-open breakers, and `on_trial` only half-open ones.
-    Both are 0 unless the service has a canary.
+    `unhealthy` counts failing instances. All three are 0 without a canary.
     """
 
     version: Essential[str]
@@ -88,6 +92,7 @@ class VersionTraffic(Struct):
     not_compared: list[str] = []
     cut_off: int = 0
     on_trial: int = 0
+    unhealthy: int = 0
 
 
 class Canary(Struct):

@@ -19,11 +19,11 @@ class Absences:
 
     def __init__(self, instances: Iterable[Instance]) -> None:
         self.cut_off, self.on_trial = Counter[str](), Counter[str]()
-        self._healthy, self._unhealthy = Counter[str](), Counter[str]()
+        self._healthy, self.unhealthy = Counter[str](), Counter[str]()
         for one in instances:
             version = one.registration.version
             if one.status is not Status.HEALTHY:
-                self._unhealthy[version] += fails(one.status, one.cause)
+                self.unhealthy[version] += fails(one.status, one.cause)
             elif not is_forced_open(one):
                 self._healthy[version] += 1
                 if one.breaker and one.is_cut_off:
@@ -34,7 +34,7 @@ class Absences:
 
     def doubt(self, canary: str, called: Iterable[str]) -> str:
         """Say why a canary cannot be good beside the versions that get calls, or ""."""
-        absent, every = self.cut_off + self._unhealthy, self._healthy + self._unhealthy
+        absent, every = self.cut_off + self.unhealthy, self._healthy + self.unhealthy
         # A single unhealthy instance may have lost its host.
         if not self.cut_off[canary] and absent[canary] <= 1:
             return ""

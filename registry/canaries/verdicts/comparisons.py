@@ -57,12 +57,16 @@ REPORTED_WITHIN_MS = 30_000
 # The most services that are compared. Only running releases exceed the first bound.
 MAX_SERVICES, MAX_WITH_RELEASES = 2_000, 3_000
 MAX_PERIODS, MAX_VERSIONS = 90, 32
-# Ten minutes of two versions take about so much memory, and a group in a period.
-COMPARISON_BYTES, ROW_BYTES = 25_000, 170
+# The memory of a version in one period, and of each group of its keys or instances.
+VERSION_BYTES, ROW_BYTES = 2_300, 150
+# A comparison counts as at least so large: ten minutes of two versions, without groups.
+COMPARISON_BYTES = 50_000
+# Beyond so much more memory in all, large comparisons without a release start over.
+MAX_EXTRA_BYTES = 50_000_000
 # The most services whose last called version is remembered, to notice a second one.
 MAX_SINGLE = 50_000
-# Judging a service takes about a millisecond, and each list of states asks about all.
-# So the states keep an answer for this time per compared service beyond the first ones.
+# Judging takes about 1 ms per COMPARISON_BYTES, and a list of states asks about all
+# services. So for each ms beyond JUDGED_AFRESH, states keep a verdict so much longer.
 KEPT_FOR_S, JUDGED_AFRESH = 0.01, 100
 
 NOT_CALLED = "it has had no call in the last minute"
@@ -107,11 +111,12 @@ class Comparison:
         if len(self._open) > 1 and calls >= STRATUM_CALLS:
             self._end_stratum()
 
-    def groups_bytes(self) -> int:
-        """Estimate the memory of its groups, by the last whole period."""
+    def extra_bytes(self) -> int:
+        """Estimate its memory beyond COMPARISON_BYTES, by the last whole period."""
         tables = (t for p in self._periods[-2:-1] for t in (p.by_key, p.by_instance))
         rows = sum([len(groups) for table in tables for groups in table.values()])
-        return ROW_BYTES * rows * len(self._periods)
+        period_bytes = VERSION_BYTES * len(self.last_ms) + ROW_BYTES * rows
+        return max(0, period_bytes * len(self._periods) - COMPARISON_BYTES)
 
     def _admits(self, tries: VersionTries, at_ms: int) -> bool:
         version = tries.version
@@ -211,7 +216,7 @@ class Comparisons(Listener):
         self._judged: dict[str, dict[str, Judgement]] = {}
         # The worse versions of a service, and the time at which they were found.
         self._worse: dict[str, tuple[_Worse, float]] = {}
-        self._minute = self._groups_bytes = 0
+        self._minute = self._extra_bytes = 0
 
     def restored(self) -> None:
         """Keep the counts: a gap in them cannot make a verdict wrong."""
@@ -265,19 +270,22 @@ class Comparisons(Listener):
         minute = self._clock.wall_ms() // MINUTE_MS
         if minute == self._minute:
             return
-        self._minute = minute
+        self._minute, self._extra_bytes = minute, 0
         self._judged.clear()
         for name, comparison in list(self._services.items()):
             release = self._catalog.policies.release(name)
             comparison.forget_before(minute - _minutes(release))
-            if len(comparison.last_ms) < (1 if is_running(release) else 2):
+            extra_bytes, versions = comparison.extra_bytes(), len(comparison.last_ms)
+            fits = extra_bytes <= max(0, MAX_EXTRA_BYTES - self._extra_bytes)
+            if (versions and is_running(release)) or (versions > 1 and fits):
+                self._extra_bytes += extra_bytes
+            else:
                 del self._services[name]
         self._worse = {n: one for n, one in self._worse.items() if n in self._services}
-        self._groups_bytes = sum(map(Comparison.groups_bytes, self._services.values()))
 
     @property
     def memory_bytes(self) -> int:
-        return COMPARISON_BYTES * len(self._services) + self._groups_bytes
+        return COMPARISON_BYTES * len(self._services) + self._extra_bytes
 
     def forget(self, name: str) -> None:
         self._services.pop(name, None)
@@ -298,7 +306,7 @@ class Comparisons(Listener):
         is_worse, reason = self._crashes.objection(name, canary, since_ms, now_ms)
         if canary not in judged and not is_worse:
             return judged
-        verdict = VersionVerdict.WORSE if is_worse else VersionVerdict.TOO_FEW_CALLS
+        verdict = VersionVerdict.WORSE if is_worse else VersionVerdict.UNSTABLE
         own = judged.get(canary, Judgement(verdict, reason, Totals()))
         if is_worse or (reason and own.verdict is VersionVerdict.GOOD):
             own = own._replace(verdict=verdict, reason=reason)
@@ -328,7 +336,8 @@ class Comparisons(Listener):
             return ()
         now_s = self._clock.now_s()
         found, at_s = self._worse.get(name, ((), -inf))
-        if now_s - at_s >= KEPT_FOR_S * (len(self._services) - JUDGED_AFRESH):
+        cost_ms = self.memory_bytes / COMPARISON_BYTES
+        if now_s - at_s >= KEPT_FOR_S * (cost_ms - JUDGED_AFRESH):
             found = self._find_worse(name)
             self._worse[name] = found, now_s
         return found

@@ -6,7 +6,8 @@ A crash is whatever ``catalog.outages.setbacks`` counts as the failure of an ins
    a host. If five fail in each event, twenty instances count as four units.
 2. If the versions are equal, each event falls on the canary with its share of the
    units. A likelihood ratio says how badly that explains the events.
-3. Of the others' crashes, those that one looping instance could have had are left out.
+3. The worst old instance never excuses the canary. A proof leaves that instance out
+   only if it is clearly in a crash loop.
 4. Without proof, a canary is not good until its next crash is overdue.
 
 Like the calls, the crashes are not in a snapshot. But the catalog's own record of a
@@ -23,11 +24,14 @@ from registry.catalog.views import Catalog
 from registry.model import ServiceName
 from registry.names.addresses import host_port
 from registry.traffic.splits import split_of
+from registry.wire.traffic import MAX_CRASH_WAIT_S
 
 # The likelihood ratio that proves a canary worse, and the one that makes it a suspect.
 PROOF, SUSPICION = 2_000, 10
 # A canary may crash so many times as often as the others.
 TOLERATED = 2
+# With so many crashes more than the rest, an old instance is in a loop, not unlucky.
+LOOP_LEAD = 4
 # Each period is tested, so that a long good past does not hide a new loop.
 PERIODS_MS = (60_000, 240_000, 900_000, 3_600_000)
 # Leases and checks may notice the failure of one host so far apart.
@@ -35,10 +39,11 @@ TOGETHER_MS = 40_000
 # The others may share a few hosts, so they get at most so many units for each new one.
 MAX_ODDS = 3
 # The others are credited with one more unit that has run so long without a crash.
-# So a fast loop needs fewer crashes for its proof than a slow one.
+# So a fast loop needs fewer crashes for its proof than a slow one. The credit shrinks
+# if the others crash, too, as a few crashes in a row may then be chance.
 CREDIT_MS = 600_000
-# How long a crash keeps a canary from being good: at least, at most, and as a suspect.
-MIN_WAIT_MS, MAX_WAIT_MS, SUSPECT_WAIT_MS = 30_000, 180_000, 600_000
+# How long a crash keeps a canary from being good: at least, and as a suspect.
+MIN_WAIT_MS, SUSPECT_WAIT_MS = 30_000, 600_000
 # A service's instances are counted at most once in this time.
 COUNT_EVERY_MS = 5_000
 MAX_SERVICES, MAX_CRASHES, MAX_VERSIONS = 500, 200, 32
@@ -84,7 +89,7 @@ class VersionCrashes:
     def objection(
         self, name: str, canary: str, since_ms: int, now_ms: int
     ) -> tuple[bool, str]:
-        """Return whether a canary is worse, and why it is not good; empty: it may be.
+        """Return whether a canary is worse, and a reason if it cannot be good.
 
         A crash before ``since_ms`` proves nothing, and only causes a wait.
         """
@@ -122,7 +127,7 @@ def _overdue_ms(own: list[_Crash]) -> int:
     last, sizes = own[-1]
     together = sum(one.at_ms > last.at_ms - TOGETHER_MS for one, _ in own)
     gap_ms = (last.at_ms - last.up_ms) * together // max(together, sizes[last.version])
-    return min(max(MIN_WAIT_MS, 2 * gap_ms), MAX_WAIT_MS)
+    return min(max(MIN_WAIT_MS, 2 * gap_ms), MAX_CRASH_WAIT_S * 1_000)
 
 
 def _compare(
@@ -132,6 +137,7 @@ def _compare(
 
     Returns None if the others' crashes excuse those of the canary.
     """
+    all_others = [one for one, _ in crashes if one.version in old]
     crashes = [c for c in crashes if c.failure.at_ms > end_ms - period_ms]
     own = [one for one, _ in crashes if one.version == canary]
     others = [one for one, _ in crashes if one.version in old]
@@ -139,14 +145,15 @@ def _compare(
         return 0, 0, ""
     size = max(1, fmean(c.sizes[canary] for c in crashes))
     old_size = max(1, fmean(sum(c.sizes[v] for v in old) for c in crashes))
-    events, old_rate = _count_events(own, TOGETHER_MS), float(len(others))
-    if old_size > 1:
-        old_rate = (len(others) - _count_events(others, inf)) / (old_size - 1)
+    if old_size > 1 and len(own) / size <= TOLERATED * _rate(others, old_size, -inf):
+        return None
+    events, old_rate = _count_events(own, TOGETHER_MS), _rate(others, old_size)
     if len(own) / size <= TOLERATED * old_rate:
-        return None if old_size > 1 else (0, events, "")
+        return 0, events, ""
     units, old_units = (max(1, n * events / len(own)) for n in (size, old_size))
     old_units = min(old_units, MAX_ODDS * units)
-    share = units / (units + old_units + CREDIT_MS / period_ms)
+    credit_ms = CREDIT_MS / (1 + _rate(all_others, old_size)) ** 2
+    share = units / (units + old_units + credit_ms / period_ms)
     sides = ((events, share), (old_rate * old_units, 1 - share))
     total = sum(count for count, _ in sides)
     ratio = sum(count * log(count / total / chance) for count, chance in sides if count)
@@ -157,8 +164,21 @@ def _compare(
     return ratio, events, reason
 
 
+def _rate(
+    failures: list[InstanceFailure], size: float, lead: float = LOOP_LEAD
+) -> float:
+    """Return the crashes per instance, without one that has ``lead`` crashes more."""
+    worst = _count_events(failures, inf)
+    if size > 1 and worst >= (rest := (len(failures) - worst) / (size - 1)) + lead:
+        return rest
+    return len(failures) / size
+
+
 def _count_events(failures: list[InstanceFailure], within_ms: float) -> int:
-    """Skip an instance that ran beside the last counted one, and failed soon after."""
+    """Count the failures of instances that ran side by side within this time as one.
+
+    Without a limit, that gives the most failures that one instance can have had.
+    """
     count, last_ms = 0, 0
     for failed_ms, up_ms in sorted((one.failed_ms, one.up_ms) for one in failures):
         if up_ms >= last_ms or failed_ms - last_ms > within_ms:

@@ -27,7 +27,7 @@ class Service:
         # A rollback also takes the version off the lists, if the registry can do that.
         self.unlists = unlists
         # The last answer, as it came.
-        self.document: object = None
+        self.document: dict[str, object] = {}
         self._urls = list(urls)
         self._last: ServiceTraffic | None = None
 
@@ -70,7 +70,7 @@ class Service:
         )
 
     def _keep(self, answer: JsonAnswer) -> ServiceTraffic:
-        self._last, self.document = answer.read(ServiceTraffic), answer.body
+        self._last, self.document = answer.read(ServiceTraffic), dict(answer.fields())
         first = self._urls.index(answer.url)
         self._urls = self._urls[first:] + self._urls[:first]
         return self._last

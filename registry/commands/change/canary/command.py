@@ -205,14 +205,16 @@ def _change(
     if service.unlists and (failure := words.failed_unlisting(traffic)):
         text = f"{words.release_line(traffic)}, but {failure}"
         raise CommandFailed(text, code="not_unlisted", traffic=service.document)
-    print_result(output, service.document, words.release_line(traffic))
+    document, now, missing = service.document, traffic.canary, []
+    if now and now.phase == ReleasePhase.PROMOTED:
+        missing = words.not_judged(before.of(now.version))
+        document = document | {"not_compared": missing}
+    print_result(output, document, words.release_line(traffic))
     if is_rollback:
         note(f"registry: {words.shares_line(traffic)}")
-    elif now := traffic.canary:
+    elif now:
         needed = instances_needed(now.version, now.pct, before, traffic)
-        texts = [*words.overload(needed, now.pct, traffic.of(now.version))]
-        if now.phase == ReleasePhase.PROMOTED:
-            texts += words.not_judged(before.of(now.version))
+        texts = [*words.overload(needed, now.pct, traffic.of(now.version)), *missing]
         note(*(f"registry: {text}" for text in texts))
     note(*(f"registry: {text}" for text in words.warnings(traffic)))
 

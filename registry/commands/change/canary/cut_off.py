@@ -1,4 +1,4 @@
-"""Tells whether a canary is to blame when breakers have cut it off. Pure.
+"""Tells whether a canary is to blame when breakers or health checks cut it off. Pure.
 
 The other versions then take its calls. If the cause is a shared dependency or a bad
 request, they fail, too. Waiting costs little, as the canary gets only trial calls.
@@ -11,6 +11,8 @@ from registry.wire.traffic import ServiceTraffic, VersionTraffic
 # Breakers act within a second, but the failures of the others are counted later. By
 # default, the first trial calls have also begun this long after the last good look.
 GRACE_S = 8.0
+# Each instance has its own checks, so they notice a shared fault at different times.
+CHECKS_GRACE_S = 30.0
 # A version with this error ratio is in trouble, even if the ratio has not risen.
 TROUBLE_RATIO = 0.10
 # An excuse outlasts its cut-off by this time, as one fault often causes several.
@@ -31,7 +33,7 @@ class CutOffWatch:
         """True if it stays cut off while the other versions do as well as before."""
         others = [one for one in traffic.versions if one is not own]
         calls, errors = sum(v.calls for v in others), sum(v.errors for v in others)
-        if self._before is None or not is_cut_off(traffic, own):
+        if self._before is None or not cut_off_by(traffic, own):
             self._before = now_s, calls, errors
             return False
         before_s, calls_before, errors_before = self._before
@@ -40,14 +42,18 @@ class CutOffWatch:
             now_s < self._excused_s + EXCUSED_FOR_S
             or errors - errors_before > expected + 2 * sqrt(expected)
             or any(v.traffic and v.traffic.error_ratio >= TROUBLE_RATIO for v in others)
+            or sum(v.unhealthy for v in others) >= sum(v.listed for v in others)
         ):
             self._excused_s = now_s
             return False
-        return now_s - before_s >= GRACE_S and not own.on_trial
+        grace_s = GRACE_S if own.cut_off else CHECKS_GRACE_S
+        return now_s - before_s >= grace_s and not own.on_trial
 
 
-def is_cut_off(traffic: ServiceTraffic, own: VersionTraffic) -> bool:
-    """True if breakers have passed all its calls to other local versions."""
-    return (
-        not own.listed and own.cut_off > 0 and any(v.listed for v in traffic.versions)
-    )
+def cut_off_by(traffic: ServiceTraffic, own: VersionTraffic) -> str:
+    """Say what keeps all its instances off the lists; empty in a failover, too."""
+    if own.listed or any(one.remote for one in traffic.versions):
+        return ""
+    if own.cut_off and any(one.listed for one in traffic.versions):
+        return "breakers"
+    return "health checks" if own.unhealthy else ""

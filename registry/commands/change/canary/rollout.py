@@ -18,8 +18,9 @@ from math import ceil
 from typing import NamedTuple
 
 from registry.catalog.policies.policy_history import ReleasePhase
-from registry.commands.change.canary.cut_off import CutOffWatch, is_cut_off
+from registry.commands.change.canary.cut_off import CutOffWatch, cut_off_by
 from registry.wire.traffic import (
+    MAX_CRASH_WAIT_S,
     MIN_PCT,
     Canary,
     ServiceTraffic,
@@ -37,16 +38,6 @@ MAX_SILENCE_S = 300.0
 # How long a rollback is tried.
 ROLLBACK_S = 60.0
 MIN_TIMEOUT_S = 60.0
-CUT_OFF = "breakers have cut off its instances"
-# What to do after a time-out, by words in the reason of the verdict.
-ADVICE = {
-    "crash": "`registry history` shows the crashes",
-    "without their worst": "find out why it does worse than the healthy old instances",
-    "no proof yet": "it seems to do worse, so find out why before you try again",
-    "cut off or unhealthy": "`registry why` shows the cause",
-    "warming up": "use a longer --timeout",
-    "nothing to compare with": "keep the old version running during a release",
-}
 
 
 class Action(Enum):
@@ -70,7 +61,7 @@ class End(Enum):
 
 
 class Decision(NamedTuple):
-    """What to do, and why. ``pct`` is the share that SHARE asks for."""
+    """What to do, and why. ``pct`` is the share to set, or to get instances for."""
 
     what: Action | End
     reason: str = ""
@@ -227,8 +218,9 @@ class Rollout:
             reason = f"it does worse than the others: {own.reason}"
             return self.give_up(reason, now_s)
         if self._has_come_up and self._cut_off.is_to_blame(traffic, own, now_s):
-            return self.give_up(f"{CUT_OFF}, while the others do fine", now_s)
-        is_missing = not (own.listed or is_cut_off(traffic, own))
+            reason = f"{_lack(traffic, own)}, while the others do fine"
+            return self.give_up(reason, now_s)
+        is_missing = not (own.listed or cut_off_by(traffic, own))
         if is_missing and (self._has_come_up or own.instances == own.remote):
             return self.give_up("none of its instances is listed any more", now_s)
         if self.pct < schedule.steps[0]:
@@ -245,8 +237,12 @@ class Rollout:
         lack = _lack(traffic, own)
         if not lack and left_s <= 0:
             return self._advance(traffic, now_s)
-        if lack and self._watched_s >= schedule.timeout_s:
-            within = f"it could not be judged within {duration(schedule.timeout_s)}"
+        timeout_s = schedule.timeout_s
+        # The wait after a single crash must not use up the time of a good version.
+        if own.listed and own.verdict == VersionVerdict.UNSTABLE:
+            timeout_s += MAX_CRASH_WAIT_S
+        if lack and self._watched_s >= timeout_s:
+            within = f"it could not be judged within {duration(timeout_s)}"
             return self.give_up(f"{within}: {lack}; {_advice(traffic, own)}", now_s)
         self._in_control_s = now_s
         return Decision(Action.WAIT, lack or f"good, {duration(left_s)} to go")
@@ -256,13 +252,13 @@ class Rollout:
         pct = next((one for one in schedule.steps if one > self.pct), 100.0)
         if schedule.wait_s and own.listed < (needed := self.needed(pct, traffic)):
             if self.pct or own.instances == own.remote:
-                return self._wait_for(shortage(needed, pct, own), now_s)
+                return self._wait_for(shortage(needed, pct, own), pct, now_s)
             pct = MIN_PCT
         self.asked_pct = pct
         what = Action.PROMOTE if self.asked_pct == 100 else Action.SHARE
         return Decision(what, pct=self.asked_pct)
 
-    def _wait_for(self, instances: str, now_s: float) -> Decision:
+    def _wait_for(self, instances: str, pct: float, now_s: float) -> Decision:
         self._waited_s, wait_s = self._waited_s or 0.0, self._schedule.wait_s
         if self._waited_s >= wait_s:
             advice = "start them sooner, or use a longer --wait-for-instances"
@@ -271,7 +267,7 @@ class Rollout:
         # New instances may cast doubt on the verdict, which then has its whole time.
         self._watched_s, self._in_control_s = 0.0, now_s
         # Pipelines read the number behind "waiting for".
-        return Decision(Action.WAIT, f"waiting for {instances}")
+        return Decision(Action.WAIT, f"waiting for {instances}", pct)
 
 
 def shortage(needed: int, pct: float, own: VersionTraffic) -> str:
@@ -287,8 +283,14 @@ def _is_running(canary: Canary) -> bool:
 
 def _lack(traffic: ServiceTraffic, own: VersionTraffic) -> str:
     """Say why a version cannot pass a step; empty if it can."""
+    if cause := cut_off_by(traffic, own):
+        return f"{cause} have cut off its instances"
     if not own.listed:
-        return CUT_OFF if own.cut_off else "none of its instances is listed yet"
+        return "none of its instances is listed yet"
+    others = [one for one in traffic.versions if one is not own]
+    # The registry would refuse the next share.
+    if any(v.unhealthy for v in others) and not any(v.listed for v in others):
+        return "no other version has a healthy instance"
     if not any(one.traffic for one in traffic.versions):
         return "no caller has reported a call in the last minute"
     if own.verdict != VersionVerdict.GOOD:
@@ -297,16 +299,17 @@ def _lack(traffic: ServiceTraffic, own: VersionTraffic) -> str:
 
 
 def _advice(traffic: ServiceTraffic, own: VersionTraffic) -> str:
-    if not own.listed:
+    if not own.listed or own.verdict == VersionVerdict.UNSTABLE:
         return "`registry why` shows the cause"
     if not any(one.traffic for one in traffic.versions):
         return "callers must use the Python library, or send POST /report"
     if own.verdict == VersionVerdict.FAILING or own.errors * 2 >= own.calls > 0:
         return "find out first why so many calls fail"
-    if any(is_cut_off(traffic, one) for one in traffic.versions):
-        return "breakers have cut off the old version; mend it, or use --promote"
-    fitting = (text for words, text in ADVICE.items() if words in own.reason)
-    return next(fitting, "use larger steps, or a longer --timeout")
+    if cause := max(cut_off_by(traffic, one) for one in traffic.versions):
+        return f"{cause} have cut off the old version; mend it, or use --promote"
+    if own.verdict == VersionVerdict.ALONE:
+        return "keep the old version running during a release"
+    return "use larger steps, or a longer --timeout, unless it already looks worse"
 
 
 def duration(seconds: float) -> str:

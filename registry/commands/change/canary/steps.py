@@ -13,6 +13,8 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 
+import click
+
 from registry.commands.change.canary import words
 from registry.commands.change.canary.asking import Service, is_outdated, is_temporary
 from registry.commands.change.canary.rollout import (
@@ -23,7 +25,7 @@ from registry.commands.change.canary.rollout import (
     Schedule,
 )
 from registry.commands.failures import CommandFailed, Unavailable
-from registry.commands.printing.output import print_json, say
+from registry.commands.printing.output import json_text, print_json, say
 from registry.wire.traffic import ServiceTraffic
 
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
@@ -62,6 +64,7 @@ class Steps:
         # What the last line of progress was about, and its time.
         self._topic: object = None
         self._said_s = 0.0
+        self._need: object = None
         self._warned: set[str] = set()
 
     def run(self) -> int:
@@ -95,6 +98,8 @@ class Steps:
     def _wait(self, decision: Decision) -> Decision:
         if decision.reason:
             self._show_step(decision.reason)
+        if self._as_json and decision.pct:
+            self._ask_for_instances(decision.pct)
         until_s = self._now_s() + self._schedule.look_s
         while not self._stop_reason and self._now_s() < until_s:
             self._sleep(TICK_S)
@@ -142,6 +147,13 @@ class Steps:
         hint = "; --wait-for-instances TIME waits for them"
         self._say(text if self._schedule.wait_s else text + hint, err=True)
 
+    def _ask_for_instances(self, pct: float) -> None:
+        """A pipeline must act on this, so it is the only progress that JSON shows."""
+        need = {"instances_needed": self._rollout.needed(pct, self._seen), "pct": pct}
+        if need != self._need:
+            self._need = need
+            self._output(partial(click.echo, json_text(need, indent=None)))
+
     def _show_step(self, state: str) -> None:
         pct, steps = self._rollout.pct, self._schedule.steps
         own = self._judged = self._seen.of(self._schedule.version)
@@ -178,11 +190,13 @@ class Steps:
             failure = self._failure(decision)
             self._output(failure.show)
             return failure.exit_code
+        missing = words.not_judged(self._judged)
         if self._as_json:
-            self._output(partial(print_json, self._service.document))
+            document = self._service.document | {"not_compared": missing}
+            self._output(partial(print_json, document))
         reason = f": {decision.reason}" if decision.reason else ""
         self._say(f"{self._subject} is promoted{reason}", colour="green")
-        self._warn(words.not_judged(self._judged))
+        self._warn(missing)
         return 0
 
     def _failure(self, decision: Decision) -> CommandFailed:

@@ -66,7 +66,7 @@ export function countsText({ listed, words, failedOverTo }) {
 
 // -- versions. row: one of `versions` in GET /services/NAME/traffic
 
-const VERDICTS = { good: ["ok", "good"], worse: ["bad", "worse"], failing: ["bad", "failing"], too_few_calls: ["calm", "too few calls to tell"], alone: ["calm", "not compared"], baseline: ["calm", "baseline"] };
+const VERDICTS = { good: ["ok", "good"], worse: ["bad", "worse"], failing: ["bad", "failing"], too_few_calls: ["calm", "too few calls to tell"], alone: ["calm", "not compared"], baseline: ["calm", "baseline"], unstable: ["warn", "unstable"] };
 
 // [level, words]. A verdict that this page does not know is not shown as good.
 export const verdictOf = (row) => VERDICTS[row.verdict] ?? ["calm", row.verdict.replaceAll("_", " ")];

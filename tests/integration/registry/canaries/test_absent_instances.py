@@ -17,6 +17,12 @@ BREAKERS = {
     "f": [BreakerState.FORCED_OPEN],
 }
 STATUSES = {"u": "unhealthy", "d": "draining"}
+POLICY = {"breaker": {"max_ejection_pct": 100, "min_healthy": 0}}
+SHARES = [{"subset": {"version": v}, "pct": pct} for v, pct in (("v1", 90), ("v2", 10))]
+SPLITS = {
+    "canary": {"version": "v2", "pct": 10},
+    "policy": POLICY | {"routes": [{"split": SHARES}]},
+}
 
 
 async def start(at, version, host, condition):
@@ -48,10 +54,10 @@ async def start(at, version, host, condition):
         ("....", "..........o", True),
     ],
 )
-async def test_a_canary_is_not_good_with_more_absent_instances(old, new, is_good):
+@pytest.mark.parametrize("way", SPLITS)
+async def test_a_canary_is_not_good_with_more_absent_instances(old, new, is_good, way):
     async with bed() as at:
-        breaker = {"max_ejection_pct": 100, "min_healthy": 0}
-        await at.send("PUT", "/services/shop/policy", {"breaker": breaker})
+        await at.send("PUT", "/services/shop/policy", POLICY)
         for major, conditions in enumerate((old, new), 1):
             for number, condition in enumerate(conditions, 1):
                 await start(at, f"v{major}", f"10.0.{major}.{number}", condition)
@@ -59,8 +65,8 @@ async def test_a_canary_is_not_good_with_more_absent_instances(old, new, is_good
         clock = at.api.context.clock
         later_ms = clock.wall_ms() + 2 * 3_600_000
         clock.wall_ms = lambda: later_ms
-        await at.send("PUT", "/services/shop/canary", {"version": "v2", "pct": 10})
-        step_ms = at.api.context.catalog.policies.release("shop").step_ms
+        await at.send("PUT", f"/services/shop/{way}", SPLITS[way])
+        step_ms = later_ms
         counts = VersionCounts("v1", 500), VersionCounts("v2", 500)
         item = ServiceCounts("shop", 2_000, step_ms, counts)
         await at.api.cases.propose(
@@ -69,7 +75,8 @@ async def test_a_canary_is_not_good_with_more_absent_instances(old, new, is_good
 
         _, own = (await at.get("/services/shop/traffic"))["versions"]
 
-    assert (own["verdict"] == "good") is is_good
+    assert own["verdict"] == ("good" if is_good else "unstable")
+    assert own["unhealthy"] == new.count("u")
     assert ("cut off or unhealthy" in own["reason"]) is not is_good
     assert own["cut_off"] == new.count("o") + new.count("h")
     assert own["on_trial"] == new.count("h")

@@ -9,6 +9,7 @@ import subprocess
 import sys
 import threading
 from concurrent.futures import Future
+from dataclasses import replace
 
 import pytest
 from structlog.testing import capture_logs
@@ -91,7 +92,7 @@ class Shop:
         canary = ask(self.url, "/services/shop/traffic")["canary"]
         return canary and (canary["phase"], canary["pct"])
 
-    def steps(self, meanwhile, service=None):
+    def steps(self, meanwhile, service=None, schedule=SCHEDULE, *, as_json=False):
         """Release v2 in virtual time; call ``meanwhile`` in each wait."""
         clock = FakeClock()
 
@@ -101,7 +102,7 @@ class Shop:
 
         service = service or Service([self.url], "shop")
         return Steps(
-            service, SCHEDULE, as_json=False, now_s=clock.now_s, sleep=sleep
+            service, schedule, as_json=as_json, now_s=clock.now_s, sleep=sleep
         ).run()
 
 
@@ -519,7 +520,9 @@ def test_the_table_and_a_promotion_say_what_was_not_judged(line):
     canary = {"version": "v2", "phase": "promoted", "pct": 100}
     with web_server(lambda *_: answer(versions=[own], canary=canary)) as url:
         said = run(url, "canary", "shop", *line.split()).stderr
+        printed = run(url, "canary", "shop", *line.split(), "--output", "json").stdout
     assert said.count("speed was not judged") == 1
+    assert not line or json.loads(printed)["not_compared"] == own["not_compared"]
     assert line or "1m10s: 90 calls, 0 failed, 40 given up, 3 with 4xx" in said
 
 
@@ -560,6 +563,26 @@ def test_the_script_of_the_guide_adds_the_instances_of_each_step(
         4: 25,
         8: 50,
     }
+
+
+def test_json_tells_a_pipeline_once_how_many_instances_to_start(shop, capsys):
+    schedule = replace(SCHEDULE, wait_s=0.3)
+    assert shop.steps(shop.called, schedule=schedule, as_json=True) == 1
+    printed = capsys.readouterr()
+    assert printed.out == '{"instances_needed": 2, "pct": 100.0}\n'
+    assert shop.release == ("rolled_back", 0)
+
+
+def test_the_preview_of_an_undo_to_an_earlier_step_ends_no_release(shop):
+    shop.run("shop v2 5")
+    earlier = ask(shop.url, POLICY).json
+    shop.run("shop v2 25")
+    present = ask(shop.url, POLICY)["position"]
+
+    for position, count in ((earlier["position"], 0), (present, 1), (None, 1)):
+        body = earlier | {"position": position}
+        preview = ask(shop.url, f"{POLICY}/preview", method="POST", body=body)
+        assert len(preview["warnings"]) == count
 
 
 def test_steps_say_what_they_have_unlisted_and_spared(shop, capsys):

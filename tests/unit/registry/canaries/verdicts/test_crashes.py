@@ -75,7 +75,7 @@ def again(story, times=4):
     return " ".join(story.format(n=n, next=n + 1) for n in range(times))
 
 
-LOOP, WAITS = again("s:14 restart:a"), "too_few_calls"
+LOOP, WAITS = again("s:14 restart:a"), "unstable"
 KILLED = "s:10 beat:k{n} s:4 VERB:k{next} s:11 expire:k{n}"
 STORIES = {
     "reported": (LOOP, "worse"),
@@ -88,6 +88,10 @@ STORIES = {
     "slow loop": (again("s:300 restart:a", 7), "worse"),
     "late loop": (f"s:3000 {LOOP}", "worse"),
     "an old one loops": (again("s:7 restart:o0 s:7 restart:o0 restart:a"), "worse"),
+    "bad luck where all crash": (
+        "s:99 restart:o0 s:99 restart:o1 s:99 " + again("s:14 restart:a", 3),
+        WAITS,
+    ),
     "only an old one": (again("s:14 restart:o0"), "good"),
     "all fail together": (again("s:14 restart:a:o0:o1", 9), WAITS),
     "between two crashes": ("s:60 restart:a s:70", WAITS),

@@ -1,13 +1,10 @@
 """What a release by steps decides, given what the registry answers."""
 
-import inspect
 from dataclasses import replace
 
 import pytest
 
-from registry.canaries.verdicts import absences, crashes, judging
 from registry.commands.change.canary.rollout import (
-    ADVICE,
     MAX_SILENCE_S,
     ROLLBACK_S,
     Action,
@@ -289,8 +286,33 @@ def test_the_first_instances_get_the_least_share_until_they_are_enough():
     assert run.look(beside(100, 0.1, listed=5, **FEW)).pct == 5
 
 
-@pytest.mark.parametrize("words", ADVICE)
-def test_the_advice_after_a_time_out_fits_the_words_of_the_judge(words):
-    assert words in "".join(map(inspect.getsource, (judging, absences, crashes)))
-    traffic = seen(5, verdict="too_few_calls", reason=words)
-    assert "larger steps" not in Run(traffic).waits(traffic)[0].reason
+@pytest.mark.parametrize(
+    ("verdict", "timeout_s", "advice"),
+    [("unstable", 300, "`registry why`"), ("alone", 120, "keep the old version")],
+)
+def test_the_time_out_and_its_advice_follow_the_verdict(verdict, timeout_s, advice):
+    traffic = seen(5, verdict=verdict)
+    decision, took_s = Run(traffic).waits(traffic)
+    assert (advice in decision.reason, took_s) == (True, timeout_s)
+
+
+def unhealthy(*names):
+    traffic = old_has(1_000, 10, age_s=70)
+    for one in map(traffic.of, names):
+        one.listed, one.unhealthy = 0, 1
+    return traffic
+
+
+def test_a_canary_outlasts_a_fault_that_fails_the_checks_of_all_versions():
+    run = running()
+    for names, looks in (("v2", 10), ("v1 v2", 10), ("v2", 20), ("v1", 10)):
+        for _ in range(looks):
+            assert run.look(unhealthy(*names.split())).what is Action.WAIT
+    assert run.look(unhealthy()).pct == 25
+
+
+@pytest.mark.parametrize(("names", "after_s"), [(["v2"], 30), (["v1", "v2"], 118)])
+def test_a_canary_that_stays_unhealthy_is_rolled_back(names, after_s):
+    decision, took_s = running().waits(unhealthy(*names))
+    assert (decision.what, took_s) == (Action.ROLL_BACK, after_s)
+    assert "health checks have cut off its instances" in decision.reason
