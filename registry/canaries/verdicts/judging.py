@@ -55,6 +55,8 @@ PAUSE_MS = 3_000
 FAILING_SHARE = 0.5
 # The failed calls of an instance that is killed fall into so many calendar minutes.
 CRASH_MINUTES = 2
+# Finding outliers is slow, so longer times are tested in strides of so many periods.
+STRIDE = 8
 
 ALONE_REASON = "no other version gets calls, so there is nothing to compare with"
 
@@ -133,8 +135,10 @@ def _proof(series: Series, now_ms: int, e_value: float = PROOF) -> str:
     if not any(reaches(found, e_value, measure.margin) for _, found in sums):
         return ""
     keys: Groups = {}
-    for period, found in sums:
+    for count, (period, found) in enumerate(sums, 1):
         add_groups(keys, period.by_key.get(series.version, {}), measure)
+        if keys and STRIDE < count < len(sums) and count % STRIDE:
+            continue
         left_out, margin = outliers(keys, GROUPS), measure.margin
         span_ms = max(1_000, now_ms - period.since_ms)
         if e_value == PROOF:
