@@ -44,8 +44,8 @@ class Previewer:
         warnings: list[str] = []
         if default_route(self._policy) != default_route(self._present):
             policies = self._catalog.policies
-            former = {c.position: c for c in policies.changes(self._name)[:-1]}
-            restored = former[position].release if position in former else None
+            kept = {c.position: c for c in policies.changes(self._name)[:-1]}
+            restored = kept[position].release if position in kept else None
             warnings += wording.ending(policies.release(self._name), restored)
         unused, present = set(self._listed), routes_of(self._present)
         new, old = (

@@ -114,7 +114,9 @@ async def test_the_split_of_a_release_survives_the_editor_and_can_be_brought_bac
 async def test_bringing_back_an_earlier_step_does_not_claim_to_end_the_release():
     async with running() as harness, browsing() as page:
         await _release(harness)
-        await harness.send("PUT", f"{SHOP}/canary", json=CANARY | {"pct": 50})
+        assert (
+            await harness.request("PUT", f"{SHOP}/canary", body=CANARY | {"pct": 50})
+        ).status == 200
         await page.open(f"{harness.url}/#{SHOP}")
         await page.click(".policy-changes button", "Bring back")
         await page.until_has("dialog .preview", "really go to")
