@@ -1,6 +1,6 @@
 """What the result of a call means, for replicas and for the library. Pure.
 
-| meaning | for breakers, error ratios and pages | when versions are compared |
+| meaning | for breakers | when versions are compared |
 | --- | --- | --- |
 | ok | a success | good |
 | failed | a failure | bad |
@@ -8,6 +8,8 @@
 | rejected | nothing | bad, as a client error |
 | given_up | nothing | bad |
 | ignored | nothing | nothing |
+
+For error ratios and pages, only "failed" is an error.
 """
 
 from functools import lru_cache
@@ -21,7 +23,8 @@ Meaning = Literal["ok", "failed", "client_error", "rejected", "given_up", "ignor
 FIRST_ERROR_STATUS, TOO_MANY_REQUESTS = 400, 429
 # A call that is cancelled sooner says nothing about its instance.
 GIVEN_UP_MS = 50.0
-KEY_GROUPS = 32
+# To compare versions, keys and instances are hashed into so many groups.
+GROUPS = 32
 
 _point_of = points_of("", b"key group")
 
@@ -31,12 +34,11 @@ def meaning_of(
 ) -> Meaning:
     """Return what a call means by its service's policy. ``status`` 0: it has none."""
     if outcome == "rejected":
-        if _is_listed(status, settings.ignore_statuses):
-            return "ignored"
-        status = TOO_MANY_REQUESTS
-    elif outcome == "cancelled":
+        is_ignored = _is_listed(status or TOO_MANY_REQUESTS, settings.ignore_statuses)
+        return "ignored" if is_ignored else "rejected"
+    if outcome == "cancelled":
         return "given_up" if waited_ms >= GIVEN_UP_MS and not status else "ignored"
-    elif outcome not in ("success", "error"):
+    if outcome not in ("success", "error"):
         # Outcomes that only a newer version knows mean nothing.
         is_known = outcome in ("timeout", "reset", "connect_error")
         return "failed" if is_known else "ignored"
@@ -54,7 +56,7 @@ def meaning_of(
 
 def key_hash_of(key: object) -> int:
     """Return a key's group, from 1; 0 without a key. It is independent of splits."""
-    return 1 + int(_point_of(str(key)) * KEY_GROUPS / 100) if key else 0
+    return 1 + int(_point_of(str(key)) * GROUPS / 100) if key else 0
 
 
 @lru_cache(maxsize=4_096)

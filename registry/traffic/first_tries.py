@@ -10,8 +10,8 @@ from typing import NamedTuple
 from zlib import crc32
 
 from registry.catalog.commands import Key, TryCounts, VersionTries
+from registry.selection.results import GROUPS
 from registry.traffic.latencies import add_sample
-from registry.wire.traffic import GROUPS
 
 # For so long a new version, or a new instance, is not blamed for being slow.
 WARM_UP_MS = 30_000

@@ -13,8 +13,6 @@ from registry.wire.times import Time
 MAX_INSTANCES = 5_000
 # The share of the calls that a canary can be given.
 MIN_PCT, MAX_PCT = 0.1, 99.9
-# To compare versions, keys and instances are hashed into so many groups.
-GROUPS = 32
 # One crash keeps a canary unstable for at most this time.
 MAX_CRASH_WAIT_S = 180
 

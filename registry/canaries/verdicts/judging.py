@@ -40,7 +40,8 @@ from registry.canaries.verdicts.measures import (
     speed_of,
     total_of,
 )
-from registry.wire.traffic import GROUPS, VersionVerdict
+from registry.selection.results import GROUPS
+from registry.wire.traffic import VersionVerdict
 
 # The fewest calls, of the version and of the others, for "good".
 MIN_CALLS_GOOD = 100

@@ -16,6 +16,7 @@ from registry.client.asking.queries import Words, tags_of
 from registry.client.calling.names import UrlName, alike, choose
 from registry.client.calling.outcomes import (
     CANCELLED,
+    IGNORED,
     NOT_CONNECTED,
     RESET,
     SUCCESS,
@@ -298,11 +299,10 @@ class Calls:
                     view, permit, outcome, took_s, first, is_slow=is_slow
                 )
             else:
-                name, count = name_of(instance), self._reporter.count
-                count(
+                self._reporter.count(
                     view.name,
-                    name,
-                    outcome,
+                    name_of(instance),
+                    IGNORED if meaning == "ignored" and status else outcome,
                     took_s=took_s,
                     is_slow=is_slow,
                     first=first,

@@ -9,6 +9,8 @@ from traceback import walk_tb
 # The instance has answered. The status may still make the call a failure.
 SUCCESS = "success"
 CANCELLED = "cancelled"
+# An answer whose status the policy ignores. Only reports of many calls have it.
+IGNORED = "ignored"
 # No connection was made, so the instance has not received the request.
 NOT_CONNECTED = "connect_error"
 # The connection broke, so the instance may have received the request.

@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from registry.client.asking.asker import Asker
-from registry.client.calling.outcomes import RESET, SUCCESS
+from registry.client.calling.outcomes import IGNORED, RESET, SUCCESS
 from registry.client.calling.picking import key_of
 from registry.client.errors import RegistryError
 from registry.client.instance import Instance
@@ -90,6 +90,7 @@ class Counts(msgspec.Struct, omit_defaults=True):
     slow: int = 0
     error: int = 0
     unanswered: int = 0
+    ignored: int = 0
     timeout: int = 0
     connect_error: int = 0
     sample_ms: list[float] = []
@@ -118,6 +119,7 @@ class _InstanceCounts:
     before: Counts
     since: Counts | None = None
     calls: int = 0
+    ignored: int = 0
     # The number of the last successful call.
     last_success: int = 0
     # The numbers, latencies and key hashes of some calls.
@@ -153,6 +155,7 @@ class _InstanceCounts:
             if key_hash:
                 self.by_key[key_hash].sample_ms.append(counts.sample_ms[-1])
         found = [before, since] if before.ok and since else [since or before]
+        found[0].ignored = self.ignored
         if self.by_key:
             found[0].first_tries = tuple(self.by_key.values())
         return found
@@ -186,7 +189,7 @@ class Tally:
         """Count one call; return True if the report is now due earlier."""
         name = _FIELDS.get(outcome)
         is_neutral = name is None and outcome != SUCCESS
-        if is_neutral and first is None:
+        if is_neutral and first is None and outcome != IGNORED:
             return False
         entry = self._entries.get((service, instance))
         if entry is None:
@@ -198,6 +201,7 @@ class Tally:
         if first is not None:
             entry.add_first(first)
         if is_neutral:
+            entry.ignored += outcome == IGNORED
             return self._is_sooner(now_s + SUCCESS_S)
         is_made = instance != NO_INSTANCE
         if is_made:

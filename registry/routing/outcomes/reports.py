@@ -99,6 +99,8 @@ class Report:
     slow: int = 0
     # How many of ``error`` were no 5xx answers.
     unanswered: int = 0
+    # Further calls, whose status the policy ignores. They count only as traffic.
+    ignored: int = 0
     # The calls ended within this time before the report; 0: just now.
     window_ms: int = 0
     # The latencies of some of the counted calls.
@@ -350,9 +352,9 @@ class Reports(Listener):
             sample_ms = report.sample_ms
             if share < 1:
                 first = None  # Only a share of these calls counts.
-        if total:
+        if every := total + round(report.ignored * share):
             server_errors = errors and round(report.server_errors * share)
-            add(service, total, errors, sample_ms, server_errors)
+            add(service, every, errors, sample_ms, server_errors)
         if called and total and is_telling:
             self._counter.add(*called, total, errors, sample_ms, first)
         elif called and first:

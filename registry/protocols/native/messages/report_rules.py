@@ -47,7 +47,7 @@ from registry.names.addresses import MAX_REMEMBERED, canonical_host
 from registry.names.remote_names import MAX_SUFFIX_LENGTH
 from registry.routing.outcomes.counting import CallOutcome
 from registry.routing.outcomes.reports import Report
-from registry.selection.results import KEY_GROUPS
+from registry.selection.results import GROUPS
 from registry.traffic.first_tries import Tries
 
 MAX_REPORTS = 1_000
@@ -60,7 +60,7 @@ MAX_LATENCY_MS = 86_400_000.0
 MAX_WINDOW_MS = 3_600_000
 MAX_SAMPLE = 100
 # One for each group of keys, and one for the calls without a key.
-MAX_FIRST_TRIES = KEY_GROUPS + 1
+MAX_FIRST_TRIES = GROUPS + 1
 MIN_STATUS, MAX_STATUS = 100, 599
 
 COUNTED = ("ok", "error", "timeout", "connect_error", "slow")
@@ -125,7 +125,7 @@ _SAMPLE = Field(
     unset=_EMPTY,
 )
 _KEY_HASH = Field(
-    "key_hash", integer(1, KEY_GROUPS), "The same for equal keys", unset=_EMPTY
+    "key_hash", integer(1, GROUPS), "The same for equal keys", unset=_EMPTY
 )
 _TRIES: Table = (
     Field("calls", _COUNT, "Also the rejected and given-up ones", is_required=True),
@@ -183,6 +183,7 @@ _MANY_CALLS: Table = (
     *(Field(name, _COUNT) for name in COUNTED if name != "slow"),
     Field("slow", Kind(_slow, _COUNT.schema), "How many of those in `ok` were slow"),
     Field("unanswered", _COUNT, "How many of those in `error` were no 5xx answers"),
+    Field("ignored", _COUNT, "Further calls, whose status the policy ignores"),
     Field("window_ms", integer(1, MAX_WINDOW_MS), unset=_EMPTY),
     _SAMPLE,
     Field(

@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
+from registry.selection.results import GROUPS
 from registry.traffic.first_tries import Tries
-from registry.wire.traffic import GROUPS
 from tests.unit.registry.traffic.figures_world import World
 
 OLD = ("a", "b", "c", "d")

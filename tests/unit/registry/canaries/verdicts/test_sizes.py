@@ -12,7 +12,7 @@ from registry.catalog.commands import (
     VersionCounts,
     VersionTries,
 )
-from registry.wire.traffic import GROUPS
+from registry.selection.results import GROUPS
 from tests.support.stories import Story
 
 

@@ -19,9 +19,8 @@ from registry.client.watching.listing import Routing
 from registry.client.watching.view import Freshness, View
 from registry.protocols.native.endpoints.report import MAX_BODY_BYTES
 from registry.protocols.native.messages import report_rules
-from registry.selection.results import key_hash_of
+from registry.selection.results import GROUPS, key_hash_of
 from registry.selection.routes import points_of
-from registry.wire.traffic import GROUPS
 from tests.unit.registry.client.instances import instances, view_of
 
 TWO_VERSIONS = (*instances(2, version="v1"), instances(3, version="v2")[2])
@@ -59,6 +58,7 @@ class Client:
         sums = Counter()
         for one in self.reports:
             sums.update(ok=one.ok, error=one.error, timeout=one.timeout)
+            sums.update(ignored=one.ignored)
             for tries in one.first_tries:
                 sums.update(first=tries.calls, failed=tries.errors)
                 sums.update(given_up=tries.given_up, client=tries.client_errors)
@@ -70,11 +70,11 @@ class Client:
     [
         (None, 404, {"ok": 1, "first": 1, "client": 1}),
         (None, 429, {"first": 1, "client": 1}),
-        (None, 501, {}),
+        (None, 501, {"ignored": 1}),
         (None, 503, {"error": 1, "first": 1, "failed": 1}),
         (OWN, 404, {"error": 1, "first": 1, "failed": 1}),
         (OWN, 500, {"ok": 1, "first": 1, "client": 1}),
-        (OWN, 503, {}),
+        (OWN, 503, {"ignored": 1}),
     ],
 )
 async def test_the_policy_says_what_a_status_means(policy, status, sums):

@@ -71,3 +71,15 @@ def test_unknown_service_and_invalid_pick_do_not_count() -> None:
     # The right to report was checked for the pick, not for the service beside it.
     invalid = Report(pick="x", service="web", outcome="error")
     assert traffic(World(), unknown, invalid) == []
+
+
+def test_ignored_answers_keep_a_few_errors_from_looking_like_an_outage() -> None:
+    report = Report(service="web", instance="id-80", error=2, ignored=98)
+    assert traffic(World(), report) == [("web", 100, 2, (), 2)]
+
+
+def test_the_outcome_rejected_is_no_error_under_any_policy() -> None:
+    world = World()
+    world.set_policy(BreakerSettings(error_statuses=("4xx",)))
+    report = Report(service="web", instance="id-80", outcome="rejected", status=429)
+    assert traffic(world, report) == [("web", 1, 0, (), 0)]
