@@ -231,7 +231,8 @@ BOUNDS = {
     "crashes that": f"{crashes.MAX_CRASHES} each for {crashes.MAX_SERVICES} services",
     "services whose versions": (
         f"{comparisons.MAX_SERVICES:,}, or {comparisons.MAX_WITH_RELEASES:,}"
-        f" with canaries; {comparisons.MAX_VERSIONS} versions each"
+        f" with canaries; {comparisons.MAX_VERSIONS} versions each;"
+        f" {comparisons.MAX_EXTRA_BYTES // 10**6} MB for keys"
     ),
     "policies": f"{limits.MAX_POLICIES:,}",
     "one policy": (

@@ -56,7 +56,7 @@ class _Crash(NamedTuple):
 
 
 class VersionCrashes:
-    """The last crashes of the services that have several versions."""
+    """The last crashes, also before a release: they tell which version was looping."""
 
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
@@ -80,7 +80,7 @@ class VersionCrashes:
         for name, failed in by_service.items():
             if name not in self._sizes:
                 self._sizes[name] = Counter(self._versions(name, failed).values())
-            if 1 < len(sizes := self._sizes[name]) <= MAX_VERSIONS:
+            if len(sizes := self._sizes[name]) <= MAX_VERSIONS:
                 new = [_Crash(one, sizes) for one in failed]
                 self._crashes[name] = (self._crashes.pop(name, []) + new)[-MAX_CRASHES:]
             if len(self._crashes) > MAX_SERVICES:

@@ -92,6 +92,10 @@ STORIES = {
         "s:99 restart:o0 s:99 restart:o1 s:99 " + again("s:14 restart:a", 3),
         WAITS,
     ),
+    "an old one looped before the release, and is gone": (
+        f"abort leave {again('s:14 restart:o0')} s:14 crash:o0 s:30 up begin",
+        "good",
+    ),
     "only an old one": (again("s:14 restart:o0"), "good"),
     "all fail together": (again("s:14 restart:a:o0:o1", 9), WAITS),
     "between two crashes": ("s:60 restart:a s:70", WAITS),
