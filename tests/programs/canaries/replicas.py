@@ -20,6 +20,8 @@ from registry.catalog.machine import Listener
 from registry.client.watching.listing import Listing, RoutingAnswer
 from registry.discovery.reads import Discovery
 from registry.discovery.watch import Watch
+from registry.leases.apply_times import ApplyTimes
+from registry.leases.record_expiry import EACH_S, RecordExpiry
 from registry.node.routing import Routing
 from registry.protocols.native.messages import report_rules
 from registry.protocols.native.stream.catch_up import Feed
@@ -89,12 +91,22 @@ class Replicas(Listener):
 
     async def start(self, spawn: Callable[[Coroutine], object]) -> None:
         """Start the background tasks, each replica's at another time."""
+        spawn(self._end_old_records())
         await asyncio.sleep(3_600)  # The old instances have run for long.
         spawn(self.each[0].outliers.run())
         for replica in self.each:
             spawn(replica.run())
             spawn(replica.counter.run())
             await asyncio.sleep(10 * self._context.random())
+
+    async def _end_old_records(self) -> None:
+        """Without this duty, any three crashes would count as a loop for ever."""
+        times = ApplyTimes()
+        expiry = RecordExpiry(self._context, times, self._clock.now_s)
+        while True:
+            times.note(self._context.catalog.index, self._clock.now_s())
+            await expiry.end_old()
+            await asyncio.sleep(EACH_S)
 
     async def register(self, process: Process) -> None:
         fields = {"version": process.version, "at_ms": self._clock.wall_ms()}
