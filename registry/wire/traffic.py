@@ -52,7 +52,7 @@ class VersionVerdict(StrEnum):
     ALONE = auto()
     # An older version with enough calls, which is neither proved good nor worse.
     BASELINE = auto()
-    # A canary whose calls are good, but whose instances crash, or are out of service.
+    # A canary that is not proved worse, but whose instances crash or are unavailable.
     UNSTABLE = auto()
 
 

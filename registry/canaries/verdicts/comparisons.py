@@ -308,7 +308,8 @@ class Comparisons(Listener):
             return judged
         verdict = VersionVerdict.WORSE if is_worse else VersionVerdict.UNSTABLE
         own = judged.get(canary, Judgement(verdict, reason, Totals()))
-        if is_worse or (reason and own.verdict is VersionVerdict.GOOD):
+        may_pass = own.verdict in (VersionVerdict.GOOD, VersionVerdict.TOO_FEW_CALLS)
+        if is_worse or (reason and may_pass):
             own = own._replace(verdict=verdict, reason=reason)
         return judged | {canary: own._replace(compared=(*own.compared, "crashes"))}
 

@@ -8,7 +8,8 @@ A crash is whatever ``catalog.outages.setbacks`` counts as the failure of an ins
    units. A likelihood ratio says how badly that explains the events.
 3. The worst old instance never excuses the canary. A proof leaves that instance out
    only if it is clearly in a crash loop.
-4. Without proof, a canary is not good until its next crash is overdue.
+4. Without proof, a canary is not good until its next crash is overdue, unless the
+   others have crashed about as often in this release.
 
 Like the calls, the crashes are not in a snapshot. But the catalog's own record of a
 crash loop is, and keeps the canary from being good on every replica.
@@ -100,12 +101,12 @@ class VersionCrashes:
             old = {v for v in sizes if not split or split.pcts.get(v) != 0} - {canary}
             counted = [c for c in crashes if c.failure.failed_ms >= since_ms]
             each = [_compare(counted, canary, old, last.at_ms, p) for p in PERIODS_MS]
-            wait_ms = 0
+            wait_ms = _overdue_ms(own) if each[-1] else 0
             for ratio, events, reason in filter(None, reversed(each)):
                 if events >= CRASHES and ratio >= log(PROOF):
                     return True, reason
-                is_suspect = events > 1 and ratio >= log(SUSPICION)
-                wait_ms = max(wait_ms, SUSPECT_WAIT_MS * is_suspect, _overdue_ms(own))
+                if events > 1 and ratio >= log(SUSPICION):
+                    wait_ms = SUSPECT_WAIT_MS
             if wait_ms and (left_s := (last.at_ms + wait_ms - now_ms) // 1_000) > 0:
                 return False, f"{last.address} crashed; watching it for {left_s} s more"
         if looping := self._catalog.setbacks.crashing_addresses(ServiceName(name)):

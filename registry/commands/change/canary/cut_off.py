@@ -1,4 +1,4 @@
-"""Tells whether a canary is to blame when breakers or health checks cut it off. Pure.
+"""Tells whether a canary is to blame when breakers, checks or crashes cut it off. Pure.
 
 The other versions then take its calls. If the cause is a shared dependency or a bad
 request, they fail, too. Waiting costs little, as the canary gets only trial calls.
@@ -6,12 +6,13 @@ request, they fail, too. Waiting costs little, as the canary gets only trial cal
 
 from math import inf, sqrt
 
-from registry.wire.traffic import ServiceTraffic, VersionTraffic
+from registry.wire.traffic import ServiceTraffic, VersionTraffic, VersionVerdict
 
 # Breakers act within a second, but the failures of the others are counted later. By
 # default, the first trial calls have also begun this long after the last good look.
 GRACE_S = 8.0
 # Each instance has its own checks, so they notice a shared fault at different times.
+# A crashed instance has as long to restart.
 CHECKS_GRACE_S = 30.0
 # A version with this error ratio is in trouble, even if the ratio has not risen.
 TROUBLE_RATIO = 0.10
@@ -56,4 +57,6 @@ def cut_off_by(traffic: ServiceTraffic, own: VersionTraffic) -> str:
         return ""
     if own.cut_off and any(one.listed for one in traffic.versions):
         return "breakers"
-    return "health checks" if own.unhealthy else ""
+    if own.unhealthy:
+        return "health checks"
+    return "crashes" if own.verdict == VersionVerdict.UNSTABLE else ""

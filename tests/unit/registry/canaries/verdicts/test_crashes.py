@@ -60,8 +60,8 @@ class Release(Story):
         for one in each:
             self._up(one, version="v1" if one in self.old else "v2")
 
-    def _calls(self):
-        each = (VersionCounts("v1", 1_000), VersionCounts("v2", 1_000))
+    def _calls(self, count=1_000):
+        each = (VersionCounts("v1", 1_000), VersionCounts("v2", int(count)))
         step_ms = self.catalog.policies.release("web").step_ms
         counts = ServiceCounts("web", 2_000, step_ms, each)
         self.apply(NoteVersions(versions=(counts,), instances=(), at_ms=self.now_ms))
@@ -96,6 +96,7 @@ STORIES = {
         f"abort leave {again('s:14 restart:o0')} s:14 crash:o0 s:30 up begin",
         "good",
     ),
+    "one crash each": ("s:99 restart:o0 s:99 restart:o1 s:99 restart:a", "good"),
     "only an old one": (again("s:14 restart:o0"), "good"),
     "all fail together": (again("s:14 restart:a:o0:o1", 9), WAITS),
     "between two crashes": ("s:60 restart:a s:70", WAITS),
@@ -132,6 +133,10 @@ def test_verdict_follows_a_crash_without_new_calls():
     steps = ("calls", "s:1 restart:a", "s:30")
 
     assert [release.tell(one).judged() for one in steps] == ["good", WAITS, "good"]
+
+
+def test_a_crash_shows_before_there_are_enough_calls():
+    assert Release().tell("calls:5 s:1 crash").judged() == WAITS
 
 
 def test_host_with_many_instances_is_one_event():

@@ -296,6 +296,12 @@ def test_the_time_out_and_its_advice_follow_the_verdict(verdict, timeout_s, advi
     assert (advice in decision.reason, took_s) == (True, timeout_s)
 
 
+def test_the_only_instance_has_some_time_to_restart_after_a_crash():
+    gone = old_has(1_000, 10, listed=0, instances=0, verdict="unstable")
+    decision, took_s = running().waits(gone)
+    assert (decision.what, took_s) == (Action.ROLL_BACK, 30)
+
+
 def unhealthy(*names):
     traffic = old_has(1_000, 10, age_s=70)
     for one in map(traffic.of, names):
