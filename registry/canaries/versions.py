@@ -33,6 +33,7 @@ from registry.wire.traffic import (
 # The versions in an answer.
 MAX_SHOWN = 100
 NO_CALLS = "no call has been reported for it"
+NOT_COMPARED = "none of its calls has been compared yet"
 
 
 class Versions:
@@ -121,12 +122,13 @@ class Versions:
         ):
             own = rounds.get(version, [])
             is_alone = bool(own) and len(rounds) == 1 and not is_released
+            lack = NOT_COMPARED if own else NO_CALLS
             one = judged.get(version) or (
                 Judgement(
                     VersionVerdict.ALONE, ALONE_REASON, _total(own), now_ms - WINDOW_MS
                 )
                 if is_alone
-                else Judgement(VersionVerdict.TOO_FEW_CALLS, NO_CALLS, _total([]))
+                else Judgement(VersionVerdict.TOO_FEW_CALLS, lack, _total([]))
             )
             if doubt and version == canary and one.verdict is VersionVerdict.GOOD:
                 one = one._replace(verdict=VersionVerdict.UNSTABLE, reason=doubt)

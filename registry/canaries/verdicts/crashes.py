@@ -110,6 +110,10 @@ class VersionCrashes:
             if wait_ms and (left_s := (last.at_ms + wait_ms - now_ms) // 1_000) > 0:
                 return False, f"{last.address} crashed; watching it for {left_s} s more"
         if looping := self._catalog.setbacks.crashing_addresses(ServiceName(name)):
+            # An instance that was gone before this attempt is no part of it.
+            last_ms = {one.address: one.failed_ms for one, _ in crashes}
+            if earlier := {at for at in looping if last_ms.get(at, inf) < since_ms}:
+                looping -= earlier.difference(self._versions(name, []))
             known = self._versions(name, [one for one, _ in crashes])
             if blamed := [at for at in looping if known.get(at, canary) == canary]:
                 return False, f"{min(blamed)} keeps crashing"

@@ -29,6 +29,7 @@ from registry.canaries.verdicts.evidence import (
 )
 from registry.canaries.verdicts.measures import (
     FAILED,
+    GIVEN_UP,
     OF_RESULTS,
     Measure,
     Period,
@@ -100,7 +101,7 @@ def judge(
         verdict = VersionVerdict.WORSE
     else:
         verdict, reason = _without_proof(results, speed, step_ms, now_ms)
-    compared, missing = _scope(total, speed)
+    compared, missing = _scope(total, speed, seen)
     if verdict is VersionVerdict.GOOD:
         if any(_excused(one, step_ms)[0] < 1 for one in results):
             missing += ("one or two keys with many bad calls were not judged",)
@@ -109,7 +110,7 @@ def judge(
 
 
 def _scope(
-    total: Totals, speed: list[Series]
+    total: Totals, speed: list[Series], seen: set[Measure]
 ) -> tuple[tuple[str, ...], tuple[str, ...]]:
     """Return what was compared, and a sentence on each thing that could not be."""
     compared, missing = ["failures"], []
@@ -117,6 +118,8 @@ def _scope(
         answered = max(1, total.calls - total.errors - total.given_up)
         if total.without_status < answered:
             compared += ["given-up calls", "4xx answers"]
+        elif GIVEN_UP in seen:  # Otherwise the callers may be unable to report them.
+            compared.append("given-up calls")
         if part := total.without_status / answered:
             some = f" for {_pct(part)} of the calls" if part < 1 else ""
             cause = "as the reports have no status"

@@ -3,10 +3,15 @@
 from collections import Counter
 from collections.abc import Iterator
 
+from msgspec.structs import replace
+
+from registry.catalog.causes.cause_kinds import status_if_listed
 from registry.catalog.policies.policy import Policy, Route, Share, Subset
 from registry.catalog.policies.policy_history import default_route
 from registry.catalog.policies.policy_texts import calls_text, routes_of, subset_text
 from registry.catalog.policies.subsets import is_in
+from registry.catalog.records import view_of
+from registry.model import Instance
 from registry.names.remote_names import datacenter_of
 from registry.parsing.spelling import Names
 from registry.replication.context import ReplicaContext
@@ -31,7 +36,12 @@ class Previewer:
         self._catalog, self._lane = context.catalog, context.pacer.lane("previews")
         self._name, self._policy, self._strategy = name, policy, strategy
         self._present = self._catalog.policies.in_force(name)
-        self._view = view = self._catalog.service(name)
+        self._ends_release = default_route(policy) != default_route(self._present)
+        self._present_view = view = self._catalog.service(name)
+        if view and self._ends_release and name in self._catalog.unlistings.entries:
+            crowds = {key: _relisted(crowd) for key, crowd in view.crowds.items()}
+            view = view_of(view.name, view.index, _relisted(view.instances), crowds)
+        self._view = view
         instances = view.every() if view else ()
         self._known = sorted({one.registration.version for one in instances} - {""})
         self._listed = Counter(
@@ -42,15 +52,14 @@ class Previewer:
         """With the position of a former policy, this previews the undo to it."""
         routes: list[RoutePreview] = []
         warnings: list[str] = []
-        if default_route(self._policy) != default_route(self._present):
+        if self._ends_release:
             policies = self._catalog.policies
             kept = {c.position: c for c in policies.changes(self._name)[:-1]}
             restored = kept[position].release if position in kept else None
             warnings += wording.ending(policies.release(self._name), restored)
         unused, present = set(self._listed), routes_of(self._present)
-        new, old = (
-            Callee(self._name, self._view, p) for p in (self._policy, self._present)
-        )
+        new = Callee(self._name, self._view, self._policy)
+        old = Callee(self._name, self._present_view, self._present)
         for conditions, route in routes_of(self._policy).items():
             found = await paced_taker(self._catalog, new, conditions, self._lane)
             failover = found.name if found and found.name != self._name else None
@@ -123,6 +132,10 @@ class Previewer:
                 yield f"The failover service {other} is empty: {there} has no link."
             else:
                 yield f"No instance of the failover service {other} is registered."
+
+
+def _relisted(instances: tuple[Instance, ...]) -> tuple[Instance, ...]:
+    return tuple(replace(one, status=status_if_listed(one)) for one in instances)
 
 
 def _shares_in(route: Route) -> tuple[Share, ...]:

@@ -216,7 +216,8 @@ def _change(
         needed = instances_needed(now.version, now.pct, before, traffic)
         texts = [*words.overload(needed, now.pct, traffic.of(now.version)), *missing]
         note(*(f"registry: {text}" for text in texts))
-    note(*(f"registry: {text}" for text in words.warnings(traffic)))
+    texts = [*words.relisted(before, traffic), *words.warnings(traffic)]
+    note(*(f"registry: {text}" for text in texts))
 
 
 def _written(

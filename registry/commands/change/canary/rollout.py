@@ -12,6 +12,7 @@
    get calls like any other, and those of an unlisted version would never be listed.
 """
 
+import shlex
 from dataclasses import dataclass
 from enum import Enum, auto
 from math import ceil
@@ -219,10 +220,11 @@ class Rollout:
             return self.give_up(reason, now_s)
         if self._has_come_up and self._cut_off.is_to_blame(traffic, own, now_s):
             reason = f"{_lack(traffic, own)}, while the others do fine"
-            return self.give_up(reason, now_s)
+            return self.give_up(f"{reason}; {_advice(traffic, own)}", now_s)
         is_missing = not (own.listed or cut_off_by(traffic, own))
         if is_missing and (self._has_come_up or own.instances == own.remote):
-            return self.give_up("none of its instances is listed any more", now_s)
+            reason = "none of its instances is listed any more, perhaps after a crash"
+            return self.give_up(f"{reason}; {_advice(traffic, own)}", now_s)
         if self.pct < schedule.steps[0]:
             return self._advance(traffic, now_s)
         assert traffic.canary is not None
@@ -293,6 +295,8 @@ def _lack(traffic: ServiceTraffic, own: VersionTraffic) -> str:
         return "no other version has a healthy instance"
     if not any(one.traffic for one in traffic.versions):
         return "no caller has reported a call in the last minute"
+    if own.verdict == VersionVerdict.TOO_FEW_CALLS:  # Many calls can leave doubt, too.
+        return f"undecided ({own.reason})"
     if own.verdict != VersionVerdict.GOOD:
         return f"{own.verdict.replace('_', ' ')} ({own.reason})"
     return "" if own.traffic else "it has had no call in the last minute"
@@ -300,7 +304,7 @@ def _lack(traffic: ServiceTraffic, own: VersionTraffic) -> str:
 
 def _advice(traffic: ServiceTraffic, own: VersionTraffic) -> str:
     if not own.listed or own.verdict == VersionVerdict.UNSTABLE:
-        return "`registry why` shows the cause"
+        return f"`registry why {shlex.quote(traffic.service_name)}` shows the cause"
     if not any(one.traffic for one in traffic.versions):
         return "callers must use the Python library, or send POST /report"
     if own.verdict == VersionVerdict.FAILING or own.errors * 2 >= own.calls > 0:

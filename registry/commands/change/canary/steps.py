@@ -65,7 +65,7 @@ class Steps:
         self._topic: object = None
         self._said_s = 0.0
         self._need: object = None
-        self._warned: set[str] = set()
+        self._warned = {words.USE_UNLIST} if service.unlists else set()
 
     def run(self) -> int:
         """Return the exit code, once the release has ended."""
@@ -82,6 +82,8 @@ class Steps:
 
     def _decide(self, traffic: ServiceTraffic | None) -> Decision:
         if traffic is not None:
+            for text in words.relisted(self._seen, traffic):
+                self._say(f"registry: {text}", err=True)
             self._seen = traffic
         if self._stop_reason:
             self._rollout.give_up(self._stop_reason, self._now_s())
@@ -161,7 +163,8 @@ class Steps:
         step = (
             f"step {number} of {len(steps)}, {pct:g} %" if number else "before step 1"
         )
-        text = f"{step}: {words.figures(own)}; {state}"
+        # Until the release has begun, the figures are those of an earlier attempt.
+        text = f"{step}: {words.figures(own)}; {state}" if pct else f"{step}: {state}"
         # The numbers in a state change with each look.
         self._progress((pct, "".join(filter(str.isalpha, state))), text)
         self._warn()
@@ -211,7 +214,8 @@ class Steps:
         elif end is End.NOT_BEGUN:
             text = f"{subject} was not released, and nothing was changed: {reason}"
         elif end is End.TAKEN_OVER:
-            text = f"{subject} is no longer watched, and stays as it is: {reason}"
+            shares = words.shares_line(self._seen)
+            text = f"{subject} is no longer watched: {reason}; {shares}"
         else:
             assert self._error is not None
             kind = Unavailable if is_temporary(self._error) else CommandFailed

@@ -16,6 +16,7 @@ INSTANCE_COLUMNS = ("address", "version", "calls", "errors", "p95")
 PROTOCOLS = {"consul": "Consul", "eureka": "Eureka", "dns": "DNS"}
 MAX_NAMED = 5
 CANNOT_UNLIST = "--unlist needs replicas of 0.5.0, and `registry upgrade finalize`"
+USE_UNLIST = "a rollback protects them only with --unlist"
 NO_REPORTS = (
     "no caller has reported a call in the last minute; a verdict needs callers that use"
     " the Python library, or send POST /report"
@@ -186,6 +187,14 @@ def _unlisted(traffic: ServiceTraffic) -> Iterator[str]:
             yield text
 
 
+def relisted(before: ServiceTraffic, after: ServiceTraffic) -> Iterator[str]:
+    """Warn if the instances that a rollback had unlisted are back."""
+    for version, count in before.unlisted.items():
+        if count and version not in after.unlisted:
+            some = f"{count} earlier instance{'s' * (count != 1)}"
+            yield f"{version} is listed again, with {some}; stop any broken one"
+
+
 def unsteered_calls(traffic: ServiceTraffic) -> Iterator[str]:
     """Name the calls that the split does not decide, and what is unlisted."""
     yield from _unlisted(traffic)
@@ -220,7 +229,7 @@ def _ignoring_callers(traffic: ServiceTraffic) -> Iterator[str]:
     yield f"these callers ignore policies, and {effect}: {which}"
     if (canary := traffic.canary) and traffic.can_unlist and failed_unlisting(traffic):
         if canary.phase == ReleasePhase.RUNNING:
-            yield "a rollback protects them only with --unlist"
+            yield USE_UNLIST
         elif canary.phase == ReleasePhase.ROLLED_BACK:
             yield f"to protect them: {_unlist_line(traffic, canary.version)}"
 

@@ -379,7 +379,8 @@ def test_a_share_that_a_person_has_set_stays(shop, capsys):
     body = {"version": "v2", "pct": 40}
     assert shop.steps(lambda: shop.put("/services/shop/canary", body)) == 1
     assert shop.release == ("running", 40)
-    assert "somebody has set its share to 40 %" in capsys.readouterr().err
+    said = capsys.readouterr().err
+    assert "somebody has set its share to 40 %; calls go to v1 (60 %)" in said
 
 
 def test_without_calls_it_rolls_back_and_says_why_in_json(shop):
@@ -615,3 +616,62 @@ def test_a_later_command_knows_how_many_old_instances_there_were(shop, is_kept):
     shop.add(4, "v1")
     shop.run("shop v2 50")
     assert ("needs 2 instances" in shop.run("shop --promote").stderr) == is_kept
+
+
+@pytest.mark.parametrize("keeps", [False, True])
+def test_a_preview_knows_whether_the_unlisting_ends(shop, keeps):
+    shop.add(4, "v2")
+    shop.run("shop v2 --abort --unlist")
+    body = ask(shop.url, POLICY).json if keeps else {}
+    preview = ask(shop.url, f"{POLICY}/preview", method="POST", body=body)
+    pcts = [one["share_pct"] for one in preview["routes"][0]["versions"]]
+    assert pcts == ([100] if keeps else [50, 50])
+
+
+def test_a_new_release_says_that_unlisted_instances_are_back(shop, capsys):
+    warning = "v2 is listed again, with 1 earlier instance;"
+    shop.run("shop v2 --abort --unlist")
+    assert warning in shop.run("shop v2 5").stderr
+    shop.run("shop v2 --abort --unlist")
+    shop.steps(shop.called)
+    assert capsys.readouterr().err.count(warning) == 1
+
+
+def test_a_new_attempt_shows_no_figures_of_the_last(shop, capsys):
+    shop.run("shop v2 5")
+    shop.called(errors=50)
+    shop.run("shop --abort")
+    shop.lose("v2")
+    shop.steps(lambda: None, schedule=replace(SCHEDULE, wait_s=0.1))
+    assert "before step 1: waiting for 1 instance" in capsys.readouterr().out
+
+
+def test_a_version_with_calls_is_not_said_to_have_none_after_a_release(shop):
+    shop.run("shop v2 5")
+    shop.called()
+    shop.put(POLICY, {})
+    assert "v1: none of its calls has been compared yet" in shop.run("shop").stderr
+
+
+def test_steps_do_not_blame_a_doubt_on_too_few_calls(shop, capsys):
+    shop.run("shop v2 5")
+    shop.called(errors=5)
+    shop.steps(lambda: None)
+    assert "within 1s: undecided (2.5 % of 200 calls" in capsys.readouterr().err
+
+
+def test_steps_say_where_to_look_for_lost_instances(shop, capsys):
+    shop.steps(lambda: shop.lose("v2"))
+    assert "a crash; `registry why shop` shows" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize("unlists", [False, True])
+def test_steps_suggest_unlist_only_if_it_is_missing(shop, capsys, unlists):
+    class WithDnsCaller(Service):
+        def share(self, version, pct):
+            traffic = super().share(version, pct)
+            traffic.callers_without_policies_count = 1
+            return traffic
+
+    shop.steps(shop.called, WithDnsCaller([shop.url], "shop", unlists=unlists))
+    assert ("only with --unlist" in capsys.readouterr().err) != unlists

@@ -109,6 +109,7 @@ STORIES = {
     "registers again": (again("s:14 beat up"), "good"),
     "slow starts": (again("starting:k{n} s:9 fail:k{n} s:5 pass:k{n}"), "good"),
     "fixed": (f"{LOOP} abort after:minutes begin", "good"),
+    "fixed at a new address": (f"{LOOP} abort s:14 crash s:60 up:n1 begin", "good"),
     "still crashing": (f"{LOOP} abort s:60 begin", WAITS),
     "dismissed": (f"{LOOP} abort s:60 dismiss begin", "good"),
     "replica restarts": (f"{LOOP} restore listen", WAITS),

@@ -197,6 +197,7 @@ async def test_calls_without_an_answer_need_no_status(has_status):
     first = [tries(has_status=has_status), tries(2, 1, given_up=1, has_status=False)]
     found = await shop.calls(old=first, new=first)
 
+    assert "given-up calls" in found.compared
     assert ("4xx answers" in found.compared) == has_status
     assert bool(found.not_compared) != has_status
 

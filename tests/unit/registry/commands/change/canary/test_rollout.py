@@ -288,7 +288,7 @@ def test_the_first_instances_get_the_least_share_until_they_are_enough():
 
 @pytest.mark.parametrize(
     ("verdict", "timeout_s", "advice"),
-    [("unstable", 300, "`registry why`"), ("alone", 120, "keep the old version")],
+    [("unstable", 300, "`registry why shop`"), ("alone", 120, "keep the old version")],
 )
 def test_the_time_out_and_its_advice_follow_the_verdict(verdict, timeout_s, advice):
     traffic = seen(5, verdict=verdict)
