@@ -6,9 +6,17 @@ from tests.programs.canaries.kinds import scenario_of
 from tests.programs.canaries.release import Ending, release
 from tests.programs.canaries.results import ending_of, violations
 
+# As many kinds as fit into the gate, at the cheapest rate.
+EQUAL = "poison bursts user-in-100 user-fails host-hangs cold dependency reporters"
+BAD = (
+    "fails crashes hangs 404 429 slow-functions slow-tail excused excused-slow late"
+    " some-users fails-released mixed-bad untimed"
+)
 
-@pytest.mark.parametrize("name", ["plain", "fails"])
-def test_a_release_of_each_kind_ends_as_it_should(name):
+
+@pytest.mark.parametrize("kind", [*EQUAL.split(), *BAD.split()])
+def test_a_release_ends_as_it_should(kind):
+    name = f"{kind}@10"
     assert violations(name, {0: ending_of(name, 0)}) == []
 
 
