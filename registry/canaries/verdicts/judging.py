@@ -53,6 +53,8 @@ GOOD_MARGIN, MAX_GOOD_MARGIN = 0.04, 0.10
 EXCUSED_KEYS = 2
 # Any process pauses now and then. Slow calls must add up to more than this time.
 PAUSE_MS = 3_000
+# A version that warms up is slow, so callers may give up this share of its calls.
+COLD_MARGIN = 0.25
 # With this share of failed calls a version is never good.
 FAILING_SHARE = 0.5
 # The failed calls of an instance that is killed fall into so many calendar minutes.
@@ -139,11 +141,14 @@ def _proof(series: Series, now_ms: int, e_value: float = PROOF) -> str:
     if not any(reaches(found, e_value, measure.margin) for _, found in sums):
         return ""
     keys: Groups = {}
+    least_margin = measure.margin
     for count, (period, found) in enumerate(sums, 1):
+        if measure is GIVEN_UP and series.version in period.cold:
+            least_margin = COLD_MARGIN
         add_groups(keys, period.by_key.get(series.version, {}), measure)
         if keys and STRIDE < count < len(sums) and count % STRIDE:
             continue
-        left_out, margin = outliers(keys, GROUPS), measure.margin
+        left_out, margin = outliers(keys, GROUPS), least_margin
         span_ms = max(1_000, now_ms - period.since_ms)
         if e_value == PROOF:
             left_out = left_out or worst(keys, 1)

@@ -219,3 +219,10 @@ async def test_few_latencies_with_a_slow_tail_are_not_good_yet():
     assert (found.verdict, "longer than" in found.reason) == ("too_few_calls", True)
 
     assert (await shop.calls(20, new=[tries()] * 3)).verdict == "good"
+
+
+async def test_a_few_given_up_calls_are_proof_only_after_the_warm_up():
+    shop = await released()
+
+    assert (await shop.calls(30, new=[tries(given_up=10)])).verdict == "too_few_calls"
+    assert (await shop.calls(30, new=[tries(given_up=10)])).verdict == "worse"
