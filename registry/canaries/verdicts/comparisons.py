@@ -19,8 +19,8 @@ from registry.canaries.verdicts.judging import (
 from registry.canaries.verdicts.measures import (
     Period,
     Totals,
-    add_instances,
     add_keys,
+    add_round,
     others_in,
     with_stratum,
 )
@@ -48,6 +48,8 @@ STRATUM_CALLS = 100
 # A version also warms up while new instances get this share of its calls. That holds
 # for some seconds more, as a small round may have no call to them.
 COLD_SHARE, COLD_FOR_MS = 0.04, 5_000
+# Caches fill by calls, so each instance also gets so many calls to warm up.
+WARM_UP_CALLS = 75
 # Without a running release, each version but the oldest is new for this time.
 NEW_FOR_MS = 3_600_000
 # A version that has had no call for this time is neither good nor a problem.
@@ -85,6 +87,8 @@ class Comparison:
         self._warm_ms: dict[str, int] = {}
         self.last_ms: dict[str, int] = {}
         self._periods: list[Period] = []
+        # For each version that warms up: its calls, and their groups of instances.
+        self._warming: dict[str, tuple[int, set[int]]] = {}
         self._has_keys = False
         # The calls of the stratum that is open, and its period.
         self._open: dict[str, TryCounts] = {}
@@ -103,7 +107,7 @@ class Comparison:
             period.counts.setdefault(tries.version, Totals()).add(own)
             add_kinds(self._open.setdefault(tries.version, TryCounts()), own)
             if tries.by_instance:
-                add_instances(period, tries)
+                add_round(period, tries, at_ms)
             self._has_keys |= bool(tries.by_key)
         for tries, own in versions if self._has_keys else ():
             add_keys(period, tries, own, others_in(self._periods[-2:], tries.version))
@@ -113,7 +117,8 @@ class Comparison:
 
     def extra_bytes(self) -> int:
         """Estimate its memory beyond COMPARISON_BYTES, by the last whole period."""
-        tables = (t for p in self._periods[-2:-1] for t in (p.by_key, p.by_instance))
+        last = self._periods[-2:-1]
+        tables = (t for p in last for t in (p.by_key, p.by_instance, p.by_time))
         rows = sum([len(groups) for table in tables for groups in table.values()])
         period_bytes = VERSION_BYTES * len(self.last_ms) + ROW_BYTES * rows
         return max(0, period_bytes * len(self._periods) - COMPARISON_BYTES)
@@ -122,12 +127,23 @@ class Comparison:
         version = tries.version
         if version not in self.last_ms and len(self.last_ms) >= MAX_VERSIONS:
             return False
-        warm_ms = self._warm_ms.setdefault(version, at_ms + WARM_UP_MS)
-        if tries.cold > COLD_SHARE * tries.total.calls:
-            self._warm_ms[version] = max(warm_ms, at_ms + COLD_FOR_MS)
+        self._warm_up(tries, at_ms)
         # The clocks of the replicas differ.
         self.last_ms[version] = max(at_ms, self.last_ms.get(version, at_ms))
         return True
+
+    def _warm_up(self, tries: VersionTries, at_ms: int) -> None:
+        version = tries.version
+        is_cold = tries.cold > COLD_SHARE * tries.total.calls
+        if is_cold or version not in self._warm_ms:
+            self._warming.setdefault(version, (0, set()))
+        warm_ms = self._warm_ms.setdefault(version, at_ms + WARM_UP_MS)
+        if version in self._warming:
+            calls, groups = self._warming.pop(version)
+            groups.update(tries.by_instance)
+            if is_cold or calls < WARM_UP_CALLS * len(groups):
+                self._warming[version] = calls + tries.total.calls, groups
+                self._warm_ms[version] = max(warm_ms, at_ms + COLD_FOR_MS)
 
     def _period(self, at_ms: int, item: ServiceCounts) -> Period:
         cold = frozenset(v for v, ms in self._warm_ms.items() if ms > at_ms)
@@ -152,6 +168,7 @@ class Comparison:
         for version, at_ms in list(self.last_ms.items()):
             if at_ms // MINUTE_MS < minute:
                 del self.last_ms[version], self._warm_ms[version]
+                self._warming.pop(version, None)
 
     def judge(
         self, version: str, now_ms: int, *, step_ms: int | None, is_new: bool

@@ -1,7 +1,8 @@
 """Tells whether a version does worse than the others of its service. Pure.
 
 1. It is worse if one measure proves that, since any period. A key keeps its version, so
-   the proof must hold without the keys that stand out, and without the worst key.
+   the proof must hold without the keys that stand out, and without the worst key. A
+   short burst proves nothing either, as its calls have one cause.
 2. It is good if no measure suggests that it is worse, and the calls of the present step
    rule out a large difference. Instances of the others that stand out do not count.
 3. An older version is judged only by its failures, and only by lasting ones. Versions
@@ -11,6 +12,7 @@
 from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from heapq import nlargest
+from math import sqrt
 from typing import NamedTuple
 
 from registry.canaries.verdicts.evidence import (
@@ -51,9 +53,12 @@ MIN_CALLS_GOOD = 100
 GOOD_MARGIN, MAX_GOOD_MARGIN = 0.04, 0.10
 # A good version may have so many keys that stand out.
 EXCUSED_KEYS = 2
-# Any process pauses now and then. Slow calls must add up to more than this time.
+# Any process pauses now and then. Slow calls, or a burst of failures, must add up to
+# more than this time. Beyond a minute it grows with the square root, as chance does.
 PAUSE_MS = 3_000
-# A version that warms up is slow, so callers may give up this share of its calls.
+# One burst falls into so many groups of ``Period.by_time``.
+BURST_SLOTS = 2
+# While a version warms up and is slow, this share of its calls may run out of time.
 COLD_MARGIN = 0.25
 # With this share of failed calls a version is never good.
 FAILING_SHARE = 0.5
@@ -97,6 +102,13 @@ def judge(
         results_of(version, m, periods) for m in OF_RESULTS if m is FAILED or m in seen
     ]
     speed = speed_of(version, periods) if is_new else []
+    starts_slowly = any(_proof(_cold(one), now_ms, SUSPICION) for one in speed)
+    results = [
+        one._replace(cold_margin=COLD_MARGIN)
+        if starts_slowly or one.measure is GIVEN_UP
+        else one
+        for one in results
+    ]
     proofs = (_proof(one, now_ms) for one in (*results, *map(_warm, speed)))
     reason = next(filter(None, proofs), "")
     if reason and (is_new or _proof(_without_crash(results[0]), now_ms)):
@@ -141,23 +153,42 @@ def _proof(series: Series, now_ms: int, e_value: float = PROOF) -> str:
     if not any(reaches(found, e_value, measure.margin) for _, found in sums):
         return ""
     keys: Groups = {}
-    least_margin = measure.margin
+    slots: Groups = {}
+    margin = measure.margin
     for count, (period, found) in enumerate(sums, 1):
-        if measure is GIVEN_UP and series.version in period.cold:
-            least_margin = COLD_MARGIN
+        if series.version in period.cold:
+            margin = max(margin, series.cold_margin)
         add_groups(keys, period.by_key.get(series.version, {}), measure)
-        if keys and STRIDE < count < len(sums) and count % STRIDE:
+        if not measure.percentile:
+            add_groups(slots, period.by_time.get(series.version, {}), measure)
+        is_skipped = (keys or slots) and STRIDE < count < len(sums) and count % STRIDE
+        if is_skipped or not reaches(found, e_value, margin):
             continue
-        left_out, margin = outliers(keys, GROUPS), least_margin
-        span_ms = max(1_000, now_ms - period.since_ms)
-        if e_value == PROOF:
-            left_out = left_out or worst(keys, 1)
-            margin = max(margin, PAUSE_MS / span_ms if measure.percentile else 0)
-        if reaches(found.scaled(kept_parts(keys, left_out)), e_value, margin):
+        span_ms, is_proof = max(1_000, now_ms - period.since_ms), e_value == PROOF
+        rests = [_trimmed(found, keys, is_proof)]
+        pauses = _in_pauses(rests[0], span_ms)
+        if measure.percentile and is_proof and pauses < 1:
+            continue
+        # A breaker cuts off the good calls after a burst, so a proof needs more room.
+        if pauses < 1 + is_proof:
+            rests.append(_trimmed(found, slots, BURST_SLOTS * is_proof))
+        if all(reaches(rest, e_value, margin) for rest in rests):
             is_all = found.calls == sums[-1][1].calls
             when = "" if is_all else f"in the last {span_ms // 1_000:,} s, "
             text = when + _figures(series, found)
     return text
+
+
+def _trimmed(found: Evidence, groups: Groups, fewest: int) -> Evidence:
+    """Leave out the groups that stand out, and at least so many of the worst."""
+    left_out = {*outliers(groups, GROUPS), *worst(groups, fewest)}
+    return found.scaled(kept_parts(groups, list(left_out)))
+
+
+def _in_pauses(found: Evidence, span_ms: int) -> float:
+    """Return its surplus of bad calls; 1 is as much as pauses can explain."""
+    lost_ms = (found.share - found.other_share) * span_ms
+    return lost_ms / PAUSE_MS / sqrt(max(1, span_ms / 60_000))
 
 
 def _since_each(series: Series) -> Iterator[tuple[Period, Evidence]]:
@@ -285,6 +316,10 @@ def _only(series: Series, is_kept: Callable[[Period], bool]) -> Series:
 
 def _warm(series: Series) -> Series:
     return _only(series, lambda period: series.version not in period.cold)
+
+
+def _cold(series: Series) -> Series:
+    return _only(series, lambda period: series.version in period.cold)
 
 
 def _of_step(series: Series, step_ms: int | None) -> Series:

@@ -26,6 +26,11 @@ from registry.traffic.latencies import (
 SLOW_FACTOR, SLOW_MS = 2.0, 25.0
 # A period with so many timed calls of the others has a limit of its own.
 MIN_CALLS_LIMIT = 100
+# The others get faster as each step takes load from them. So the limit of the first
+# step still holds, up to this factor.
+RELIEF = 1.5
+# The calls of so much time form a group, so that short bursts of failures stand out.
+SLOT_MS = 4_000
 
 
 class Measure(NamedTuple):
@@ -47,7 +52,7 @@ GIVEN_UP = Measure(2, "failed or were given up", 0.01)
 REFUSED = Measure(3, "failed or got a 4xx answer", 0.01)
 SLOW = Measure(4, "took longer than {:,.0f} ms", 0.05, 0.9)
 # A slow instance among the others raises their 90th percentile, but not this one.
-MOSTLY_SLOW = Measure(5, SLOW.text, 0.35, 0.3)
+MOSTLY_SLOW = Measure(5, SLOW.text, 0.4, 0.3)
 OF_RESULTS, OF_SPEED = (FAILED, GIVEN_UP, REFUSED), (SLOW, MOSTLY_SLOW)
 
 # The calls of one group, and how many of them are bad by each measure.
@@ -85,6 +90,7 @@ class Period:
     strata: dict[tuple[str, Measure], Evidence] = field(default_factory=dict)
     by_key: Table = field(default_factory=dict)
     by_instance: Table = field(default_factory=dict)
+    by_time: Table = field(default_factory=dict)
 
 
 class Series(NamedTuple):
@@ -95,6 +101,8 @@ class Series(NamedTuple):
     each: list[tuple[Period, Evidence]]
     # From when a call was slow in the last period.
     limit_ms: float = 0.0
+    # The least difference that matters while the version warms up.
+    cold_margin: float = 0.0
 
 
 def total_of(each: Iterable[Totals]) -> Totals:
@@ -149,13 +157,17 @@ def speed_of(version: str, periods: Sequence[Period]) -> list[Series]:
     """
     pairs = [(period, others_in([period], version)) for period in periods]
     overall, found = total_of(others for _, others in pairs), []
+    first = total_of(one for p, one in pairs if p.step_ms == periods[0].step_ms)
     for measure in OF_SPEED:
+        first_ms = _limit_ms(first, measure)
         limit_ms = overall_ms = _limit_ms(overall, measure)
         each = []
         for period, others in pairs:
             if (own := period.counts.get(version)) is not None:
                 has_enough = _timed(others) >= MIN_CALLS_LIMIT
                 limit_ms = _limit_ms(others, measure) if has_enough else overall_ms
+                if period.step_ms > periods[0].step_ms:
+                    limit_ms = max(limit_ms, min(first_ms, RELIEF * limit_ms))
                 each.append((period, _slow_calls(own, others, limit_ms)))
         found.append(Series(version, measure, each, limit_ms))
     return found
@@ -190,8 +202,10 @@ def _slow_share(latencies: Latencies, limit_ms: float) -> float:
     return slow and slow / sum(latencies.values())
 
 
-def add_instances(period: Period, tries: VersionTries) -> None:
-    """Add the calls of one round by their instances."""
+def add_round(period: Period, tries: VersionTries, at_ms: int) -> None:
+    """Add the calls of one round by their time, and by their instances."""
+    slot = {at_ms // SLOT_MS: _row(tries.total, ())}
+    _add_rows(period.by_time.setdefault(tries.version, {}), slot)
     rows = {group: _row(one, ()) for group, one in tries.by_instance.items()}
     _add_rows(period.by_instance.setdefault(tries.version, {}), rows)
 

@@ -23,7 +23,6 @@ from registry.commands.change.canary.rollout import (
     Action,
     Rollout,
     Schedule,
-    default_timeout_s,
 )
 from registry.wire.traffic import VersionVerdict
 from tests.programs.canaries.callers import Caller
@@ -51,6 +50,11 @@ class Ending(NamedTuple):
     was_worse: bool
     reason: str
     not_compared: tuple[str, ...]
+
+    @property
+    def lacked_calls(self) -> bool:
+        """True if a step timed out while breakers kept all calls from one version."""
+        return "judged within" in self.reason and "breakers have cut off" in self.reason
 
 
 def release(scenario: Scenario, say: Callable[[str], None] = lambda _: None) -> Ending:
@@ -144,7 +148,7 @@ class _World:
                 break
         self._every_s = every_s = self._scenario.every_s(share or step / 100)
         self._say(f"{step:g} % for {every_s:.0f} s, on {self._counts[NEW]} instances")
-        schedule = Schedule(NEW, steps, every_s, default_timeout_s(every_s))
+        schedule = Schedule(NEW, steps, every_s, self._scenario.timeout_s(every_s))
         return Rollout(schedule, await self._replicas.traffic(), self._now_s())
 
     def _share_of_users(self) -> float:

@@ -13,7 +13,8 @@ HEAD = (
 BOUNDS = {
     Truth.EQUAL: (
         ("called worse", 1, lambda end: end.was_worse),
-        ("not promoted", 5, lambda end: not end.is_promoted),
+        ("not promoted", 5, lambda end: not (end.is_promoted or end.lacked_calls)),
+        ("denied their calls by breakers", 15, lambda end: end.lacked_calls),
     ),
     Truth.BAD: (("promoted", 1, lambda end: end.is_promoted),),
     Truth.UNTIMED: (

@@ -114,6 +114,10 @@ class Scenario:
         """Return `--every`: the time in which such a share gets the calls of a step."""
         return max(self.min_every_s, STEP_CALLS / (self.calls_per_s * share))
 
+    def timeout_s(self, every_s: float) -> float:
+        """Return `--timeout`: the manual's ten minutes, but less if that is costly."""
+        return max(2 * every_s, min(600, max(90, 30_000 / self.calls_per_s)))
+
     def lasts(self, every_s: float) -> None:
         """Let each step last at least this long."""
         self.min_every_s = max(self.min_every_s, every_s)

@@ -39,6 +39,8 @@ MAX_SILENCE_S = 300.0
 # How long a rollback is tried.
 ROLLBACK_S = 60.0
 MIN_TIMEOUT_S = 60.0
+# The calls that the manual asks for. With more, "too few calls" would mislead.
+ENOUGH_CALLS = 300
 
 
 class Action(Enum):
@@ -295,7 +297,7 @@ def _lack(traffic: ServiceTraffic, own: VersionTraffic) -> str:
         return "no other version has a healthy instance"
     if not any(one.traffic for one in traffic.versions):
         return "no caller has reported a call in the last minute"
-    if own.verdict == VersionVerdict.TOO_FEW_CALLS:  # Many calls can leave doubt, too.
+    if own.verdict == VersionVerdict.TOO_FEW_CALLS and own.calls >= ENOUGH_CALLS:
         return f"undecided ({own.reason})"
     if own.verdict != VersionVerdict.GOOD:
         return f"{own.verdict.replace('_', ' ')} ({own.reason})"

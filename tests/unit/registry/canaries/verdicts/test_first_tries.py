@@ -225,4 +225,39 @@ async def test_a_few_given_up_calls_are_proof_only_after_the_warm_up():
     shop = await released()
 
     assert (await shop.calls(30, new=[tries(given_up=10)])).verdict == "too_few_calls"
-    assert (await shop.calls(30, new=[tries(given_up=10)])).verdict == "worse"
+    assert (await shop.calls(40, new=[tries(given_up=10)])).verdict == "worse"
+
+
+async def test_one_burst_of_failures_is_no_proof_but_many_are():
+    shop = await released()
+    verdicts = []
+    for _ in range(10):
+        verdicts.append((await shop.calls(2, step_s=2, new=[tries(errors=45)])).verdict)
+        await shop.calls(8, step_s=2, new=[tries()])
+
+    assert (verdicts[0], verdicts[-1]) == ("too_few_calls", "worse")
+
+
+@pytest.mark.parametrize(("ms", "verdict"), [(900, "too_few_calls"), (10, "worse")])
+async def test_only_a_slow_start_excuses_early_failures(ms, verdict):
+    shop = await released()
+
+    found = await shop.calls(20, step_s=2, new=[tries(errors=10, ms=ms)])
+
+    assert found.verdict == verdict
+
+
+async def test_a_quiet_canary_warms_up_by_its_calls():
+    shop = await released()
+
+    assert (await shop.calls(140, new=[tries(5, ms=900)])).verdict == "too_few_calls"
+    assert (await shop.calls(100, new=[tries(5, ms=900)])).verdict == "worse"
+
+
+@pytest.mark.parametrize(("ms", "verdict"), [(150, "good"), (300, "worse")])
+async def test_old_instances_that_lose_load_do_not_make_a_canary_slow(ms, verdict):
+    shop = await released()
+    await shop.calls(old=[tries(ms=100)], new=[tries(ms=150)])
+    await shop.next_step()
+
+    assert (await shop.calls(old=[tries(ms=65)], new=[tries(ms=ms)])).verdict == verdict
