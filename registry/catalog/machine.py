@@ -72,7 +72,8 @@ class Listener(ABC):
 
         within an entry      renewed, suspected, opined, heard, counted
         after an entry       policy_changed, vacated_changed, changed,
-                             instances_changed, outputs_changed, instances_failed, applied
+                             instances_changed, outputs_changed, instances_failed,
+                             applied
         after a snapshot     restored
 
     1. These calls announce every change that a reader can see, except the time of the

@@ -20,6 +20,11 @@ def test_a_release_ends_as_it_should(kind):
     assert violations(name, {0: ending_of(name, 0)}) == []
 
 
+@pytest.mark.parametrize("seed", [106, 165], ids=["some", "all"])
+def test_an_outage_that_cuts_off_old_instances_does_not_stop_an_equal_version(seed):
+    assert ending_of("dependency", seed).is_promoted
+
+
 def test_a_seed_repeats_each_verdict_and_each_trial_of_a_breaker():
     first, second = [], []
     for lines in (first, second):

@@ -35,6 +35,7 @@ from registry.catalog.machine import Listener
 from registry.catalog.outages.setbacks import InstanceFailure, began_ms
 from registry.catalog.policies.policy_history import Release, ReleasePhase
 from registry.catalog.views import Catalog
+from registry.model import Status
 from registry.ports import Clock
 from registry.traffic.first_tries import WARM_UP_MS, add_kinds
 from registry.traffic.splits import canary_of, split_of
@@ -94,7 +95,9 @@ class Comparison:
         self._open: dict[str, TryCounts] = {}
         self._open_ms, self._open_period = 0, Period(0, 0, frozenset())
 
-    def add(self, at_ms: int, item: ServiceCounts) -> None:
+    def add(
+        self, at_ms: int, item: ServiceCounts, *, is_comparable: bool = True
+    ) -> None:
         """Add what one replica has counted in one round."""
         versions = [one for one in _first_tries(item) if self._admits(one[0], at_ms)]
         period = self._period(at_ms, item)
@@ -105,6 +108,9 @@ class Comparison:
             self._open_ms, self._open_period = at_ms, period
         for tries, own in versions:
             period.counts.setdefault(tries.version, Totals()).add(own)
+        if not is_comparable:
+            return
+        for tries, own in versions:
             add_kinds(self._open.setdefault(tries.version, TryCounts()), own)
             if tries.by_instance:
                 add_round(period, tries, at_ms)
@@ -259,8 +265,22 @@ class Comparisons(Listener):
                 if not self._needs_comparison(item, release):
                     continue
                 comparison = self._services[name] = Comparison(began)
-            comparison.add(command.at_ms, item)
+            is_comparable = not self._stands_in(name, release)
+            comparison.add(command.at_ms, item, is_comparable=is_comparable)
             self._judged.pop(name, None)
+
+    def _stands_in(self, name: str, release: Release | None) -> bool:
+        """True if breakers have cut off all instances but those of the canary.
+
+        A shared outage then fails only the canary's calls.
+        """
+        service = self._catalog.instances.service(name)
+        if not (release and is_running(release) and service and service.ejected):
+            return False
+        others = (
+            i for i in service.every() if i.registration.version != release.version
+        )
+        return all(one.is_cut_off or one.status is not Status.HEALTHY for one in others)
 
     def _needs_comparison(self, item: ServiceCounts, release: Release | None) -> bool:
         if is_running(release):

@@ -143,10 +143,8 @@ def outliers(groups: Groups, most: int) -> list[int]:
 
 def kept_parts(groups: Groups, left_out: list[int]) -> tuple[float, float]:
     """Return the parts of the calls, and of the bad ones, without some groups."""
-    if not left_out:
-        return 1.0, 1.0
     (calls, bad), (kept, kept_bad) = _sum(groups), _sum(groups, left_out)
-    return kept / calls, kept_bad / bad
+    return (kept / calls, kept_bad / bad) if bad else (1.0, 1.0)
 
 
 def _sum(groups: Groups, left_out: Iterable[int] = ()) -> tuple[float, float]:

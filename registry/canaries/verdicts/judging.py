@@ -10,7 +10,7 @@
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from heapq import nlargest
 from math import sqrt
 from typing import NamedTuple
@@ -33,10 +33,11 @@ from registry.canaries.verdicts.measures import (
     FAILED,
     GIVEN_UP,
     OF_RESULTS,
+    SLOW,
     Measure,
     Period,
-    Row,
     Series,
+    Table,
     Totals,
     add_groups,
     results_of,
@@ -56,6 +57,8 @@ EXCUSED_KEYS = 2
 # Any process pauses now and then. Slow calls, or a burst of failures, must add up to
 # more than this time. Beyond a minute it grows with the square root, as chance does.
 PAUSE_MS = 3_000
+# A little more load also makes some calls slow. Below this, that only raises doubt.
+SLOW_PROOF_MARGIN = 0.075
 # One burst falls into so many groups of ``Period.by_time``.
 BURST_SLOTS = 2
 # While a version warms up and is slow, this share of its calls may run out of time.
@@ -154,7 +157,8 @@ def _proof(series: Series, now_ms: int, e_value: float = PROOF) -> str:
         return ""
     keys: Groups = {}
     slots: Groups = {}
-    margin = measure.margin
+    is_proof = e_value == PROOF
+    margin = SLOW_PROOF_MARGIN if is_proof and measure is SLOW else measure.margin
     for count, (period, found) in enumerate(sums, 1):
         if series.version in period.cold:
             margin = max(margin, series.cold_margin)
@@ -164,7 +168,7 @@ def _proof(series: Series, now_ms: int, e_value: float = PROOF) -> str:
         is_skipped = (keys or slots) and STRIDE < count < len(sums) and count % STRIDE
         if is_skipped or not reaches(found, e_value, margin):
             continue
-        span_ms, is_proof = max(1_000, now_ms - period.since_ms), e_value == PROOF
+        span_ms = max(1_000, now_ms - period.since_ms)
         rests = [_trimmed(found, keys, is_proof)]
         pauses = _in_pauses(rests[0], span_ms)
         if measure.percentile and is_proof and pauses < 1:
@@ -233,21 +237,23 @@ def _doubt(series: Series, step_ms: int | None) -> str:
     found, own = _sum(step), _excused(series, step_ms)
     if not _is_close(found.scaled(own), measure):
         return f"{_figures(series, found)}, so it may still be worse"
-    for name, most, tables in (
-        ("instances", GROUPS, [period.by_instance for period, _ in step.each]),
-        ("keys", EXCUSED_KEYS, [period.by_key for period, _ in step.each]),
+    # Instances also stand out if breakers have cut off the rest during a shared outage.
+    # So the version's own calls of such a time are left out here.
+    slots, other_slots = _groups(step, lambda period: period.by_time)
+    calm = found.scaled(own).scaled(kept_parts(slots, outliers(other_slots, GROUPS)))
+    _, instances = _groups(step, lambda period: period.by_instance)
+    _, keys = _groups(step, lambda period: period.by_key)
+    for name, groups, most in (
+        ("instances", instances, GROUPS),
+        ("keys", keys, EXCUSED_KEYS),
     ):
-        rows = (table[v] for table in tables for v in table if v != series.version)
-        others = _without_outliers(rows, measure, most)
-        rest = found.scaled(own, others)
-        # Keys differ by chance, so only calls without one prove a small difference.
-        has_keys = any(period.by_key for period, _ in step.each)
-        is_worse = not has_keys and reaches(rest, PROOF, measure.margin)
-        if rest.other_calls < found.other_calls and (
-            is_worse or not _is_close(rest, measure)
-        ):
-            but = f"only {_pct(rest.other_share)} without their worst {name}"
-            return f"{_figures(series, found)}, and {but}"
+        if calm.calls and (left_out := outliers(groups, most)):
+            rest = calm.scaled(others=kept_parts(groups, left_out))
+            # Keys differ by chance, so only calls without one prove a small difference.
+            is_worse = not keys and reaches(rest, PROOF, measure.margin)
+            if is_worse or not _is_close(rest, measure):
+                but = f"only {_pct(rest.other_share)} without their worst {name}"
+                return f"{_figures(series, found)}, and {but}"
     return ""
 
 
@@ -281,9 +287,7 @@ def _excused(series: Series, step_ms: int | None) -> tuple[float, float]:
     before = _sum(_only(series, lambda period: step_ms not in (None, period.step_ms)))
     if before.calls and _overall(_sum(step)) - _overall(before) >= GOOD_MARGIN:
         return 1.0, 1.0
-    keys: Groups = {}
-    for period, _ in step.each:
-        add_groups(keys, period.by_key.get(series.version, {}), series.measure)
+    keys, _ = _groups(step, lambda period: period.by_key)
     left_out = outliers(keys, GROUPS)
     return kept_parts(keys, left_out if len(left_out) <= EXCUSED_KEYS else [])
 
@@ -292,13 +296,18 @@ def _overall(found: Evidence) -> float:
     return (found.bad + found.other_bad) / (found.calls + found.other_calls)
 
 
-def _without_outliers(
-    each: Iterable[dict[int, Row]], measure: Measure, most: int
-) -> tuple[float, float]:
-    groups: Groups = {}
-    for rows in each:
-        add_groups(groups, rows, measure)
-    return kept_parts(groups, outliers(groups, most))
+def _groups(
+    series: Series, table_of: Callable[[Period], Table]
+) -> tuple[Groups, Groups]:
+    """Return the groups of the version, and those of the others."""
+    own: Groups = {}
+    others: Groups = {}
+    for period, _ in series.each:
+        for version, rows in table_of(period).items():
+            add_groups(
+                own if version == series.version else others, rows, series.measure
+            )
+    return own, others
 
 
 def _latest(series: Series) -> tuple[int, int]:
