@@ -25,6 +25,10 @@ def test_an_outage_that_cuts_off_old_instances_does_not_stop_an_equal_version(se
     assert ending_of("dependency", seed).is_promoted
 
 
+def test_a_slow_user_and_a_hanging_old_instance_do_not_hide_a_slow_version():
+    assert not ending_of("mixed-bad", 45).is_promoted
+
+
 def test_a_seed_repeats_each_verdict_and_each_trial_of_a_breaker():
     first, second = [], []
     for lines in (first, second):

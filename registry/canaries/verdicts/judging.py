@@ -264,9 +264,11 @@ def _doubt_of_speed(step: Series, now_ms: int) -> str:
     elif hint := _proof(step, now_ms, SUSPICION):
         return f"{hint}, but it may still be warming up"
     found, margin = _sum(step).scaled(_excused(step, None)), step.measure.margin
+    # Without a bound, no difference could be large enough if many calls are slow.
+    usual = min(found.other_share / 2, SLOW.margin)
     if (
         found.share - found.other_share >= margin / 2
-        and largest_difference(found) >= margin + found.other_share / 2
+        and largest_difference(found) >= margin + usual
     ):
         return f"{_figures(step, found)}, so it may still be slower"
     return ""

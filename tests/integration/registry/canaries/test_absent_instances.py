@@ -30,6 +30,9 @@ async def start(at, version, host, condition):
     if condition in STATUSES:
         body = {"status": STATUSES[condition]}
         assert (await at.send("POST", f"/heartbeat/{service_id}", body)).status == 200
+
+
+async def set_breaker(at, host, condition):
     for state in BREAKERS.get(condition, ()):
         one = at.api.context.catalog.shown(key := ("shop", host, 80))
         change = SetBreaker(
@@ -72,6 +75,10 @@ async def test_a_canary_is_not_good_with_more_absent_instances(old, new, is_good
         await at.api.cases.propose(
             NoteVersions(versions=(item,), instances=(), at_ms=step_ms)
         )
+        # Calls are compared only while the old version has a listed instance.
+        for major, conditions in enumerate((old, new), 1):
+            for number, condition in enumerate(conditions, 1):
+                await set_breaker(at, f"10.0.{major}.{number}", condition)
 
         _, own = (await at.get("/services/shop/traffic"))["versions"]
 

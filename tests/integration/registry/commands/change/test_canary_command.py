@@ -656,8 +656,9 @@ def test_a_version_with_calls_is_not_said_to_have_none_after_a_release(shop):
 def test_steps_do_not_blame_a_doubt_on_too_few_calls(shop, capsys):
     shop.run("shop v2 5")
     shop.called(errors=5)
+    shop.called(errors=5)
     shop.steps(lambda: None)
-    assert "within 1s: undecided (2.5 % of 200 calls" in capsys.readouterr().err
+    assert "within 1s: undecided (2.5 % of 400 calls" in capsys.readouterr().err
 
 
 def test_steps_say_where_to_look_for_lost_instances(shop, capsys):
