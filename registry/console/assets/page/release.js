@@ -102,7 +102,11 @@ function confirmStep(step, version, traffic) {
     const ignoring = ignoringText(shown);
     return [
       ...factsAt(shown),
-      ignoring && { key: "ignoring", isBad: true, text: `${ignoring} Drain the instances that must get no calls${step === "abort" ? ", or run the command below with --unlist" : ""}.` },
+      ignoring && {
+        key: "ignoring",
+        isBad: true,
+        text: `${ignoring} Drain the instances that must get no calls${step === "abort" ? ", or run the command below with --unlist" : ""}.`,
+      },
       trouble && { key: "old", isBad: true, text: `${capitalized(trouble)}, so this may be out of date.` },
     ].filter(Boolean);
   };
