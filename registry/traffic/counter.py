@@ -61,7 +61,7 @@ MAX_WITH_KEYS, MAX_RELEASES_WITH_KEYS = 50, 500
 # The waiting counts by key of one service take about so much memory.
 KEYS_BYTES = 40_000
 # A call is reported within about this time.
-REPORTED_WITHIN_MS = 5_000
+REPORT_DELAY_MS = 5_000
 # The instances that have counts waiting. Running releases may have as many again.
 MAX_PENDING = 50_000
 # The waiting counts of a service, or of an instance, take about so much memory.
@@ -217,7 +217,7 @@ class CallCounter:
         has_routes = self._catalog.policies.in_force(key[0]).routes
         group = group_of(key, step_ms) if has_routes else None
         shown = self._catalog.shown(key)
-        warm_ms = self._clock.wall_ms() - WARM_UP_MS - REPORTED_WITHIN_MS
+        warm_ms = self._clock.wall_ms() - WARM_UP_MS - REPORT_DELAY_MS
         for tries in first:
             add_tries(total, tries, group)
             if tries.key_hash is not None and self._admits_keys(key[0]):

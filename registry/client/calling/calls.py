@@ -320,7 +320,7 @@ class Calls:
         self._next_look_s = time.monotonic() + HANGS_S / 10
         for call, key_hash in self._compared.copy().items():
             hangs = not call.outcome and call.took_s >= HANGS_S
-            # Of several threads, only one gets the entry.
+            # Only the thread that removes the entry counts the call.
             if hangs and self._compared.pop(call, None) is not None:
                 name, first = name_of(call.instance), FirstTry("given_up", key_hash)
                 self._reporter.count(call.service, name, CANCELLED, first=first)

@@ -52,7 +52,7 @@ _BY_NAME = {
     "ClientError": "error",
     "HTTPError": "error",
 }
-# Those of asyncio and anyio, of trio, and of gevent.
+# The exceptions by which asyncio, anyio, trio and gevent cancel a call.
 _CANCELLATIONS = ("CancelledError", "Cancelled", "GreenletExit")
 # The functions in which httpx, aiohttp and urllib3 wait for a free connection.
 _POOL_WAITS = ("wait_for_connection", "_wait_for_available_connection", "_get_conn")
