@@ -1,5 +1,6 @@
 """The real directory: the contract, and what only a real one has."""
 
+import errno
 import os
 import zlib
 from contextlib import closing
@@ -18,6 +19,16 @@ class TestDirectoryFiles(FilesContract):
     def files(self, tmp_path: Path) -> DirectoryFiles:
         """Return Files on an empty directory."""
         return DirectoryFiles(tmp_path)
+
+    def test_too_much_cannot_be_reserved(self, files, monkeypatch):
+        """On ext4, the real call fills the disk before it fails, for all programs."""
+
+        def run_out(descriptor: int, _offset: int, _length: int) -> None:
+            os.write(descriptor, bytes(4_096))
+            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+
+        monkeypatch.setattr(os, "posix_fallocate", run_out)
+        super().test_too_much_cannot_be_reserved(files)
 
 
 def test_only_the_owner_can_read_the_files(tmp_path: Path) -> None:
