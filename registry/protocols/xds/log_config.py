@@ -1,0 +1,68 @@
+"""The settings that make Envoy's access log a report of its calls. Pure.
+
+Envoy knows only clusters and IP addresses. So each endpoint is labelled with its
+service and instance, and Envoy logs the label. That works for host names, failovers and
+instances that have ended, and leaves out the endpoints that a user has written.
+"""
+
+from registry.model import Registration
+from registry.names.addresses import host_port
+from registry.protocols.xds.resources import Document, extension
+
+# Its value is the key of ``consistent_hash``.
+KEY_HEADER = "x-registry-key"
+# The router's log tells a retry from a first try only by this header.
+ATTEMPT_HEADER = "x-envoy-attempt-count"
+GRPC_STATUS = "grpc-status"
+LABEL = "instance"
+# A call without an instance has no cluster in the log. Its route names the service.
+ROUTE_PREFIX = "registry/"
+# Envoy logs a call in flight this often, as a hanging call may never end.
+IN_FLIGHT_S = 30
+
+_NAMESPACE = "registry"
+
+
+def label_of(one: Registration) -> str:
+    """Return the service and the instance as a report names them."""
+    instance = one.service_id if one.datacenter else host_port(one.host, one.port)
+    return f"{one.name} {instance}"
+
+
+def endpoint_metadata(label: str) -> Document:
+    """Return the metadata of an endpoint with this label."""
+    return {"filter_metadata": {_NAMESPACE: {LABEL: label}}}
+
+
+def router_logs(grpc_service: Document) -> Document:
+    """Return the fields of a router filter that report each attempt of a call."""
+    return {
+        "upstream_log": [_logger(grpc_service)],
+        "upstream_log_options": {"upstream_log_flush_interval": f"{IN_FLIGHT_S}s"},
+    }
+
+
+def access_log(grpc_service: Document) -> list[Document]:
+    """Return a connection manager's log of the calls that found no instance."""
+    without_instance = {"response_flag_filter": {"flags": ["UH", "NC"]}}
+    return [_logger(grpc_service) | {"filter": without_instance}]
+
+
+def _logger(grpc_service: Document) -> Document:
+    """Loggers with the same ``common_config`` share one stream in each worker."""
+    key = {"key": _NAMESPACE, "path": [{"key": LABEL}]}
+    label = {"tag": LABEL, "metadata": {"kind": {"host": {}}, "metadata_key": key}}
+    return extension(
+        "reports",
+        "access_loggers.grpc.v3.HttpGrpcAccessLogConfig",
+        additional_request_headers_to_log=[ATTEMPT_HEADER, KEY_HEADER],
+        additional_response_headers_to_log=[GRPC_STATUS],
+        additional_response_trailers_to_log=[GRPC_STATUS],
+        common_config={
+            "log_name": _NAMESPACE,
+            "buffer_flush_interval": "0.5s",
+            "buffer_size_bytes": 256 * 1024,
+            "custom_tags": [label],
+            "grpc_service": grpc_service,
+        },
+    )
