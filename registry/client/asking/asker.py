@@ -35,6 +35,8 @@ from registry.client.errors import Refused, Unavailable, problem_of, refusal
 
 # Time limit of one try at one replica; longer than an election.
 TRY_S = 3.0
+# The same for the first try of a read that a call waits for: the replica may be frozen.
+URGENT_TRY_S = 1.0
 # If a replica has heard no leader for so long, another one is tried.
 STALE_MS = 3_000
 # Statuses that concern this replica, or the way to it, and not the request.
@@ -110,20 +112,23 @@ class Asker:
         return other
 
     async def read(
-        self, path: str, *, waits_s: float = 0.0, min_index: int = 0
+        self,
+        path: str,
+        *,
+        waits_s: float = 0.0,
+        min_index: int = 0,
+        is_urgent: bool = False,
     ) -> ReplicaResponse:
         """Send a GET, and return an answer that includes this client's own writes.
 
         ``waits_s``: how long the path asks the replica to wait for a change.
         ``min_index``: the answer must include this index, too.
         """
-        timeout_s = self._timeout_s + waits_s
-        answer = await self._ask(
-            "GET", path, timeout_s=timeout_s, try_s=TRY_S + waits_s, read_at=min_index
-        )
+        ask = partial(self._ask, "GET", path, read_at=min_index, is_urgent=is_urgent)
+        answer = await ask(timeout_s=self._timeout_s + waits_s, try_s=TRY_S + waits_s)
         if answer.age_ms >= STALE_MS and self.replicas.mark_stale(answer.url, now_s()):
             with suppress(Unavailable):
-                other = await self._ask("GET", path, timeout_s=TRY_S, read_at=min_index)
+                other = await ask(timeout_s=TRY_S)
                 answer = min(answer, other, key=lambda one: one.age_ms)
         self._log_age(answer.age_ms)
         return answer
@@ -147,7 +152,7 @@ class Asker:
         """Send a GET that a failure has caused. Even its first try costs a retry."""
         wait_s = self._budget.spend(now_s(), within_s=self._timeout_s)
         if wait_s is None:
-            raise self._unavailable()
+            raise self.unavailable()
         await _pause(wait_s)
         await self._ask("GET", path, timeout_s=None)
 
@@ -225,6 +230,7 @@ class Asker:
         timeout_s: float | None,
         try_s: float = TRY_S,
         read_at: int | None = None,
+        is_urgent: bool = False,
     ) -> ReplicaResponse:
         """Return a successful answer. Raises Refused or Unavailable."""
         deadline_s = now_s() + (self._timeout_s if timeout_s is None else timeout_s)
@@ -234,7 +240,7 @@ class Asker:
             await _pause(min(max(wait_s, pause_s), deadline_s - now_s()))
             left_s = deadline_s - now_s()
             if left_s <= 0:
-                raise self._unavailable()
+                raise self.unavailable()
             min_index = 0 if read_at is None else max(read_at, self.writes.min_index)
             began_s = now_s()
             answer = await self._try(
@@ -242,7 +248,7 @@ class Asker:
                 method,
                 _at_least(path, min_index),
                 body,
-                min(try_s, left_s),
+                min(URGENT_TRY_S if is_urgent else try_s, left_s),
                 is_cut_short=left_s < try_s,
             )
             if answer is not None:
@@ -254,8 +260,8 @@ class Asker:
                 self.writes.forget()
             budgeted_s = self._budget.spend(now_s(), within_s=deadline_s - now_s())
             if budgeted_s is None:
-                raise self._unavailable()
-            wait_s = budgeted_s
+                raise self.unavailable()
+            wait_s, is_urgent = budgeted_s, False
 
     async def _try(
         self,
@@ -311,7 +317,8 @@ class Asker:
         in_contact = (state.contact_age_ms or 0) < STALE_MS
         return state.caught_up and in_contact and 0 < state.index < index
 
-    def _unavailable(self) -> Unavailable:
+    def unavailable(self) -> Unavailable:
+        """Return the error for a time-out, with the last failure of each replica."""
         tried = [f"{url}: {why}" for url, why in self._reasons.items()]
         return Unavailable("; ".join(["no replica could answer in time", *tried]))
 

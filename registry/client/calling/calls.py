@@ -6,14 +6,15 @@ as missed. It learns of real calls: by the first read, by reports, and by ``Miss
 """
 
 import asyncio
+import math
 import time
 from collections.abc import Callable, Collection, Coroutine, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, nullcontext
 from typing import Any, TypedDict, TypeVar, Unpack
 
 from registry.catalog.policies.policy import DEFAULT
 from registry.client.asking.queries import Words, tags_of
-from registry.client.calling.names import UrlName, alike, choose
+from registry.client.calling.names import UrlName, alike, check_name, choose
 from registry.client.calling.outcomes import (
     CANCELLED,
     IGNORED,
@@ -47,10 +48,17 @@ from registry.selection.retries import ExpectedRetries
 SLOW_S = 2.0
 # A call that has no answer after this time counts as given up.
 HANGS_S = 30.0
-# Each called service is watched. Beyond this number, the oldest view is closed.
+# Each called service is watched. Beyond this number, the longest unused view is closed.
 MAX_VIEWS = 1_000
-# How long a name without an instance is not looked up again.
-LOOK_AGAIN_S = 5.0
+# With so many empty views, an unknown name in a URL gets none. Each new view restarts
+# the stream of changes, and a proxy gets arbitrary names.
+MAX_EMPTY_VIEWS = 20
+# The names that are looked up at once. The retry budget lets so many change replicas.
+MAX_LOOKUPS = 12
+# How long a name without an instance is not looked up again: with a view, and without.
+LOOK_AGAIN_S, UNKNOWN_AGAIN_S = 5.0, 1.0
+# How long a call waits for other spellings of a followed name; and of an empty one.
+SPELLING_S, EMPTY_SPELLING_S = 1.0, 0.2
 NOT_PERMITTED = 403
 CASE_NOTE = (
     "HTTP libraries write the name in a URL in lower case. If the service's name has"
@@ -121,6 +129,8 @@ class Calls:
         self._found: dict[UrlName, tuple[str, float]] = {}
         self._refused: dict[UrlName, tuple[Refused, float]] = {}
         self._beginning: dict[object, asyncio.Task[View]] = {}
+        self._lookups = asyncio.Semaphore(MAX_LOOKUPS)
+        self._kept: set[str] = set()
         self._retries = ExpectedRetries()
         # The first tries in progress at services with several versions, each with its
         # key's hash, and when to look for hanging ones.
@@ -132,17 +142,36 @@ class Calls:
 
         Raises Refused or Unavailable.
         """
+        check_name(name)
         return self._views.get(name) or await self._once(self._begin, name)
 
-    async def find(self, wanted: UrlName) -> View:
+    def keep(self, name: str) -> None:
+        """Exempt a service from all bounds: once it is found, it stays followed."""
+        self._kept.add(name.lower())
+
+    async def find(self, wanted: UrlName, wait_s: float = math.inf) -> View:
         """Return the view of the service that a URL names.
 
-        Raises Refused or Unavailable.
+        Raises Refused, which may be NoInstance. Raises Unavailable after ``wait_s`` or
+        the client's time-out. After ``wait_s`` the look-up goes on, for later calls.
         """
+        if view := self.found(wanted):
+            return view
+        check_name(wanted.name)
         refusal, until_s = self._refused.get(wanted, (None, 0.0))
         if refusal is not None and time.monotonic() < until_s:
             raise refusal.with_traceback(None)
-        return self.found(wanted) or await self._once(self._find, wanted)
+        name, _ = self._found.get(wanted, (wanted.name, 0.0))
+        if view := None if refusal else self._views.get(name):
+            wait_s = min(wait_s / 2, SPELLING_S if view.instances else EMPTY_SPELLING_S)
+        try:
+            if len(self._beginning) >= MAX_VIEWS and name.lower() not in self._kept:
+                raise Unavailable(f"{MAX_VIEWS} names are waiting for the registry")
+            return await self._once(self._find, wanted, wait_s)
+        except Unavailable:
+            if view is None or view.is_closed:
+                raise
+            return self._remember(wanted, view)
 
     def found(self, wanted: UrlName) -> View | None:
         """Return what ``find`` has found; None if it must look (again).
@@ -165,51 +194,100 @@ class Calls:
         await self._trials.close()
 
     async def _once(
-        self, begin: Callable[[T], Coroutine[Any, Any, View]], key: T
+        self,
+        begin: Callable[[T], Coroutine[Any, Any, View]],
+        key: T,
+        wait_s: float = math.inf,
     ) -> View:
         """Run ``begin(key)`` once for all simultaneous callers, who share its view."""
-        beginning = self._beginning.get(key)
+        beginning, asker = self._beginning.get(key), self._source.asker
         if beginning is None:
             beginning = asyncio.create_task(begin(key), name=f"watch {key}")
             self._beginning[key] = beginning
             beginning.add_done_callback(lambda _: self._beginning.pop(key, None))
-        return await asyncio.shield(beginning)
+            # If all callers have left, asyncio would log the error.
+            beginning.add_done_callback(lambda t: t.cancelled() or t.exception())
+        await asyncio.wait([beginning], timeout=min(wait_s, asker.timeout_s))
+        if not beginning.done():
+            raise asker.unavailable()
+        return beginning.result()
 
     async def _begin(self, name: str) -> View:
-        view = self._views[name] = await self._source.cache(name)
+        view = await self._source.cache(name)
+        if len(self._views) >= MAX_VIEWS:
+            self._close_longest_unused()
+        self._views[name] = view
         self._reporter.start()
         self._trials.start()
-        if len(self._views) > MAX_VIEWS:
-            self._views.pop(next(iter(self._views))).close()
         return view
 
+    def _close_longest_unused(self) -> None:
+        for view in sorted(
+            self._views.values(), key=lambda v: max(v.opened_s, v.called_s)
+        ):
+            if not view.is_busy and view.name.lower() not in self._kept:
+                self._views.pop(view.name).close()
+                self._found = {
+                    k: v for k, v in self._found.items() if v[0] != view.name
+                }
+                return
+
     async def _find(self, wanted: UrlName) -> View:
+        turn = nullcontext() if wanted.name.lower() in self._kept else self._lookups
         try:
-            view = await self._view_of(wanted)
+            async with asyncio.timeout(self._source.asker.timeout_s), turn:
+                view = await self._view_of(wanted, is_repeated=wanted in self._refused)
+        except TimeoutError:
+            raise self._source.asker.unavailable() from None
         except Refused as error:
             if error.status == NOT_PERMITTED and not wanted.is_exact:
                 error.add_note(CASE_NOTE)
             if wanted.hint:
                 error.add_note(wanted.hint)
-            _remember(self._refused, wanted, error)
+            self._remember_refusal(wanted, error)
             raise
+        return self._remember(wanted, view)
+
+    def _remember(self, wanted: UrlName, view: View) -> View:
         self._refused.pop(wanted, None)
-        _remember(self._found, wanted, view.name)
+        if wanted not in self._found and len(self._found) >= 4 * MAX_VIEWS:
+            self._found.popitem()  # The newest, so a flood of spellings evicts itself.
+        self._found[wanted] = view.name, time.monotonic() + LOOK_AGAIN_S
         return view
 
-    async def _view_of(self, wanted: UrlName) -> View:
+    def _remember_refusal(self, wanted: UrlName, error: Refused) -> None:
+        self._found.pop(wanted, None)
+        if not self._refused.pop(wanted, None) and len(self._refused) >= MAX_VIEWS:
+            del self._refused[next(iter(self._refused))]
+        for_s = UNKNOWN_AGAIN_S if isinstance(error, NoInstance) else LOOK_AGAIN_S
+        self._refused[wanted] = error, time.monotonic() + for_s
+
+    async def _view_of(self, wanted: UrlName, *, is_repeated: bool) -> View:
         """Ignore a port in the URL, unless a service has it in its name."""
         try:
             is_plain = wanted.is_exact and not wanted.has_port
             if is_plain and await self._has_instances(wanted.name):
                 return await self.view(wanted.name)
-            return await self.view(await self._registered_name(wanted))
+            name = await self._registered_name(wanted)
+            # A repeated name may be a stopped service, so the registry notes it.
+            if self._has_room(name) or await self._source.exists(
+                name, is_noted=is_repeated
+            ):
+                return await self.view(name)
         except Refused as error:
             is_unknown = isinstance(error, NoInstance) or error.status == NOT_PERMITTED
             if not (wanted.has_port and is_unknown):
                 raise
-            name = wanted.name.rpartition(":")[0]
-            return await self._view_of(UrlName(name, wanted.is_exact))
+            wanted = UrlName(wanted.name.rpartition(":")[0], wanted.is_exact)
+            return await self._view_of(wanted, is_repeated=is_repeated)
+        raise NoInstance(f"{name} has no healthy instance", code="no_instance")
+
+    def _has_room(self, name: str) -> bool:
+        """Tell if a name gets a view even if no such service exists."""
+        if name in self._views or name.lower() in self._kept:
+            return True
+        empty = sum(not view.instances for view in self._views.values())
+        return empty < MAX_EMPTY_VIEWS and len(self._views) < MAX_VIEWS
 
     async def _has_instances(self, name: str) -> bool:
         """Look up the name without being recorded as its caller: it may be a typo."""
@@ -368,10 +446,3 @@ def _reported(outcome: str, status: int, meaning: Meaning) -> str:
     if outcome in (NOT_CONNECTED, RESET, "timeout"):
         return outcome
     return "error" if status >= 500 else RESET  # Only 5xx answers blame the service.
-
-
-def _remember(found: dict[UrlName, tuple[T, float]], name: UrlName, what: T) -> None:
-    """Remember what a search has found, and until when."""
-    if len(found) >= MAX_VIEWS:
-        del found[next(iter(found))]
-    found[name] = what, time.monotonic() + LOOK_AGAIN_S

@@ -17,8 +17,9 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from urllib.parse import unquote
 
+from registry.catalog.limits import NAME_PATTERN, NAME_RULE
 from registry.client.errors import InvalidRequest
-from registry.names.remote_names import is_remote
+from registry.names.remote_names import SUFFIX_PATTERN, is_remote
 
 # Two pages are normal: one for each letter case of the first letter.
 PAGE, MAX_PAGES = 100, 20
@@ -74,6 +75,12 @@ def url_name(host: str, *, keeps_case: bool = False, login: str = "") -> UrlName
             f" {host}, write registry://NAME%40{host}/"
         )
     return UrlName(unquote(host), keeps_case or has_letter, has_port, tags, hint)
+
+
+def check_name(name: str) -> None:
+    """Raise InvalidRequest if no service can have this name."""
+    if not re.fullmatch(NAME_PATTERN + SUFFIX_PATTERN, name):
+        raise InvalidRequest.of("service_name", f"a service's name {NAME_RULE}")
 
 
 def _tag_in(option: str) -> str:

@@ -97,7 +97,7 @@ class Router:
         self._is_current = False
         self._random = random
         # The calls in progress, by ``key_of``.
-        self._loads: dict[str, int] = {}
+        self.loads: dict[str, int] = {}
         self._unreachable = Unreachable()
         self._chooser = Chooser(random, lambda _: False)
         # Retries take turns of their own, or a failing instance would always be next.
@@ -240,13 +240,13 @@ class Router:
     def began(self, instance: Instance) -> None:
         """Record the start of a call."""
         key = key_of(instance)
-        self._loads[key] = self._load(key) + 1
+        self.loads[key] = self._load(key) + 1
 
     def ended(self, instance: Instance, *, is_reached: bool | None) -> None:
         """Record the end of a call; see ``View.ended``."""
         key = key_of(instance)
-        if (left := self._loads.pop(key, 0) - 1) > 0:
-            self._loads[key] = left
+        if (left := self.loads.pop(key, 0) - 1) > 0:
+            self.loads[key] = left
         if is_reached is False:
             self._unreachable.add(instance, time.monotonic())
         elif is_reached and self._unreachable.avoided:
@@ -260,7 +260,7 @@ class Router:
                     side[0].released(key)
 
     def _load(self, key: str) -> int:
-        return self._loads.get(key, 0)
+        return self.loads.get(key, 0)
 
     def _policy_for(self, policy: str, key: str) -> str:
         if policy is BY_POLICY:

@@ -49,7 +49,7 @@ class ViewSource:
         *,
         on_new_cluster: Callable[[], None],
     ) -> None:
-        self._asker = asker
+        self.asker = asker
         self._caller = caller
         self._awaits_name = True
         self._name_timer: asyncio.TimerHandle | None = None
@@ -100,9 +100,9 @@ class ViewSource:
 
     async def _read(self, name: str, *, is_cache: bool, is_unnoted: bool) -> Listing:
         with unnoted(is_unnoted), failing_over(is_cache):
-            answer = await self._asker.read(service_path(name))
+            answer = await self.asker.read(service_path(name), is_urgent=True)
         instances = decoded(answer, InstanceList).instances
-        return await listing_of(self._asker, name, answer, instances)
+        return await listing_of(self.asker, name, answer, instances)
 
     async def _follow(self, name: str, *, is_cache: bool, is_unnoted: bool) -> View:
         listing = await self._read(name, is_cache=is_cache, is_unnoted=is_unnoted)
@@ -117,10 +117,15 @@ class ViewSource:
         if not self._caller.name:
             self._feed.renamed()
 
+    async def exists(self, name: str, *, is_noted: bool) -> bool:
+        """Tell if a service has instances or a policy, without following it."""
+        listing = await self._read(name, is_cache=True, is_unnoted=not is_noted)
+        return bool(listing.entries or listing.policy.with_statuses())
+
     async def peek(self, name: str) -> list[Instance]:
         """Read a service without becoming its caller."""
         with unnoted():
-            answer = await self._asker.read(service_path(name))
+            answer = await self.asker.read(service_path(name), is_urgent=True)
         return decoded(answer, InstanceList).instances
 
     async def services(
@@ -130,7 +135,8 @@ class ViewSource:
         query = f"?after={quote(after, safe='')}&limit={limit}"
         if datacenter:
             query += f"&datacenter={quote(datacenter, safe='')}"
-        return decoded(await self._asker.read(f"/services{query}"), ServicePage)
+        answer = await self.asker.read(f"/services{query}", is_urgent=True)
+        return decoded(answer, ServicePage)
 
     async def close(self) -> None:
         """Close all views and the stream."""

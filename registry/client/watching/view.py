@@ -188,8 +188,8 @@ class View:
         # The healthy instances that wait for trial calls; when their number changed.
         self.half_open: tuple[Instance, ...] = ()
         self.half_open_s = 0.0
-        # When the last call to the service began.
-        self.called_s = -math.inf
+        # When the view was made, and when the last call to the service began.
+        self.opened_s, self.called_s = time.monotonic(), -math.inf
         # Only where the loop may stand still: when to read the list again before use.
         self.fresh_until_s = 0.0
         # The last arguments of ``update``, and the failover services that they name.
@@ -407,6 +407,11 @@ class View:
         """Return a tag of the service that is one of these in lower case."""
         own = (tag for some in self._tags for tag in some)
         return next((t for t in own if t not in tags and t.lower() in tags), "")
+
+    @property
+    def is_busy(self) -> bool:
+        """True while a call is in progress, also at a failover service."""
+        return any(view._router.loads for view in (self, *self.standbys))
 
     def began(self, instance: Instance) -> None:
         """Record the start of a call, as some policies count calls in progress."""
