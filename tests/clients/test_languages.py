@@ -1,9 +1,9 @@
-"""The guides for Spring, and for the functions in services under `registry run`."""
+"""The guides for Spring, and for callers in other languages."""
 
 import re
+import shlex
 import shutil
-import signal
-import sys
+import subprocess
 from collections.abc import Callable
 from pathlib import Path
 from typing import Any
@@ -11,18 +11,20 @@ from typing import Any
 import pytest
 
 from bench.launchers.ports import LOOPBACK
-from bench.launchers.programs import END_S, spring_command
-from bench.launchers.waiting import wait_for, wait_until
+from bench.launchers.programs import spring_command
+from bench.launchers.releases import RELEASES
+from bench.launchers.waiting import wait_until
+from registry.http.access import token_file
 from registry.http.access.grants import Right
-from tests.clients.running import SOURCES, installed
-from tests.clients.site import Site, Uses, answering
+from tests.clients.running import SOURCES, installed, on_path
+from tests.clients.site import Shop, Site, answering
 from tests.support.pages import TOP, Shell, block_with, replaced
 
 pytestmark = pytest.mark.clients
 
 PAGE = "docs/guides/languages.md"
 SPRING = "docs/guides/spring.md"
-SERVICES = SOURCES / "languages"
+PROXY = "SERVICE_REGISTRY_PROXY"
 SPRING_START_S = 180.0
 DOTNET_SETTINGS = (
     "DOTNET_CLI_TELEMETRY_OPTOUT=1",
@@ -31,28 +33,43 @@ DOTNET_SETTINGS = (
     "DOTNET_SYSTEM_GLOBALIZATION_INVARIANT=1",
     "DOTNET_EnableDiagnostics=0",
 )
+USES_THE_FUNCTION = """
+const { call } = require("./registry.js");
+require("node:http").createServer((_, out) => call("shop", "/").then(
+  async (answer) => out.end(await answer.text()),
+  () => out.writeHead(500).end(),
+)).listen(process.argv[1], "127.0.0.1");
+"""
 
 Command = tuple[str | Path, ...]
 
 
-def node(site: Site) -> Command:
-    installed("node")
-    shutil.copy(SERVICES / "shop.js", site.folder)
-    (site.folder / "registry.js").write_text(block_with("js", "/route/", PAGE))
-    return "node", "shop.js"
+def rust(site: Site) -> Command:
+    return (installed("languages-rust") / "caller",)
 
 
 def go(site: Site) -> Command:
-    return (installed("languages-go") / "shop",)
+    return (installed("languages-go") / "caller",)
+
+
+def node(site: Site) -> Command:
+    (site.folder / "checkout.mjs").write_text(block_with("js", PROXY, PAGE))
+    return on_path("node"), "checkout.mjs"
 
 
 def java(site: Site) -> Command:
-    jackson = (installed("spring") / "lib").glob("jackson-*.jar")
-    classpath = ("-classpath", ":".join([".", *map(str, jackson)]))
-    (site.folder / "Registry.java").write_text(block_with("java", "/route/", PAGE))
-    sources = (SERVICES / "Shop.java", "Registry.java")
-    site.run("javac", *classpath, "-d", ".", *sources).assert_succeeds()
-    return "java", "-XX:TieredStopAtLevel=1", *classpath, "Shop"
+    (site.folder / "Checkout.java").write_text(block_with("java", PROXY, PAGE))
+    return on_path("java"), "-XX:TieredStopAtLevel=1", "Checkout.java"
+
+
+def dotnet(site: Site) -> Command:
+    program = installed("dotnet") / "lib" / "dotnet" / "dotnet"
+    command = ("env", f"HOME={site.folder}", *DOTNET_SETTINGS, program)
+    shutil.copy(SOURCES / "languages" / "caller.csproj", site.folder)
+    (site.folder / "Caller.cs").write_text(block_with("csharp", PROXY, PAGE))
+    options = ("--disable-build-servers", "--output", "built")
+    site.run(*command, "build", *options).assert_succeeds()
+    return *command, "built/caller.dll"
 
 
 def java_trust_options(site: Site, shell: Shell) -> str:
@@ -60,95 +77,112 @@ def java_trust_options(site: Site, shell: Shell) -> str:
     return shell.run(script + 'echo "$JAVA_TOOL_OPTIONS"').strip()
 
 
-def dotnet(site: Site) -> Command:
-    program = installed("dotnet") / "lib" / "dotnet" / "dotnet"
-    command = ("env", f"HOME={site.folder}", *DOTNET_SETTINGS, program)
-    project = shutil.copytree(SERVICES, site.folder / "project")
-    (project / "Registry.cs").write_text(block_with("csharp", "/route/", PAGE))
-    options = ("--disable-build-servers", "--output", "built")
-    site.run(*command, "build", project, *options).assert_succeeds()
-    return *command, "built/shop.dll"
+def start_secured(site: Site) -> dict[str, str]:
+    """Start replicas with tokens and TLS, and return the settings of `checkout`."""
+    token, digest = token_file.mint()
+    rights = {Right.REGISTER: ["checkout"], Right.DISCOVER: ["shop"]}
+    entry = token_file.entry("team", rights, admin=False) % digest
+    site.start(with_tls=True, entries=entry)
+    (site.folder / "token").write_text(f"{token}\n")
+    return {
+        "SERVICE_REGISTRY_URL": site.urls,
+        "SERVICE_REGISTRY_TOKEN_FILE": "token",
+        "SERVICE_REGISTRY_CA_FILE": site.ca_file,
+    }
 
 
-def expect_status_and_latency(site: Site, uses: Uses) -> None:
-    shop = site.shop()
-    shop.status, shop.delay_s = 404, 0.05
-    body = {"name": "shop", "host": LOOPBACK, "port": shop.port, "version": "v2"}
-    site.ask("POST", "/register", body)
-
-    def counted() -> Any:
-        uses()
-        versions = site.ask("GET", "/services/shop/traffic")["versions"]
-        return next((one for one in versions if one["client_errors"]), None)
-
-    shown = wait_for(counted, "reports with the status")
-    assert (shown["version"], shown["errors"]) == ("v2", 0)
-    assert 40 < shown["p95_ms"] < 15_000
-    shop.status, shop.delay_s = 200, 0.0
+def routed_shop(site: Site) -> Shop:
+    """Start two instances, and return the one that the policy gives all calls."""
+    site.registered_shop()
+    shop = site.registered_shop(["canary"])
+    shop.delay_s = 0.05
+    routes = [{"subset": {"tags": ["canary"]}}]
+    site.ask("PUT", "/services/shop/policy", {"routes": routes})
+    wait_until(lambda: len(site.listed()) == 2, "the first checks")
+    return shop
 
 
-@pytest.mark.parametrize("is_secured", [True, False])
-@pytest.mark.parametrize(
-    ("language", "ca_setting"),
-    [
-        (node, "NODE_EXTRA_CA_CERTS"),
-        (go, "SSL_CERT_FILE"),
-        (java, "JAVA_TOOL_OPTIONS"),
-        (dotnet, "SSL_CERT_FILE"),
-    ],
-)
-def test_a_service_is_registered_and_calls_by_the_policy(
-    site: Site,
-    language: Callable[[Site], Command],
-    ca_setting: str,
-    is_secured: bool,
-    request: pytest.FixtureRequest,
+def expect_checkout_on_the_map(site: Site) -> None:
+    def edges_with_figures() -> list[Any]:
+        edges = site.ask("GET", "/dependencies")["dependencies"]
+        return [edge for edge in edges if edge["caller"]["traffic"]]
+
+    wait_until(lambda: bool(edges_with_figures()), "figures on the map")
+    (edge,) = edges_with_figures()
+    caller = edge["caller"]
+    assert (caller["name"], edge["service_name"]) == ("checkout", "shop")
+    assert caller["traffic"]["calls_per_second"] > 0
+    assert caller["traffic"]["error_ratio"] == 0
+    assert caller["traffic"]["p95_ms"] > 40
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("language", ["rust", "go", "js", "java", "csharp"])
+def test_each_caller_has_at_most_ten_lines(language: str) -> None:
+    assert len(block_with(language, PROXY, PAGE).splitlines()) <= 10
+
+
+@pytest.mark.parametrize("language", [rust, go, node, java, dotnet])
+def test_a_caller_under_run_follows_the_policy_and_appears_on_the_map(
+    site: Site, language: Callable[[Site], Command]
 ) -> None:
-    service, settings = language(site), {"PYTHONPATH": str(TOP)}
-    if is_secured:
-        token = site.start(Right.REGISTER, Right.DISCOVER, with_tls=True)
-        (site.folder / "token").write_text(f"{token}\n")
-        settings["SERVICE_REGISTRY_TOKEN_FILE"] = "token"
-        settings["SERVICE_REGISTRY_CA_FILE"] = settings[ca_setting] = site.ca_file
-        if language is java:
-            settings[ca_setting] = java_trust_options(site, Shell(site.folder))
-    else:
-        site.start()
-    settings["SERVICE_REGISTRY_URL"] = site.urls
-    own, canary = site.ports.take(), site.registered_shop(["canary"]).port
-    run = f"-m registry run --name shop --host {LOOPBACK} --port {own} --drain 0 --"
-    program = site.run(sys.executable, *run.split(), *service, str(own), **settings)
-    # After a failure, the site's SIGKILL would leave the service running.
-    request.addfinalizer(lambda: program.process.wait(END_S))
-    request.addfinalizer(program.process.terminate)
-    uses = answering(own, "/call")
-    site.expect(uses, {own, canary})
+    ours = {
+        "./checkout": shlex.join(map(str, language(site))),
+        "9000": f"{site.ports.take()} --host {LOOPBACK}",
+    }
+    script = replaced(block_with("bash", "./checkout", PAGE), ours)
+    settings = start_secured(site)
+    shop = routed_shop(site)
 
-    # Its reports open a breaker, and its trial calls close it again.
-    breaker = {"open_ms": 500, "consecutive_errors": 2, "half_open_successes": 1}
-    site.ask("PUT", "/services/shop/policy", {"breaker": breaker})
-    late = site.ports.take()
-    site.ask("POST", "/register", {"name": "shop", "host": LOOPBACK, "port": late})
+    assert Shell(site.folder).run(script, **settings).strip() == shop.name
+    expect_checkout_on_the_map(site)
+
+
+def test_curl_follows_the_policy_and_appears_on_the_map(site: Site) -> None:
+    settings, shell = start_secured(site), Shell(site.folder)
+    shop, port = routed_shop(site), site.ports.take()
+    ours = {
+        ",".join(f"http://localhost:{n}" for n in (8100, 8110, 8120)): site.urls,
+        "registry proxy": f"exec registry proxy --listen {LOOPBACK}:{port}",
+    }
+    proxy = replaced(block_with("bash", "registry proxy", PAGE), ours)
+    site.run("bash", "-c", proxy, **shell.environment(**settings))
+    curl = replaced(block_with("bash", "curl", PAGE), {"8180": str(port)})
+
+    def answer() -> str:
+        return shell.run(f"{curl.strip()} || true")
+
+    wait_until(lambda: bool(answer()), "the proxy")
+    assert [answer(), answer()] == [shop.name, shop.name]
+    expect_checkout_on_the_map(site)
+
+
+def test_a_function_copied_from_the_manual_of_0_4_still_picks_and_reports(
+    site: Site,
+) -> None:
+    page = subprocess.check_output(
+        ["git", "show", f"{RELEASES['0.4.0']}:{PAGE}"], cwd=TOP, text=True
+    )
+    (function,) = re.findall(r"(?s)```js\n(.*?)```", page)
+    (site.folder / "registry.js").write_text(function)
+    settings = start_secured(site) | {"NODE_EXTRA_CA_CERTS": site.ca_file}
+    own, first, late = site.ports.take(), site.registered_shop(), site.ports.take()
+    site.run(on_path("node"), "--eval", USES_THE_FUNCTION, str(own), **settings)
+    uses = answering(own, "/")
+    site.expect(uses, {first.port})
 
     def calls_leave_a_breaker_open() -> bool:
         uses()
         return bool(site.ask("GET", "/breakers")["breakers"])
 
+    # Its reports open a breaker, and its trial calls close it again.
+    breaker = {"open_ms": 500, "consecutive_errors": 2, "half_open_successes": 1}
+    site.ask("PUT", "/services/shop/policy", {"breaker": breaker})
+    site.ask("POST", "/register", {"name": "shop", "host": LOOPBACK, "port": late})
     wait_until(calls_leave_a_breaker_open, "an open breaker")
     site.shop(late)
     wait_until(lambda: not calls_leave_a_breaker_open(), "a closed breaker")
-
-    expect_status_and_latency(site, uses)
-
-    site.lose_replica(signal.SIGSTOP)
-    assert 0 not in uses()
-    routes = [{"subset": {"tags": ["canary"]}}]
-    site.ask("PUT", "/services/shop/policy", {"routes": routes})
-    wait_until(lambda: uses() == {canary}, "the route")
-
-    program.process.terminate()
-    assert program.process.wait(END_S) in (0, 128 + signal.SIGTERM)
-    site.expect_deregistered(own)
+    site.expect(uses, {first.port, late})
 
 
 def test_the_spring_project_is_the_one_that_the_tests_build() -> None:

@@ -11,7 +11,7 @@ from bench.launchers.waiting import wait_until
 from tests.deploy.booting import CREDENTIALS, Machine, booted
 from tests.programs.chaos.beds import container_engine as engine
 from tests.support.machine.installed import build_wheel
-from tests.support.pages import TOP, Shell, block_with, replaced
+from tests.support.pages import Shell, block_with, replaced
 
 pytestmark = [pytest.mark.docker, pytest.mark.before_release]
 
@@ -25,6 +25,13 @@ sender = signal.sigwaitinfo([signal.SIGTERM]).si_pid
 print("stopped by", "registry run" if sender == os.getppid() else sender, flush=True)
 signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
 signal.raise_signal(signal.SIGTERM)
+"""
+# It answers with its port. At /call it asks `shop`, through the proxy.
+NODE_SHOP = """
+const call = () => fetch(`${process.env.SERVICE_REGISTRY_PROXY}/shop/`);
+require("node:http").createServer(async (request, out) => {
+  out.end(request.url === "/call" ? await (await call()).text() : "9000");
+}).listen(9000, "0.0.0.0");
 """
 # Not every machine can pull Node's image. Like that one, this has no Python.
 NODE_IMAGE = """FROM python:3.11-slim-bookworm
@@ -83,8 +90,7 @@ def test_a_container_registers_calls_and_leaves(
     machine: Machine, tmp_path: Path, is_pid_1: bool, wheel: Path
 ) -> None:
     shutil.copy(wheel, tmp_path)
-    shutil.copy(TOP / "tests/clients/programs/languages/shop.js", tmp_path)
-    (tmp_path / "registry.js").write_text(block_with("js", "/route/", PAGE))
+    (tmp_path / "shop.js").write_text(NODE_SHOP)
     shown = block_with("dockerfile", "ENTRYPOINT", PAGE)
     base = {"FROM node:22-bookworm-slim": NODE_IMAGE}
     (tmp_path / "Dockerfile").write_text(replaced(shown, base))

@@ -82,7 +82,7 @@ async def test_a_starlette_application_is_listed_while_it_runs(
 def test_any_program_becomes_a_service(cluster: ProcessCluster, shell: Shell) -> None:
     ports = ReservedPorts()
     port = ports.take()
-    script = block_with("bash", "registry run", "docs/guides/languages.md").replace(
+    script = block_with("bash", "http.server", "docs/guides/languages.md").replace(
         "9000", str(port)
     )
     settings = {"SERVICE_REGISTRY_URL": ",".join(cluster.urls)}

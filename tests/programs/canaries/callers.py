@@ -1,4 +1,4 @@
-"""Programs that call the service, with the library or with the manual's functions."""
+"""Programs that call the service, with the library or with /route and /report."""
 
 import asyncio
 import time
@@ -72,7 +72,7 @@ class Caller:
             if self._reporting in (Reporting.LIBRARY, Reporting.RELEASED):
                 await self._call_by_library(request, key)
             else:
-                await self._call_by_functions(request, key)
+                await self._call_by_pick(request, key)
 
     async def _call_by_library(self, request: Request, key: str) -> None:
         left_s, gives_up = self._scenario.patience_s, self._scenario.gives_up
@@ -100,7 +100,7 @@ class Caller:
                 else:
                     is_repeated = attempts.answered(answer.status)
 
-    async def _call_by_functions(self, request: Request, key: str) -> None:
+    async def _call_by_pick(self, request: Request, key: str) -> None:
         picked = self._replica.picker.pick(PickRequest(SERVICE, key=key))
         began_s = time.monotonic()
         host = picked.instance.registration.host

@@ -219,7 +219,7 @@ def rare_crashes(scenario: Scenario) -> None:
 
 poison = where(lambda one: one.request.content < 0.02, resets)
 released = reporting(Reporting.RELEASED)
-functions = reporting(Reporting.SINGLE)
+picks = reporting(Reporting.SINGLE)
 
 # -- faults
 
@@ -306,9 +306,9 @@ BAD: dict[str, tuple] = {
     "slow": ("takes five times as long, plus 50 ms", new(slower(5, 0.05))),
     "slow-tail": ("takes 20 times the median in 10 %", slow_tail),
     "slow-functions": (
-        "takes 500 ms longer; callers use the manual's functions",
+        "takes 500 ms longer; callers use /route and /report",
         new(slower(plus_s=0.5)),
-        functions,
+        picks,
     ),
     "excused": (
         "fails 8 %; the old instances 0, 0, 0 and 30 %",

@@ -19,7 +19,7 @@ class Reporting(Enum):
     LIBRARY = auto()
     # The library, but with only the fields that the reports of 0.4.0 have.
     RELEASED = auto()
-    # The manual's functions: the registry picks, and each call has a report.
+    # The registry picks, and each call has a report.
     SINGLE = auto()
     SINGLE_WITHOUT_LATENCY = auto()
 

@@ -41,6 +41,10 @@ ROLLBACK_S = 60.0
 MIN_TIMEOUT_S = 60.0
 # The calls that the manual asks for. With more, "too few calls" would mislead.
 ENOUGH_CALLS = 300
+HOW_TO_REPORT = (
+    "callers must use `registry proxy`, Envoy with a file from `registry envoy-config`"
+    " or the Python library, or send POST /report"
+)
 
 
 class Action(Enum):
@@ -308,7 +312,7 @@ def _advice(traffic: ServiceTraffic, own: VersionTraffic) -> str:
     if not own.listed or own.verdict == VersionVerdict.UNSTABLE:
         return f"`registry why {shlex.quote(traffic.service_name)}` shows the cause"
     if not any(one.traffic for one in traffic.versions):
-        return "callers must use the Python library, or send POST /report"
+        return HOW_TO_REPORT
     if own.verdict == VersionVerdict.FAILING or own.errors * 2 >= own.calls > 0:
         return "find out first why so many calls fail"
     if cause := max(cut_off_by(traffic, one) for one in traffic.versions):

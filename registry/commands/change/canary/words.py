@@ -4,7 +4,7 @@ from collections.abc import Iterator
 
 from registry.catalog.policies.policy_history import ReleasePhase
 from registry.commands.arguments import login_files
-from registry.commands.change.canary.rollout import duration, shortage
+from registry.commands.change.canary.rollout import HOW_TO_REPORT, duration, shortage
 from registry.commands.look.outages import some_of
 from registry.commands.printing.output import is_terminal, note, print_table
 from registry.wire.traffic import ServiceTraffic, VersionTraffic, VersionVerdict
@@ -18,8 +18,7 @@ MAX_NAMED = 5
 CANNOT_UNLIST = "--unlist needs replicas of 0.5.0, and `registry upgrade finalize`"
 USE_UNLIST = "a rollback protects them only with --unlist"
 NO_REPORTS = (
-    "no caller has reported a call in the last minute; a verdict needs callers that use"
-    " the Python library, or send POST /report"
+    f"no caller has reported a call in the last minute; for a verdict, {HOW_TO_REPORT}"
 )
 
 

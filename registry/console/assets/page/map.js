@@ -238,7 +238,7 @@ const Empty = () => html`
   <section class="card">
     <h2>${may("discover") ? "No callers seen in the last day" : "No callers that your token may see"}</h2>
     <p>The registry notes a caller when it reads, watches or picks a service. This console and the command line do not count.</p>
-    <p>Our client library and Envoy name themselves. Other callers are named by their token, by the service at their address, or by a header:</p>
+    <p>Our client library, <code>registry proxy</code> and Envoy name themselves. Other callers are named by their token, by the service at their address, or by a header:</p>
     <${Copyable} text=${`curl -H 'X-Registry-Caller: my-app' ${location.origin}${location.pathname}services/${catalog.sorted()[0] ?? "NAME"}`} />
   </section>`;
 

@@ -68,7 +68,7 @@ export function Policy({ name, tag }) {
       <h2>Policy</h2>
       <p class="dim">${isOld ? "Loading the new policy …" : body.default ? "This service has no policy of its own. By default:" : html`This service has its own policy, set <${Since} time=${body.updated_at} /> ago:`}</p>
       <${Sentences} of=${sentencesOf(current.document)} />
-      <p class="dim">The circuit breaker applies to all callers. The other rules apply to callers that use the Python library or xDS, or let the registry pick an instance
+      <p class="dim">The circuit breaker applies to all callers. The other rules apply to callers that use the Python library, <code>registry proxy</code> or xDS, or let the registry pick an instance
         (<code>GET /route/${name}</code>); other callers choose from the list themselves.</p>
       ${isOpen ? html`<${PolicyEditor} name=${name} at=${at} current=${current} instances=${instances} look=${look} saved=${saved} />` : html`
         <div class="actions">

@@ -1,13 +1,20 @@
-# The functions of docs/guides/languages.md, each in a small service. Node.js needs no build.
-CLIENT_NAMES += languages-go
+# The callers of docs/guides/languages.md. Node.js and Java need no build, and the test builds .NET's.
+# Only tests before a release need them, so `make install-clients` leaves them out.
+install-slow-clients: $(CLIENTS)/languages-go/.installed $(CLIENTS)/languages-rust/.installed
 
-$(CLIENTS)/languages-go/.installed: $(PROGRAMS)/languages/shop.go docs/guides/languages.md
-	$(call INSTALL_WITH,go); mkdir -p $(@D) && cp $< $(@D) && \
-	  sed -n '/^```go$$/,/^```$$/p' docs/guides/languages.md | grep -v '^```' > $(@D)/registry.go && \
-	  (cd $(@D) && $(GO_BUILD) shop.go registry.go) && touch $@
+# Prints the guide's code in one language.
+CALLER_IN = sed -n '/^```$(1)$$/,/^```$$/p' docs/guides/languages.md | grep -v '^```'
 
-# Only a test before a release needs it, so `make install-clients` leaves it out.
+$(CLIENTS)/languages-go/.installed: docs/guides/languages.md
+	@$(call INSTALL_WITH,go); mkdir -p $(@D) && $(call CALLER_IN,go) > $(@D)/caller.go && \
+	  (cd $(@D) && $(GO_BUILD) caller.go) && touch $@
+
+$(CLIENTS)/languages-rust/.installed: $(wildcard $(PROGRAMS)/languages/Cargo.*) docs/guides/languages.md
+	@$(call INSTALL_WITH,cargo); mkdir -p $(@D)/src && cp $(PROGRAMS)/languages/Cargo.* $(@D) && \
+	  $(call CALLER_IN,rust) > $(@D)/src/main.rs && \
+	  (cd $(@D) && cargo build --locked --quiet --target-dir target && cp target/debug/caller .) && touch $@
+
 $(CLIENTS)/dotnet/.installed:
 	@$(call INSTALL_WITH,micromamba); \
 	  micromamba create --quiet --yes --prefix $(CURDIR)/$(@D) --override-channels --channel conda-forge \
-	  dotnet-sdk=10.0.100 dotnet-aspnetcore=10.0.0 && touch $@
+	  dotnet-sdk=10.0.100 && touch $@

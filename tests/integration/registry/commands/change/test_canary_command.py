@@ -134,6 +134,7 @@ def test_a_share_is_set_shown_and_ended_and_the_rest_of_the_policy_stays(shop):
     begun = shop.run("shop v2 10%")
     assert begun.stdout == "shop v2 gets 10 % of the calls\n"
     assert "no caller has reported a call" in begun.stderr
+    assert "`registry proxy`" in begun.stderr
 
     shop.called(errors=50)
     shown = shop.run("shop")
@@ -388,6 +389,7 @@ def test_without_calls_it_rolls_back_and_says_why_in_json(shop):
     problem = json.loads(done.stderr)
     assert (done.exit_code, done.stdout, problem["code"]) == (1, "", "rolled_back")
     assert "no caller has reported a call" in problem["detail"]
+    assert "`registry proxy`" in problem["detail"]
     assert problem["traffic"]["canary"]["phase"] == "rolled_back"
 
 
