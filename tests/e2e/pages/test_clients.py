@@ -11,7 +11,6 @@ from bench.launchers.waiting import wait_until
 from registry.client import AsyncRegistry, Registry
 from tests.support.page_runs import END_S, block_counts, registered, run_program
 from tests.support.pages import TOP, Shell, block_with, replaced
-from tests.support.processes.duties import listed
 
 pytestmark = pytest.mark.e2e
 
@@ -41,17 +40,6 @@ def test_a_unit_test_starts_a_replica_of_its_own(shell: Shell) -> None:
         ports.close()
 
     assert "1 passed" in said
-
-
-def test_plain_requests_are_enough_for_a_service(
-    cluster: ProcessCluster, shell: Shell
-) -> None:
-    program = block_with("python", "import requests", CLIENT)
-    program += "\nassert found[0]['service_id'] == service_id, found\n"
-    run_program(cluster, shell, program)
-    cluster.wait_caught_up()
-
-    assert listed(cluster.urls[1], "billing") == set()
 
 
 @pytest.mark.parametrize("library", ["requests", "httpx", "aiohttp"])
@@ -98,5 +86,5 @@ def test_any_program_becomes_a_service(cluster: ProcessCluster, shell: Shell) ->
 
 
 def test_every_block_has_a_test() -> None:
-    assert block_counts(CLIENT) == {"bash": 0, "python": 3}
+    assert block_counts(CLIENT) == {"bash": 0, "python": 2}
     assert block_counts(LIBRARIES) == {"bash": 0, "python": 3}
