@@ -1,9 +1,11 @@
 """What a protocol gets from its replica, and what the replica asks of it."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, lru_cache, partial
 
+from registry.callers.lookups import PICK
+from registry.callers.naming import Client
 from registry.canaries.versions import Versions
 from registry.diagnosis.vitals import Vitals
 from registry.diagnosis.why.explainer import Why
@@ -23,13 +25,16 @@ from registry.ports import Operated
 from registry.protocols.host_addresses import HostAddresses
 from registry.registration.drains import Drains
 from registry.routing.breakers.control import BreakerControl
-from registry.routing.outcomes.reports import Reports
+from registry.routing.outcomes.reports import AddTraffic, Reports
 from registry.routing.picks.picker import Picker
 from registry.routing.picks.slow_start import SlowStart
 from registry.routing.policies.policies import Policies
 from registry.service_states.charts.last_hour import LastHour
 from registry.telemetry.activity import Activity
 from registry.traffic.meter import TrafficMeter
+
+# For so many clients, the function that counts their traffic is cached.
+MAX_CLIENTS = 4_096
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -55,6 +60,11 @@ class Context(ServerContext):
     problems: Callable[[], tuple[str, ...]]
     # For a port of a protocol's own. Paths on the HTTP port are protected already.
     certificates: Certificates | None
+
+    @cached_property
+    def traffic_of(self) -> Callable[[Client], AddTraffic]:
+        """Gives the function that counts a client's reported calls as its traffic."""
+        return lru_cache(MAX_CLIENTS)(partial(_traffic_of, self))
 
     @cached_property
     def key_writes(self) -> KeyWrites:
@@ -95,6 +105,32 @@ class Context(ServerContext):
     def barriers(self) -> SharedBarriers:
         """Makes reads of keys and sessions linearizable."""
         return SharedBarriers(self.consensus)
+
+
+def _traffic_of(context: Context, client: Client) -> AddTraffic:
+    said, token, address = client
+
+    def add(
+        service: str,
+        calls: int,
+        errors: int,
+        sample: Sequence[float],
+        server_errors: int,
+    ) -> None:
+        # A client that picks from its own list sends nothing but reports.
+        context.lookups.note_found((service, PICK, said, token), address)
+        if errors < calls:
+            context.reports.note_success(service, client)
+        context.traffic.add(
+            service,
+            client,
+            calls=calls,
+            errors=errors,
+            latencies_ms=sample,
+            server_errors=server_errors,
+        )
+
+    return add
 
 
 class Frontend:

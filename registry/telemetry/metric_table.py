@@ -200,6 +200,9 @@ GROUPS: dict[str, dict[str, Row]] = {
             "type"),
         "registry_xds_streams_cut_off_total": (COUNTER, "xDS streams closed because the"
             " client was silent"),
+        "registry_xds_log_streams": (GAUGE, "Open streams of Envoy's reports"),
+        "registry_xds_log_entries_total": (COUNTER, "Entries of Envoy's access logs",
+            "result"),
     },
     "Certificates": {
         "registry_certificate_ends_timestamp_seconds": (GAUGE, "When the `http` or"

@@ -18,6 +18,7 @@ from registry.catalog.views import Catalog
 from registry.model import Instance
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.xds.former_policies import FormerPolicies
+from registry.protocols.xds.log_config import endpoint_metadata, label_of
 from registry.protocols.xds.resources import Client, Document, Resource, ResourceType
 from registry.protocols.xds.subsets import service_in, share_in_name, share_in_policy
 from registry.selection.destinations import Callee, CallKind, Destination, Group, Rank
@@ -28,8 +29,8 @@ _WEIGHT_SUM = 10**9
 
 # IP address and port.
 _Address = tuple[bytes, int]
-# Zone, sub-zone and weight.
-_Target = tuple[str, str, int]
+# Zone, sub-zone, weight, and the instance's label.
+_Target = tuple[str, str, int, str]
 
 
 class Part(NamedTuple):
@@ -162,27 +163,28 @@ class Endpoints:
         targets: dict[_Address, _Target] = {}
         for part in parts:
             found = await self._resolve(part, taken)
-            total = sum(weight for _, weight in found.values()) or 1
+            total = sum(weight for _, weight, _ in found.values()) or 1
             is_scaled = len(parts) > 1 or total > _WEIGHT_SUM
             scale = _WEIGHT_SUM * part.pct / 100 / total if is_scaled else 1
             async for some in self._lane.slices(found.items()):
-                for address, (zone, weight) in some:
+                for address, (zone, weight, label) in some:
                     # An instance may be in several shares.
-                    _, sub_zone, so_far = targets.get(address, ("", "", 0))
+                    _, sub_zone, so_far, _ = targets.get(address, ("", "", 0, ""))
                     # gRPC reconnects if a name changes, so it has no scaled weight.
                     sub_zone += part.label + ("" if weight == 1 else f"weight-{weight}")
                     scaled = round(weight * scale) or 1
-                    targets[address] = zone, sub_zone, so_far + scaled
+                    targets[address] = zone, sub_zone, so_far + scaled, label
         return targets
 
     async def _resolve(
         self, part: Part, taken: set[_Address]
-    ) -> dict[_Address, tuple[str, int]]:
-        """Return zones and weights. The order of registrations must not matter."""
-        found: dict[_Address, tuple[str, int]] = {}
+    ) -> dict[_Address, tuple[str, int, str]]:
+        """Return zones, weights and labels, whatever the order of registrations."""
+        found: dict[_Address, tuple[str, int, str]] = {}
         async for some in self._lane.slices(part.instances):
             for each in (instance.registration for instance in some):
-                values = each.zone, (each.weight or 1) if part.is_weighted else 1
+                weight = (each.weight or 1) if part.is_weighted else 1
+                values = each.zone, weight, label_of(each)
                 host = self._hosts.name_of(each.host, each.datacenter)
                 for ip in _of_one_family(self._hosts.of(host) or ()):
                     if (address := (ip, each.port)) not in taken:
@@ -206,9 +208,12 @@ class Endpoints:
         await self._lane.pause()
         async for some in self._lane.slices(sorted(targets)):
             for address in some:
-                zone, sub_zone, weight = targets[address]
+                zone, sub_zone, weight, label = targets[address]
                 locality = ("", "") if is_ring else (zone, sub_zone if is_grpc else "")
-                by_locality[locality].append(_endpoint(*address, weight))
+                endpoint = _endpoint(*address, weight)
+                if not is_grpc:
+                    endpoint["metadata"] = endpoint_metadata(label)
+                by_locality[locality].append(endpoint)
                 weights[locality] += weight
         return [
             {

@@ -45,7 +45,7 @@ class XdsFrontend(Frontend):
         def end_watches() -> None:
             rest.end_watches()
             if self._grpc is not None:
-                self._grpc.streams.stop()
+                self._grpc.stop()
 
         return replace(rest, end_watches=end_watches)
 
@@ -55,7 +55,11 @@ class XdsFrontend(Frontend):
             return
         discovery = await asyncio.to_thread(_import_grpc)
         self._grpc = discovery(
-            self._context, self._cache, self._rejections, self._bounds
+            self._context,
+            self._cache,
+            self._rejections,
+            self.max_connections,
+            self._bounds,
         )
         self.port = await self._grpc.server.listen(
             where, max_connections=self.max_connections
@@ -73,11 +77,12 @@ class XdsFrontend(Frontend):
             group.create_task(self._cache.run())
             if self._grpc is not None:
                 group.create_task(self._grpc.streams.run())
+                group.create_task(self._grpc.logs.run())
                 group.create_task(self._grpc.run_pauses())
 
     async def stop(self) -> None:
         if self._grpc is not None:
-            self._grpc.streams.stop()
+            self._grpc.stop()
             await self._grpc.server.close()
 
 

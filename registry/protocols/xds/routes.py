@@ -5,6 +5,7 @@ gRPC gets only what it knows: gRFC A28 (matches, splits), A42 (hashing), A44 (re
 
 from registry.catalog.policies.policy import Policy, Retry, Route, attribute_name
 from registry.protocols.xds.clusters import ADS
+from registry.protocols.xds.log_config import KEY_HEADER, ROUTE_PREFIX
 from registry.protocols.xds.resources import (
     Client,
     Document,
@@ -13,9 +14,6 @@ from registry.protocols.xds.resources import (
     typed,
 )
 from registry.protocols.xds.subsets import usable_routes
-
-# Its value is the key of ``consistent_hash``.
-KEY_HEADER = "x-registry-key"
 
 # For a Host that is no service. Envoy's own 404 would look like a service's answer.
 UNKNOWN_HOST: Document = {
@@ -114,7 +112,12 @@ def virtual_host(
         for headers, target in targets
         for methods, retry in retries
     ]
-    return {"name": service, "domains": domains, "routes": routes}
+    host: Document = {"name": service, "domains": domains, "routes": routes}
+    if client is Client.ENVOY:  # For its reports.
+        host["include_request_attempt_count"] = True
+        for route in host["routes"]:
+            route["name"] = ROUTE_PREFIX + service
+    return host
 
 
 def clusters_in(virtual_hosts: list[Document]) -> set[str]:

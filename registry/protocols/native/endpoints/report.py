@@ -5,16 +5,13 @@ judges those a moment later, by the reports of all replicas. Then ``GET /breaker
 ``GET /why`` show its verdicts.
 """
 
-from collections.abc import Sequence
-from functools import lru_cache, partial
+from functools import partial
 from itertools import compress
 
 import msgspec
 import orjson
 
 from registry.budgets.pacer import SLICE
-from registry.callers.lookups import PICK
-from registry.callers.naming import Client
 from registry.errors import InvalidField, NotPermitted
 from registry.fields import ANY_NAME
 from registry.http.access.grants import EVERY, Right
@@ -28,14 +25,12 @@ from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import report_rules
 from registry.protocols.native.messages.report_rules import reporter_of
-from registry.routing.outcomes.reports import AddTraffic, Report
+from registry.routing.outcomes.reports import Report
 from registry.wire.routing import ReportAnswer
 
 # Larger than for other requests, so that a thousand reports fit.
 MAX_BODY_BYTES = 256 * 1024
 MAX_SINGLE_BYTES = 4 * 1024
-# For so many clients, the function that counts their traffic is cached.
-MAX_CLIENTS = 4_096
 _TOO_LARGE = f"reports may have at most {MAX_BODY_BYTES} bytes at once"
 _LF, _CR = b"\n\r"
 # Looking up a member of an enum takes long.
@@ -47,7 +42,7 @@ class ReportApi(Endpoints):
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
-        self._traffic_of = lru_cache(MAX_CLIENTS)(partial(_traffic_of, context))
+        self._traffic_of = context.traffic_of
         # Reports are taken only once the replica has caught up, which is final (I10).
         self._has_caught_up = False
         context.metrics.register_settling(context.reports.settle)
@@ -120,32 +115,6 @@ class ReportApi(Endpoints):
         async for part in lane.slices(reports, size):
             answer += take(part)
         return _reported(answer)
-
-
-def _traffic_of(context: Context, client: Client) -> AddTraffic:
-    said, token, address = client
-
-    def add(
-        service: str,
-        calls: int,
-        errors: int,
-        sample: Sequence[float],
-        server_errors: int,
-    ) -> None:
-        # A client that picks from its own list sends nothing but reports.
-        context.lookups.note_found((service, PICK, said, token), address)
-        if errors < calls:
-            context.reports.note_success(service, client)
-        context.traffic.add(
-            service,
-            client,
-            calls=calls,
-            errors=errors,
-            latencies_ms=sample,
-            server_errors=server_errors,
-        )
-
-    return add
 
 
 def _single(line: bytes) -> Report | None:

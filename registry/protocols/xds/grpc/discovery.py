@@ -12,6 +12,7 @@ import structlog
 
 from registry.errors import NotCaughtUp
 from registry.protocols.frontend import CannotListen, Context
+from registry.protocols.xds.grpc.access_logs import AccessLogs
 from registry.protocols.xds.grpc.server import Server
 from registry.protocols.xds.grpc.stream import CUT_OFF, Bounds, Shared
 from registry.protocols.xds.grpc.streams import Streams
@@ -28,24 +29,37 @@ class GrpcDiscovery:
         context: Context,
         cache: ResourceCache,
         rejections: Rejections,
+        max_connections: int,
         bounds: Bounds | None = None,
     ) -> None:
         self._shared = Shared(context, cache, rejections, bounds or Bounds())
         self.streams = Streams(self._shared)
-        self.server = Server(self.streams, context.certificates)
+        # Each stream of logs has its own connection. Discovery keeps the other half.
+        self.logs = AccessLogs(self._shared, max_connections // 2)
+        self.server = Server(self.streams, self.logs, context.certificates)
         cache.on_change.append(self.streams.changed)
         context.metrics.register_families(self._families)
         context.metrics.register_source(self._counters)
 
     def _families(self) -> dict[str, dict[str, int]]:
         counts = {kind.label: self._shared.responses[kind] for kind in ResourceType}
-        return {"registry_xds_responses_total": counts}
+        return {
+            "registry_xds_responses_total": counts,
+            "registry_xds_log_entries_total": dict(self.logs.entries),
+        }
 
     def _counters(self) -> dict[str, float]:
         return {
             "registry_xds_streams": len(self.streams),
-            "registry_xds_streams_cut_off_total": self.streams.cut_off,
+            "registry_xds_streams_cut_off_total": self.streams.cut_off
+            + self.logs.cut_off,
+            "registry_xds_log_streams": len(self.logs),
         }
+
+    def stop(self) -> None:
+        """End all streams and take no new ones."""
+        self.streams.stop()
+        self.logs.stop()
 
     async def run_pauses(self) -> None:
         """Close the port now and then while clients should leave, until cancelled."""
@@ -75,6 +89,7 @@ class GrpcDiscovery:
     async def _pause(self) -> None:
         bounds = self._shared.bounds
         self.streams.end_all(lambda: NotCaughtUp(CUT_OFF))
+        self.logs.end_all(lambda: NotCaughtUp(CUT_OFF))
         await self.server.pause()
         await asyncio.sleep(bounds.closed_s)
         # A replica that has not caught up would refuse every client.

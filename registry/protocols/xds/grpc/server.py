@@ -17,8 +17,9 @@ from registry.http.request import Caller
 from registry.names.addresses import canonical_host
 from registry.protocols import listening
 from registry.protocols.frontend import CannotListen
+from registry.protocols.xds.grpc.access_logs import AccessLogs
 from registry.protocols.xds.grpc.stream import Call
-from registry.protocols.xds.grpc.streams import Streams
+from registry.protocols.xds.grpc.streams import OpenStreams, Streams
 from registry.protocols.xds.resources import ResourceType
 
 VARIABLE = "SERVICE_REGISTRY_XDS_BIND"
@@ -53,6 +54,7 @@ _SERVICES = (
     ("listener.v3.ListenerDiscoveryService", "Listeners", ResourceType.LISTENER),
     ("route.v3.RouteDiscoveryService", "Routes", ResourceType.ROUTE),
 )
+_LOG_SERVICE = "accesslog.v3.AccessLogService"
 # By the status of HTTP.
 _CODES = {
     400: grpc.StatusCode.INVALID_ARGUMENT,
@@ -65,8 +67,11 @@ log = structlog.get_logger()
 
 
 class Server:
-    def __init__(self, streams: Streams, certificates: Certificates | None) -> None:
+    def __init__(
+        self, streams: Streams, logs: AccessLogs, certificates: Certificates | None
+    ) -> None:
         self._streams = streams
+        self._logs = logs
         self._certificates = certificates
         self._server: Any = None
         # Opens the same port again; None before ``listen`` and after ``close``.
@@ -129,21 +134,31 @@ class Server:
         return port
 
     def _handlers(self) -> list[Any]:
+        services: list[tuple[str, list[str], OpenStreams[Any], ResourceType | None]] = [
+            (service, [f"Stream{what}", f"Delta{what}"], self._streams, kind)
+            for service, what, kind in _SERVICES
+        ]
+        services.append((_LOG_SERVICE, ["StreamAccessLogs"], self._logs, None))
         return [
             grpc.method_handlers_generic_handler(
                 f"envoy.service.{service}",
                 {
                     method: grpc.stream_stream_rpc_method_handler(
-                        partial(self._serve, method, kind)
+                        partial(self._serve, streams, method, kind)
                     )
-                    for method in (f"Stream{what}", f"Delta{what}")
+                    for method in methods
                 },
             )
-            for service, what, kind in _SERVICES
+            for service, methods, streams, kind in services
         ]
 
     async def _serve(
-        self, method: str, kind: ResourceType | None, _requests: object, context: Any
+        self,
+        streams: OpenStreams[Any],
+        method: str,
+        kind: ResourceType | None,
+        _requests: object,
+        context: Any,
     ) -> None:
         sent = dict(context.invocation_metadata() or ())
         call = Call(
@@ -157,7 +172,7 @@ class Server:
             # Otherwise they go with the first response, and if that one is stuck, gRPC
             # tries to send them again with the status, and fails.
             await context.send_initial_metadata(())
-            await self._streams.serve(call, context)
+            await streams.serve(call, context)
         except RegistryError as error:
             code = _CODES.get(error.status, grpc.StatusCode.UNAVAILABLE)
             if isinstance(error, TooManyWatchers):

@@ -71,6 +71,8 @@ class Bounds:
     names: int = 20_000
     # The names that all streams remember, including those that wildcards stand for.
     names_in_all: int = 2_000_000
+    # The messages of access logs that are counted at one time.
+    log_bytes: int = 8 * 1024**2
     first_request_s: float = 10.0
     # The time to read and answer a response. Envoy answers clusters once they are warm.
     answer_s: float = 60.0
@@ -146,7 +148,7 @@ class Shared:
 
 
 class Access:
-    """Who the client of one stream is, and which services it may discover.
+    """Who the client of one stream is, and which services it may use.
 
     Each refusal is a line of the audit log.
     """
@@ -161,6 +163,18 @@ class Access:
         self._authorization = authorization
         self._tokens = gate.tokens
         self._grant: Grant | None = None
+
+    @classmethod
+    def admitted(cls, shared: Shared, call: Call, node: Any) -> "Access":
+        """Admit a stream by its first message. Raises RegistryError."""
+        token = node.metadata.fields.get("token")
+        authorization = call.authorization or (token and token.string_value) or ""
+        access = cls(
+            shared.context.gate, shared.audit, call.caller, call.method, authorization
+        )
+        access.admit()
+        access.count(shared.context.clock.now_s())
+        return access
 
     @property
     def is_outdated(self) -> bool:
@@ -196,8 +210,8 @@ class Access:
                 retry_after_s=ceil(wait_s),
             )
 
-    def allows(self, service: str) -> bool:
-        return self._grant is None or self._grant.allows(Right.DISCOVER, service)
+    def allows(self, service: str, right: Right = Right.DISCOVER) -> bool:
+        return self._grant is None or self._grant.allows(right, service)
 
     def refuse(self, service: str) -> None:
         """Note that the client has asked for a service that it may not discover."""
@@ -421,15 +435,7 @@ class Stream:
 
     def _greet(self, node: Any) -> None:
         """Only the first request need say who the client is."""
-        shared, call = self._shared, self._call
-        token = node.metadata.fields.get("token")
-        authorization = call.authorization or (token and token.string_value) or ""
-        access = Access(
-            shared.context.gate, shared.audit, call.caller, call.method, authorization
-        )
-        access.admit()
-        access.count(shared.context.clock.now_s())
-        self._access = access
+        self._access = Access.admitted(self._shared, self._call, node)
         self._client = Client.of(node.user_agent_name)
         self._caller = resources.Caller(
             zone=node.locality.zone[:_SHOWN_CHARS],

@@ -1,7 +1,9 @@
 """All open streams: admits them, tells them of changes, and ends them."""
 
 import asyncio
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
+from typing import Generic, Protocol, TypeVar
 
 from registry.callers.lookups import Seen
 from registry.errors import (
@@ -18,22 +20,30 @@ PAUSE_S = 0.02
 _STOPPING = "this replica is shutting down; ask another one"
 
 
-class Streams:
-    def __init__(self, shared: Shared) -> None:
+class Served(Protocol):
+    """A stream. Both methods end it by raising a RegistryError."""
+
+    async def run(self) -> None: ...
+    def check(self, now_s: float) -> None: ...
+
+
+S = TypeVar("S", bound=Served)
+
+
+class OpenStreams(ABC, Generic[S]):
+    """The streams of one kind."""
+
+    def __init__(self, shared: Shared, max_streams: int) -> None:
+        self._max_streams = max_streams
         self._shared = shared
-        self._open: dict[Stream, asyncio.Task[None]] = {}
+        self._open: dict[S, asyncio.Task[None]] = {}
         # Why a stream was ended from outside.
-        self._reasons: dict[Stream, RegistryError] = {}
-        # The services that the streams have not been told of; None: all.
-        self._changes: set[str] | None = set()
-        self._has_changes = asyncio.Event()
+        self._reasons: dict[S, RegistryError] = {}
         self._is_stopping = False
         self.cut_off = 0
-        shared.context.lookups.add_watches(self._lookups)
 
-    def _lookups(self) -> Iterator[Seen]:
-        for stream in list(self._open):
-            yield from stream.lookups()
+    @abstractmethod
+    def _new(self, call: Call, wire: Wire) -> S: ...
 
     def __len__(self) -> int:
         return len(self._open)
@@ -46,11 +56,11 @@ class Streams:
             raise Stopping(_STOPPING)
         if not shared.context.view().caught_up:
             raise NotCaughtUp("this replica has not caught up; ask another one")
-        if len(self._open) >= (limit := shared.bounds.streams):
+        if len(self._open) >= (limit := self._max_streams):
             raise TooManyWatchers(
                 f"this replica has {limit} streams; ask another replica"
             )
-        stream = Stream(shared, call, wire)
+        stream = self._new(call, wire)
         self._open[stream] = task = asyncio.create_task(stream.run())
         try:
             await asyncio.wait([task])
@@ -62,16 +72,6 @@ class Streams:
             raise reason
         task.result()
 
-    def changed(self, services: set[str] | None) -> None:
-        """Note the services whose resources may have changed; None: all."""
-        if not self._open:
-            return
-        if services is None:
-            self._changes = None
-        elif self._changes is not None:
-            self._changes |= services
-        self._has_changes.set()
-
     def stop(self) -> None:
         """End all streams and take no new ones, so that the clients go elsewhere."""
         self._is_stopping = True
@@ -82,10 +82,56 @@ class Streams:
             self._end(stream, reason())
 
     async def run(self) -> None:
+        """Check the streams, until cancelled."""
+        shared = self._shared
+        while True:
+            await asyncio.sleep(shared.bounds.check_every_s)
+            for stream in list(self._open):
+                await shared.lane.pause()
+                try:
+                    stream.check(shared.context.clock.now_s())
+                except RegistryError as error:
+                    self.cut_off += isinstance(error, BodyTimeout)
+                    self._end(stream, error)
+
+    def _end(self, stream: S, reason: RegistryError) -> None:
+        if stream in self._open:
+            self._reasons[stream] = reason
+            self._open[stream].cancel()
+
+
+class Streams(OpenStreams[Stream]):
+    """The streams of discovery."""
+
+    def __init__(self, shared: Shared) -> None:
+        super().__init__(shared, shared.bounds.streams)
+        # The services that the streams have not been told of; None: all.
+        self._changes: set[str] | None = set()
+        self._has_changes = asyncio.Event()
+        shared.context.lookups.add_watches(self._lookups)
+
+    def _lookups(self) -> Iterator[Seen]:
+        for stream in list(self._open):
+            yield from stream.lookups()
+
+    def _new(self, call: Call, wire: Wire) -> Stream:
+        return Stream(self._shared, call, wire)
+
+    def changed(self, services: set[str] | None) -> None:
+        """Note the services whose resources may have changed; None: all."""
+        if not self._open:
+            return
+        if services is None:
+            self._changes = None
+        elif self._changes is not None:
+            self._changes |= services
+        self._has_changes.set()
+
+    async def run(self) -> None:
         """Pass changes on and check the streams, until cancelled."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._pass_changes_on())
-            group.create_task(self._check())
+            group.create_task(super().run())
 
     async def _pass_changes_on(self) -> None:
         while True:
@@ -99,20 +145,3 @@ class Streams:
                 else:
                     stream.touch(changes)
             await asyncio.sleep(PAUSE_S)
-
-    async def _check(self) -> None:
-        shared = self._shared
-        while True:
-            await asyncio.sleep(shared.bounds.check_every_s)
-            for stream in list(self._open):
-                await shared.lane.pause()
-                try:
-                    stream.check(shared.context.clock.now_s())
-                except RegistryError as error:
-                    self.cut_off += isinstance(error, BodyTimeout)
-                    self._end(stream, error)
-
-    def _end(self, stream: Stream, reason: RegistryError) -> None:
-        if stream in self._open:
-            self._reasons[stream] = reason
-            self._open[stream].cancel()

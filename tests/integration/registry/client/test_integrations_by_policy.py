@@ -11,7 +11,7 @@ from aiohttp import web
 from bench.launchers.ports import LOOPBACK
 from registry.client import AsyncRegistry
 from registry.client.integrations.aiohttp import ServiceSession
-from registry.protocols.xds.routes import KEY_HEADER
+from registry.protocols.xds.log_config import KEY_HEADER
 from tests.support.fakes.scripted_registry import ScriptedRegistry, scripted_registry
 from tests.support.services.calling import CALLERS, Service, lists, reported, service
 

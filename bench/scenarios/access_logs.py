@@ -1,0 +1,69 @@
+"""What Envoy's reports cost a replica: `access-logs`."""
+
+import time
+from collections.abc import Iterator
+
+import grpc
+
+from bench.fakes.access_logs import METHOD, entry, message
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import ask, metric
+from bench.launchers.ports import LOOPBACK, reserved_port
+from bench.load.meter import cpu_s
+from bench.runs.results import Outcome, figure
+from bench.scenarios.filling import host
+from bench.scenarios.stage import Stage
+
+NAME = "access-logs"
+WORKLOAD = (
+    "one replica of three gets the access log of 10,000 calls/s to 100 instances in "
+    "two versions, in 20 messages a second; 1 % of the calls fail, and 4 % get 404"
+)
+CALLS_PER_S, MESSAGES_PER_S, INSTANCES = 10_000, 20, 100
+SHARE_FLOOR = 20.0
+TAKEN = 'registry_xds_log_entries_total{result="taken"}'
+# A prime number of them, so that the failures go to different instances.
+STATUSES = [500] + [404] * 4 + [200] * 96
+
+
+def run(stage: Stage) -> Outcome:
+    """Measure all CPU time of the replica, for calls without and with keys."""
+    xds = {node_id: f"{LOOPBACK}:{reserved_port()}" for node_id in "abc"}
+    shares: dict[str, list[float]] = {"without keys": [], "with keys": []}
+    count = round(stage.size.seconds * MESSAGES_PER_S)
+    with (
+        process_cluster(
+            stage.folder, settings=lambda one: {"SERVICE_REGISTRY_XDS_BIND": xds[one]}
+        ) as cluster,
+        grpc.insecure_channel(xds["a"], [("grpc.enable_http_proxy", 0)]) as channel,
+    ):
+        url, pids = cluster["a"].url, [cluster["a"].pid]
+        for number in range(INSTANCES):
+            where = {"name": "shop", "host": host(number), "port": 80}
+            body = where | {"version": f"v{number % 2}", "ttl_seconds": 0}
+            assert ask(url, "/register", method="POST", body=body).status < 300
+        for side, found in [*shares.items()] * stage.size.turns:
+            taken, before_s = metric(url, TAKEN), cpu_s(pids)
+            channel.stream_unary(METHOD)(_messages(count, has_keys=side == "with keys"))
+            used_s, calls = cpu_s(pids) - before_s, metric(url, TAKEN) - taken
+            found.append(100 * used_s * CALLS_PER_S / calls)
+            stage.tell(f"{side}: {found[-1]:.1f} % of a core")
+    figures = tuple(
+        figure(f"{side}: of a core", found, "%", floor=SHARE_FLOOR, better="lower")
+        for side, found in shares.items()
+    )
+    return Outcome(scenario=NAME, workload=WORKLOAD, samples=(), figures=figures)
+
+
+def _messages(count: int, *, has_keys: bool) -> Iterator[bytes]:
+    sent = message(
+        entry(
+            f"shop {host(number % INSTANCES)}:80",
+            STATUSES[number % len(STATUSES)],
+            f"user-{number}" if has_keys else "",
+        )
+        for number in range(CALLS_PER_S // MESSAGES_PER_S)
+    )
+    for _ in range(count):
+        yield sent
+        time.sleep(1 / MESSAGES_PER_S)

@@ -1,0 +1,148 @@
+"""Takes Envoy's access logs (ALS) as reports. Each worker of an Envoy has one stream.
+
+Envoy never learns what became of an entry. So a replica counts the entries that it
+drops, and logs each reason once for a caller.
+"""
+
+from collections import Counter
+from typing import Any
+
+import structlog
+from envoy.service.accesslog.v3.als_pb2 import StreamAccessLogsMessage
+from google.protobuf.message import DecodeError
+
+from registry.callers.lookups import PICK, said_name
+from registry.errors import BadRequest, BodyTimeout
+from registry.http.access.grants import Right
+from registry.names.addresses import NO_INSTANCE
+from registry.protocols.xds.grpc.log_entries import ended_s, report_of
+from registry.protocols.xds.grpc.stream import Access, Call, Shared, Wire
+from registry.protocols.xds.grpc.streams import OpenStreams
+from registry.protocols.xds.subsets import is_cluster_name
+from registry.routing.outcomes.reports import Report
+
+# Older calls waited in a buffer, and say nothing about their instances now.
+MAX_AGE_S = 10
+MAX_MESSAGE_BYTES = 1024**2
+# Such messages are taken even under overload, so a flood silences no quiet Envoy.
+SMALL_BYTES = 16 * 1024
+MAX_WARNINGS = 1_000
+_ADVICE = {
+    "not_permitted": "give its token the right report for this service",
+    "old": f"they are over {MAX_AGE_S} s old; if this goes on, check Envoy's clock",
+    "overload": "too many arrive at once; sample the calls with a runtime_filter",
+}
+
+log = structlog.get_logger()
+
+
+class AccessLogs(OpenStreams["LogStream"]):
+    def __init__(self, shared: Shared, max_streams: int) -> None:
+        super().__init__(shared, max_streams)
+        self.lane = shared.context.pacer.lane("access logs")
+        self.entries = Counter(dict.fromkeys(("taken", "ignored", *_ADVICE), 0))
+        # The size of the messages that are being counted.
+        self.pending_bytes = 0
+        self._warned: set[tuple[str, str]] = set()
+
+    def _new(self, call: Call, wire: Wire) -> "LogStream":
+        return LogStream(self._shared, self, call, wire)
+
+    def drop(self, count: int, reason: str, caller: str, **details: str) -> None:
+        """Count entries that are dropped, and tell the operator the first time."""
+        self.entries[reason] += count
+        if (reason, caller) not in self._warned and len(self._warned) < MAX_WARNINGS:
+            self._warned.add((reason, caller))
+            log.warning(
+                "Reports of an Envoy are dropped",
+                caller=caller,
+                reason=f"{reason}: {_ADVICE[reason]}",
+                **details,
+            )
+
+
+class LogStream:
+    def __init__(
+        self, shared: Shared, logs: AccessLogs, call: Call, wire: Wire
+    ) -> None:
+        self._shared = shared
+        self._logs = logs
+        self._call = call
+        self._wire = wire
+        self._began_s = shared.context.clock.now_s()
+        # These come with the first message.
+        self._access: Access | None = None
+        self._said: str | None = None
+
+    def check(self, now_s: float) -> None:
+        limit_s = self._shared.bounds.first_request_s
+        if self._access is None and now_s - self._began_s > limit_s:
+            raise BodyTimeout(f"no message within {limit_s:g} s")
+        if self._access is not None and self._access.is_outdated:
+            self._access.admit()
+
+    async def run(self) -> None:
+        while isinstance(message := await self._wire.read(), bytes):
+            await self._logs.lane.pause()
+            await self._take(message)
+        await self._wire.write(b"")  # The response has no fields.
+
+    async def _take(self, message: bytes) -> None:
+        shared, logs, size = self._shared, self._logs, len(message)
+        if size > MAX_MESSAGE_BYTES:
+            raise BadRequest(f"a message may have {MAX_MESSAGE_BYTES} bytes")
+        try:
+            parsed = StreamAccessLogsMessage.FromString(message)
+        except DecodeError:
+            raise BadRequest("this is no StreamAccessLogsMessage") from None
+        if self._access is None:
+            node = parsed.identifier.node
+            self._access = Access.admitted(shared, self._call, node)
+            self._said = said_name(node.cluster or node.id)
+        self.check(shared.context.clock.now_s())
+        entries = parsed.http_logs.log_entry
+        if size > SMALL_BYTES and logs.pending_bytes + size > shared.bounds.log_bytes:
+            self._drop(len(entries), "overload")
+            return
+        logs.pending_bytes += size
+        try:
+            async for some in logs.lane.slices(entries):
+                self._report(self._reports(some), self._access)
+        finally:
+            logs.pending_bytes -= size
+
+    def _reports(self, entries: list[Any]) -> list[Report]:
+        # Entries are in the order of their ends, so the first one is the oldest.
+        since_s = self._shared.context.clock.wall_ms() / 1_000 - MAX_AGE_S
+        if ended_s(entries[0]) < since_s:
+            fresh = [each for each in entries if ended_s(each) >= since_s]
+            self._drop(len(entries) - len(fresh), "old")
+            entries = fresh
+        reports = list(filter(None, map(report_of, entries)))
+        self._logs.entries["ignored"] += len(entries) - len(reports)
+        return reports
+
+    def _report(self, reports: list[Report], access: Access) -> None:
+        context, address = self._shared.context, self._call.caller.address
+        permitted = set()
+        for service, count in Counter(each.service for each in reports).items():
+            if not is_cluster_name(service) or "/" in service:
+                self._logs.entries["ignored"] += count
+            elif access.allows(service, Right.REPORT):
+                permitted.add(service)
+            else:
+                self._drop(count, "not_permitted", service_name=service)
+        reports = [each for each in reports if each.service in permitted]
+        self._logs.entries["taken"] += len(reports)
+        said, token, add_traffic = self._said, access.token_name, None
+        if said is not None:
+            add_traffic = context.traffic_of((said, token, address))
+            # Like a pick that finds nothing, such a call can turn its service down.
+            missed = {each.service for each in reports if each.instance == NO_INSTANCE}
+            for service in filter(access.allows, missed):
+                context.lookups.note((service, PICK, said, token), address)
+        context.reports.report(reports, reporter=address, add_traffic=add_traffic)
+
+    def _drop(self, count: int, reason: str, **details: str) -> None:
+        caller = self._said or self._call.caller.address
+        self._logs.drop(count, reason, caller, **details)

@@ -1,0 +1,135 @@
+"""Streams of access logs: rights, bounds, and entries that take Envoy long to make."""
+
+import asyncio
+import time
+from typing import Any
+
+import pytest
+from structlog.testing import capture_logs
+
+from bench.fakes.access_logs import METHOD, entry, message
+from bench.launchers.issuer import CLUSTER, LIFE_S, trusting
+from registry.http.access import token_file
+from registry.protocols.xds.grpc.access_logs import MAX_MESSAGE_BYTES
+from registry.protocols.xds.grpc.log_entries import report_of
+from registry.protocols.xds.resources import ResourceType
+from registry.traffic.first_tries import Tries
+from tests.integration.registry.protocols.xds.grpc.serving import Served, serving
+from tests.support.api.tokens import ENTRIES, TOKENS, gate_of
+from tests.support.until import until
+
+SHOP, CAFE = "shop 10.0.0.1:80", "cafe 10.0.0.1:80"
+
+
+async def _opened(xds: Served, first: bytes, token: str = "") -> Any:
+    headers = [("authorization", f"Bearer {token}")] if token else []
+    call = xds.channel.stream_unary(METHOD)(metadata=headers)
+    await call.write(first)
+    return call
+
+
+def _entry(xds: Served, label: str, age_s: int = 0) -> Any:
+    began_s = xds.cases.clock.wall_ms() // 1_000 - age_s
+    return entry(label, 500, start_time={"seconds": began_s})
+
+
+async def _counted(xds: Served, **counts: int) -> None:
+    name = "registry_xds_log_entries_total"
+    lines = [f'{name}{{result="{result}"}} {n}.0' for result, n in counts.items()]
+    await until(lambda: all(map(xds.has_metric, lines)))
+
+
+async def test_only_fresh_and_permitted_entries_count() -> None:
+    gate = gate_of("guest")
+    async with serving(gate=gate) as xds:
+        for name in ("shop", "cafe"):
+            await xds.cases.register(name)
+        fresh = [_entry(xds, label) for label in (CAFE, SHOP, "", "\n x")]
+        sent = message([_entry(xds, CAFE, age_s=60), *fresh])
+        with capture_logs() as lines:
+            call = await _opened(xds, sent, TOKENS["guest"][0])
+            await _counted(xds, taken=1, not_permitted=1, old=1, ignored=2)
+            narrowed = ENTRIES["guest"] % TOKENS["guest"][1] + 'report = ["other"]\n'
+            gate.tokens = token_file.read(narrowed)
+            await call.write(sent)
+            await _counted(xds, taken=1, not_permitted=3)
+        assert xds.has_metric('registry_reports_total{outcome="success"} 1.0')
+        gate.tokens = gate_of("ops").tokens
+        assert (await call.code()).name == "UNAUTHENTICATED"
+
+    assert [each.get("service_name") for each in lines] == [None, "shop"]
+    assert "secret" not in str(lines)
+
+
+async def test_stream_needs_a_token_and_ends_when_it_expires() -> None:
+    gate = trusting()
+    async with serving(gate=gate) as xds:
+        sent = message([_entry(xds, "")])
+        calls = [await _opened(xds, sent, token) for token in ("", CLUSTER.token())]
+        await _counted(xds, ignored=1)
+        gate.wall_s = lambda: time.time() + LIFE_S
+        assert {(await call.code()).name for call in calls} == {"UNAUTHENTICATED"}
+
+
+async def test_log_streams_leave_room_for_discovery_and_end_at_shutdown() -> None:
+    async with serving(max_connections=2, streams=1) as xds:
+        call = await _opened(xds, message([_entry(xds, SHOP)]))
+        await _counted(xds, taken=1)
+        second = xds.channel.stream_unary(METHOD)()
+        assert (await second.code()).name == "RESOURCE_EXHAUSTED"
+        stream = xds.stream()
+        await stream.ask(ResourceType.CLUSTER)
+        await stream.take()
+        _, details = await asyncio.gather(xds.frontend.stop(), call.details())
+        assert "shutting down" in details
+
+
+async def test_overload_drops_only_large_messages() -> None:
+    async with serving(log_bytes=0) as xds:
+        sent = [message([_entry(xds, SHOP)] * count) for count in (100, 2)]
+        await xds.channel.stream_unary(METHOD)(iter(sent))
+        await _counted(xds, overload=100, taken=2)
+
+
+async def test_broken_or_huge_message_ends_its_stream() -> None:
+    async with serving() as xds:
+        for sent in (b"\xff", message([entry(SHOP, key="k" * MAX_MESSAGE_BYTES)])):
+            assert (await (await _opened(xds, sent)).code()).name == "INVALID_ARGUMENT"
+
+
+def test_hanging_call_is_compared_once() -> None:
+    def in_flight(status: int, seconds: int) -> Any:
+        kind, took = "UpstreamPeriodic", {"seconds": seconds}
+        return report_of(entry(SHOP, status, access_log_type=kind, duration=took))
+
+    assert in_flight(0, 30).first_tries == (Tries(1, given_up=1),)
+    assert in_flight(0, 60) is None
+    assert in_flight(200, 30) is None
+    assert report_of(entry(SHOP, 0, duration={"seconds": 300})).retry
+
+
+@pytest.mark.parametrize(
+    ("status", "flag", "times_s", "expected"),
+    [
+        (200, "", (20, 21, 22), ("success", 1_000)),
+        (500, "", (0, 20, 20), None),
+        (200, "upstream_remote_reset", (1, 2, 60), ("success", 1_000)),
+        (0, "upstream_request_timeout", (1, 0, 3), ("timeout", 2_000)),
+        (0, "upstream_overflow", (1, 0, 3), None),
+    ],
+    ids=["slow upload", "stalled upload", "idle stream", "time-out", "overflow"],
+)
+def test_long_calls(
+    status: int, flag: str, times_s: tuple[int, ...], expected: object
+) -> None:
+    sent, answered, ended = ({"seconds": each} for each in times_s)
+    logged = entry(
+        SHOP,
+        status,
+        response_flags={flag: True} if flag else None,
+        time_to_last_upstream_tx_byte=sent,
+        time_to_first_upstream_rx_byte=answered,
+        duration=ended,
+    )
+    report = report_of(logged)
+    assert (report and (report.outcome, report.latency_ms)) == expected
