@@ -96,12 +96,12 @@ def instances(url: str, service: str, *, query: str = "") -> list[dict[str, obje
 
 
 def metric(url: str, name: str) -> float:
-    """Return the sum of a metric's samples."""
+    """Return the sum of a metric's samples. The name may end with all labels."""
     text = ask(url, "/metrics").body.decode()
     values = [
         float(line.rpartition(" ")[2])
         for line in text.splitlines()
-        if line.partition("{")[0].partition(" ")[0] == name
+        if line.startswith((name + "{", name + " "))
     ]
     assert values, f"there is no metric {name}"
     return sum(values)

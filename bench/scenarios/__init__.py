@@ -49,6 +49,7 @@ SCENARIOS = {
     "memory": Scenario("memory", takes_any_peer=True),
     "picking": Scenario("picking", takes_url=True),
     "reports": Scenario("reports", takes_any_peer=True),
+    "access-logs": Scenario("access_logs"),
     "routing": Scenario("routing"),
     "watch": Scenario("watch"),
     "dns": Scenario("dns", peers=("coredns",)),

@@ -53,7 +53,7 @@ async def test_only_fresh_and_permitted_entries_count() -> None:
             gate.tokens = token_file.read(narrowed)
             await call.write(sent)
             await _counted(xds, taken=1, not_permitted=3)
-        assert xds.has_metric('registry_reports_total{outcome="success"} 1.0')
+        assert xds.has_metric('registry_reported_calls_total{outcome="success"} 1.0')
         gate.tokens = gate_of("ops").tokens
         assert (await call.code()).name == "UNAUTHENTICATED"
 
