@@ -33,6 +33,7 @@ COMMANDS = {
     "machine": "change.machine:machine",
     "member": "operate.member:member",
     "policy": "change.policy:policy",
+    "proxy": "connect.proxy:proxy",
     "recover": "operate.snapshot:recover",
     "register": "change.registrations:register",
     "route": "look.route:route",
@@ -75,7 +76,7 @@ TASKS = {
         "dismiss": "Accept that a service or its instances are gone.",
     },
     "Connect programs": {
-        "run": "Run a program, and keep it registered.",
+        "run, proxy": "Keep a program registered; let it call services.",
         "lock, locks": "Run a command under a lock; show or break locks.",
         "sync": "List pods, containers, files or another datacenter.",
         "import": "Copy the services of Eureka or Consul.",

@@ -27,6 +27,12 @@ OTHER_ENV: frozenset[str] = frozenset(
         "SERVICE_REGISTRY_CA_FILE",
         "SERVICE_REGISTRY_CALLER",
         "SERVICE_REGISTRY_REGISTER",
+        "SERVICE_REGISTRY_PROXY_GRACE",
+        "SERVICE_REGISTRY_PROXY_INSTANCE_CA_FILE",
+        "SERVICE_REGISTRY_PROXY_MAX_CONNECTIONS",
+        "SERVICE_REGISTRY_PROXY_SERVICE",
+        "SERVICE_REGISTRY_PROXY_TIMEOUT",
+        "SERVICE_REGISTRY_PROXY_ZONE",
         # `registry lock` and `registry run --elect` set these for their programs.
         "SERVICE_REGISTRY_LOCK_NAME",
         "SERVICE_REGISTRY_LOCK_FENCE",

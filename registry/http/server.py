@@ -5,7 +5,6 @@ import os
 import socket
 import ssl
 from collections.abc import Callable, Iterable, Sequence
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 
@@ -28,6 +27,7 @@ from registry.http.connections.open_files import (
     connections_allowed,
     read_limit,
 )
+from registry.http.connections.sockets import detect_dead_peers
 from registry.http.connections.tls_queue import QueuedHandshake
 from registry.http.connections.turn_queue import Share, TurnQueue
 from registry.http.context import ServerContext
@@ -53,15 +53,6 @@ STUCK_S = 30.0
 ANSWERING_SHARE = 0.8
 # During a stop, this share of its time replaces STUCK_S.
 STUCK_SHARE = 0.2
-# A host that dies does not close its connections, so its watches would count as callers
-# for many minutes. With these options the system ends idle ones after 45 s of silence.
-# For the others see ``sockets.is_peer_dead``.
-DEAD_PEER_OPTIONS = {
-    "TCP_KEEPIDLE": 25,
-    "TCP_KEEPALIVE": 25,  # The same on macOS.
-    "TCP_KEEPINTVL": 5,
-    "TCP_KEEPCNT": 4,
-}
 
 Admit = Callable[[], PendingConnection | RefusedConnection]
 
@@ -183,7 +174,7 @@ class ApiServer:
         if self._host.strip("[]") == "::":
             sockets += await self._listen_by_ipv4(admit)
         for listening in sockets:
-            _detect_dead_peers(listening)
+            detect_dead_peers(listening)
             listening.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, RECEIVED_BYTES)
         for listening in sockets * (ACCEPTED_AT_ONCE - 1):
             again = socket.socket(fileno=os.dup(listening.fileno()))
@@ -325,14 +316,6 @@ class ApiServer:
             log.warning("Requests cut off by the stop", connections=len(connections))
         finally:
             connections.close()
-
-
-def _detect_dead_peers(listening: socket.socket) -> None:
-    """Set the options that this system has. Connections inherit them at no cost."""
-    listening.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    for name, value in DEAD_PEER_OPTIONS.items():
-        with suppress(AttributeError, OSError):
-            listening.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
 
 
 def _bound(at: Path) -> socket.socket:

@@ -19,7 +19,7 @@ ROOMS = (
     ("__main__",),
     ("cli",),
     ("commands",),
-    ("copying",),
+    ("copying", "proxy"),
     ("node",),
     ("protocols",),
     ("console",),
@@ -115,10 +115,11 @@ CLUSTER_USERS = (
     "registry/commands/operate/keygen.py",  # Only the cluster knows what a key is.
 )
 CLIENT = "registry/client/"
-CLIENT_USERS = ("registry/commands/", "registry/copying/")
+CLIENT_USERS = ("registry/commands/", "registry/copying/", "registry/proxy/")
 CLIENT_LIBRARIES = (
     "registry.names.addresses",
     "registry.balancing",
+    "registry.catalog.limits",
     "registry.catalog.policies.policy",
     "registry.catalog.records",
     "registry.client",

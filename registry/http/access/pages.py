@@ -72,7 +72,7 @@ def foreign_reader(request: web.Request, *, is_known_by_token: bool) -> str:
     if request.headers.get("Sec-Fetch-Site", _OWN) not in (_OWN, _NO_PAGE):
         return "another web page asked for this, and only the registry's own may"
     here = _address(request.host)
-    if is_known_by_token or (here and (_is_own(here.host) or _is_ip(here.host))):
+    if is_known_by_token or (here and (is_localhost(here.host) or is_ip(here.host))):
         return ""
     return (
         "without tokens, a browser may read keys only at localhost or an IP address, as"
@@ -81,11 +81,13 @@ def foreign_reader(request: web.Request, *, is_known_by_token: bool) -> str:
     )
 
 
-def _is_own(host: str) -> bool:
+def is_localhost(host: str) -> bool:
+    """True for the hosts that a browser takes for its own machine."""
     return is_loopback(host) or _LOCALHOST.fullmatch(host) is not None
 
 
-def _is_ip(host: str) -> bool:
+def is_ip(host: str) -> bool:
+    """True for an IP address without brackets."""
     try:
         ip_address(host)
     except ValueError:
@@ -134,7 +136,7 @@ def unsafe_address(request: web.Request) -> str:
     was sent to; empty: they may.
     """
     here = _address(request.host)
-    if here is not None and _is_own(here.host):
+    if here is not None and is_localhost(here.host):
         return ""
     port = (here and here.port) or _own_port(request)
     url = f"{request.scheme}://localhost:{port}"

@@ -15,6 +15,15 @@ _BYTES_ACKED = slice(120, 128)
 # The same for tcpi_retransmits with tcpi_probes, and for tcpi_last_ack_recv.
 _RETRANSMITS_AND_PROBES, _LAST_ACK_MS = slice(2, 4), slice(56, 60)
 DEAD_AFTER_MS = 45_000
+# A host that dies does not close its connections, so its watches would count as callers
+# for many minutes. With these options the system ends idle ones after 45 s of silence.
+# For the others see ``is_peer_dead``.
+DEAD_PEER_OPTIONS = {
+    "TCP_KEEPIDLE": 25,
+    "TCP_KEEPALIVE": 25,  # The same on macOS.
+    "TCP_KEEPINTVL": 5,
+    "TCP_KEEPCNT": 4,
+}
 
 
 def hang_up(transport: asyncio.Transport, loop: asyncio.AbstractEventLoop) -> None:
@@ -68,6 +77,14 @@ def has_unread(transport: asyncio.Transport) -> bool:
 def acked_bytes(transport: asyncio.Transport) -> int:
     """Return the bytes that the client has acknowledged so far; 0: not known."""
     return int.from_bytes(_tcp_info(transport)[_BYTES_ACKED], sys.byteorder)
+
+
+def detect_dead_peers(own: socket.socket) -> None:
+    """Set the options that this system has. A listener's connections inherit them."""
+    own.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    for name, value in DEAD_PEER_OPTIONS.items():
+        with suppress(AttributeError, OSError):
+            own.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
 
 
 def is_peer_dead(transport: asyncio.Transport) -> bool:

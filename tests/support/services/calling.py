@@ -119,6 +119,20 @@ def lists(
         registry.answers[f"GET /services/{name}"] = (200, {"instances": instances})
 
 
+def publish(
+    registry: ScriptedRegistry, name: str, *instances: Service, **policy: Any
+) -> None:
+    """List instances with the versions and zones 1, 2, ..."""
+    listed = [
+        one.listed(version=str(n), zone=str(n), listed=True)
+        for n, one in enumerate(instances, 1)
+    ]
+    lists(registry, {name: listed})
+    registry.headers["X-Registry-Policy"] = "7"
+    routing = {"policy": policy or None, "instances": listed}
+    registry.answers[f"GET /services/{name}/routing"] = (200, routing)
+
+
 @dataclass(frozen=True, slots=True)
 class Reply:
     """An answer, as the caller gets it."""

@@ -1,0 +1,193 @@
+"""`registry proxy`: a local URL through which any program calls services."""
+
+import asyncio
+import re
+import signal
+import socket
+import sys
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+import click
+
+from registry.catalog import limits
+from registry.client.authorities import trusting_setting
+from registry.commands.arguments.options import F, Seconds
+from registry.commands.asking.own_replica import named_authorities
+from registry.commands.asking.replicas import (
+    authorization_for,
+    parse_urls,
+    target_options,
+)
+from registry.commands.failures import CommandFailed, WrongSetting
+from registry.http.connections import open_files
+from registry.names.addresses import host_port, is_loopback
+from registry.names.remote_names import plain_name
+
+if TYPE_CHECKING:
+    from registry.client import AsyncRegistry
+    from registry.proxy.server import ProxySettings
+
+LOOPBACK = "127.0.0.1"
+# A caller's connection, the one to its instance, and an idle one.
+FILES_PER_CONNECTION = 3
+
+
+def _setting(option: str, *names: str, **details: Any) -> Callable[[F], F]:
+    """Add an option that the environment can give, too, as under `registry run`."""
+    variable = f"SERVICE_REGISTRY_PROXY_{option[2:].upper().replace('-', '_')}"
+    return click.option(option, *names, envvar=variable, show_default=True, **details)
+
+
+@click.command()
+@click.option(
+    "--listen",
+    default=f"{LOOPBACK}:8180",
+    show_default=True,
+    metavar="[HOST:]PORT",
+    help="Where to take HTTP calls. Beyond loopback it needs --service.",
+)
+@click.option(
+    "--caller",
+    default="",
+    metavar="NAME",
+    help="The calling service, as the map shows it. Default: SERVICE_REGISTRY_CALLER.",
+)
+@_setting("--zone", default="", help="The caller's zone; its instances come first.")
+@_setting(
+    "--service",
+    "services",
+    multiple=True,
+    metavar="NAME",
+    help="Offer only this service, and follow it from the start; repeatable.",
+)
+@_setting(
+    "--timeout",
+    "timeout_s",
+    type=Seconds(0.01, 86_400),
+    default="5m",
+    metavar="TIME",
+    help="How long to wait for an answer to begin.",
+)
+@_setting(
+    "--grace",
+    "grace_s",
+    type=Seconds(0, 86_400),
+    default="25s",
+    metavar="TIME",
+    help="How long the calls in flight may take after SIGTERM.",
+)
+@_setting(
+    "--max-connections",
+    type=click.IntRange(min=1),
+    default=4_096,
+    help="Refuse connections of callers beyond this number.",
+)
+@_setting(
+    "--instance-ca-file",
+    default="",
+    metavar="FILE",
+    help="The certificate authorities of https instances. Default: the system's.",
+)
+@target_options
+def proxy(
+    *,
+    url: str,
+    output: str,
+    listen: str,
+    caller: str,
+    services: tuple[str, ...],
+    max_connections: int,
+    instance_ca_file: str,
+    **given: Any,
+) -> None:
+    """Let a program in any language call services through a local URL.
+
+    The proxy picks instances by their service's policy, retries, and reports each
+    call, so breakers and canaries work. Services that it knows keep working while the
+    registry is down. Its token needs the rights discover and report.
+
+    \b
+    Example:
+      registry proxy --caller checkout
+      curl http://127.0.0.1:8180/shop/cart
+    """
+    # Imported here, as they bring aiohttp, which other commands do not need.
+    from registry.client import AsyncRegistry
+    from registry.node.event_loop import new_event_loop
+    from registry.proxy.server import ProxySettings
+    from registry.telemetry import logs
+
+    urls, offered = parse_urls(url), _offered(services)
+    authorization_for(urls)
+    named_authorities(urls)
+    try:
+        registry = AsyncRegistry(urls, caller=caller)
+        tls = None
+        if instance_ca_file:
+            tls = trusting_setting(instance_ca_file, "--instance-ca-file")
+    except ValueError as error:
+        raise WrongSetting(str(error)) from None
+    host, port = _address(listen, "--listen")
+    if not (offered or is_loopback(host)):
+        raise WrongSetting(
+            f"--listen {listen} lets other machines call with the proxy's rights:"
+            " name each service that it offers with --service"
+        )
+    settings = ProxySettings(
+        listener=_bound(host, port),
+        offered=offered,
+        max_connections=min(max_connections, _possible_connections()),
+        instance_tls=tls,
+        **given,
+    )
+    logs.configure(log_format="json" if output == "json" else "auto", stream=sys.stderr)
+    try:
+        with asyncio.Runner(loop_factory=new_event_loop) as runner:
+            runner.run(_serve(settings, registry))
+    finally:
+        logs.flush(timeout_s=2.0)
+
+
+async def _serve(settings: "ProxySettings", registry: "AsyncRegistry") -> None:
+    from registry.proxy.server import serve
+
+    stop = asyncio.Event()
+    for number in (signal.SIGTERM, signal.SIGINT):
+        asyncio.get_running_loop().add_signal_handler(number, stop.set)
+    async with registry:
+        await serve(settings, registry, stop)
+
+
+def _offered(services: tuple[str, ...]) -> list[str]:
+    names = " ".join(services).replace(",", " ").split()
+    for name in names or services:
+        if not re.fullmatch(limits.NAME_PATTERN, plain_name(name)):
+            raise WrongSetting(f"--service {name!r} {limits.NAME_RULE}")
+    return names
+
+
+def _address(text: str, option: str) -> tuple[str, int]:
+    """A port alone is on loopback, and ``:PORT`` is on all addresses."""
+    host, colon, port = text.rpartition(":")
+    if not re.fullmatch("[0-9]{1,5}", port) or int(port) > limits.MAX_PORT:
+        raise WrongSetting(f"{option} {text!r} must be PORT or HOST:PORT")
+    return host.strip("[]") if colon else LOOPBACK, int(port)
+
+
+def _bound(host: str, port: int) -> socket.socket:
+    is_dual = host in ("", "::") and socket.has_dualstack_ipv6()
+    family = socket.AF_INET6 if is_dual or ":" in host else socket.AF_INET
+    try:
+        return socket.create_server((host, port), family=family, dualstack_ipv6=is_dual)
+    except OSError as error:
+        cause = str(error.strerror).partition(" (")[0]
+        raise CommandFailed(
+            f"cannot listen at {host_port(host, port)}: {cause}"
+        ) from None
+
+
+def _possible_connections() -> int:
+    open_files.raise_limit()
+    files = open_files.connections_allowed(open_files.read_limit()[0])
+    return max(1, files // FILES_PER_CONNECTION)

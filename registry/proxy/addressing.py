@@ -1,0 +1,137 @@
+"""Reads which service a request names, and refuses requests of foreign web pages.
+
+GET /shop/cart          Host: the proxy's own address
+GET /cart               Host: shop, or shop.localhost
+GET http://shop/cart    from a client that has ``http_proxy``
+"""
+
+import re
+from functools import lru_cache
+from typing import NamedTuple
+
+from aiohttp import web
+
+from registry.client.calling.names import UrlName, url_name
+from registry.client.errors import InvalidRequest
+from registry.http.access.pages import is_by_browser, is_ip, is_localhost
+from registry.names.addresses import canonical_host, is_loopback, split_host_port
+from registry.proxy.errors import ProxyError
+from registry.proxy.services import Services
+
+# The proxy's own routes. No service's name begins with a dash.
+OWN_PREFIX = "/-"
+_PREFIXED = re.compile(r"/+([^/?]*)(.*)")
+_ABSOLUTE = re.compile(r"http://([^/?]*)(.*)", re.IGNORECASE)
+# No public site can have such a name.
+_PRIVATE_NAME = re.compile(r"[^.]*|.*\.(svc|local|internal)\.?")
+_MAX_NAME_CHARS = 1_024
+_MAX_CACHED = 1_024
+
+
+class Target(NamedTuple):
+    """What a request asks for."""
+
+    name: UrlName
+    # The part of the caller's path that names the service; empty: the host does.
+    prefix: str
+    # With the query, and encoded as the caller sent it.
+    path: str
+
+
+class _Host(NamedTuple):
+    name: str
+    port: int
+    is_address: bool
+
+
+def target_of(
+    request: web.BaseRequest, services: Services, *, is_local: bool
+) -> Target:
+    """Raises ProxyError. ``is_local``: the proxy listens only on loopback."""
+    if request.method == "CONNECT":
+        detail = "the proxy opens no tunnels: call http://PROXY/SERVICE/PATH"
+        raise ProxyError("method_not_allowed", detail)
+    path = request._message.path  # `raw_path` may lack the host of an absolute URL.
+    if path.startswith("/"):
+        host = _host_in(request.headers.get("Host") or "localhost")
+        # Beyond loopback, callers may know the proxy by any name.
+        is_own = host.is_address or not (
+            is_local or _is_service(host, request, services)
+        )
+    elif absolute := _ABSOLUTE.fullmatch(path):
+        host, path = _host_in(absolute[1]), absolute[2]
+        is_own = is_loopback(host.name) and host.port == _own_port(request)
+    else:
+        raise ProxyError("bad_request", "the target must be a path or an http:// URL")
+    if is_by_browser(request.headers):
+        _refuse_foreign_page(request, host, is_own=is_own)
+    if not is_own:
+        name, prefix = host.name.removesuffix(".localhost"), ""
+    elif (parts := _PREFIXED.fullmatch(path)) and parts[1]:
+        name, prefix, path = parts[1], f"/{parts[1]}", parts[2]
+    else:
+        raise ProxyError("invalid_name", "the path names no service: use /SERVICE/PATH")
+    return Target(_name_in(name), prefix, path if path[:1] == "/" else f"/{path}")
+
+
+def _is_service(host: _Host, request: web.BaseRequest, services: Services) -> bool:
+    """With the proxy's port, a name means its machine, even if a service has it too."""
+    if is_localhost(host.name):
+        return True
+    is_offered = services.offered_as(_name_in(host.name).name) is not None
+    return is_offered and host.port != _own_port(request)
+
+
+def _own_port(request: web.BaseRequest) -> int:
+    return int(request.get_extra_info("sockname", ("", 0))[1])
+
+
+@lru_cache(_MAX_CACHED)
+def _host_in(text: str) -> _Host:
+    _check_length(text)
+    name, port = split_host_port(text) or (text, 80)
+    return _Host(name, port, is_loopback(name) or is_ip(canonical_host(name)))
+
+
+@lru_cache(_MAX_CACHED)
+def _name_in(text: str) -> UrlName:
+    _check_length(text)
+    try:
+        return url_name(text, keeps_case=True)
+    except InvalidRequest:
+        detail = f"{text} must have the form SERVICE or SERVICE;tag=TAG"
+        raise ProxyError("invalid_name", detail) from None
+
+
+def _check_length(text: str) -> None:
+    if len(text) > _MAX_NAME_CHARS:
+        detail = f"a name with its tags may have {_MAX_NAME_CHARS} characters"
+        raise ProxyError("invalid_name", detail)
+
+
+def _refuse_foreign_page(
+    request: web.BaseRequest, host: _Host, *, is_own: bool
+) -> None:
+    """``registry/http/access/pages.py`` explains what browsers send."""
+    headers = request.headers
+    if is_own and not (host.is_address or _PRIVATE_NAME.fullmatch(host.name)):
+        raise ProxyError(
+            "sent_by_page",
+            f"a foreign site could point the name {host.name} to this proxy. With"
+            " Origin or Accept-Language, call it by its IP address or short name",
+        )
+    if "X-Forwarded-For" in headers or "Forwarded" in headers:
+        return  # A server passes it on. A page would need a preflight, which we refuse.
+    if site := headers.get("Sec-Fetch-Site"):
+        is_foreign = site not in ("same-origin", "none")
+    elif origin := headers.get("Origin"):
+        is_foreign = origin != f"http://{headers.get('Host')}"
+    else:  # Except at localhost, a page's GET looks like one from the address bar.
+        is_browser = headers.get("User-Agent", "").startswith("Mozilla/")
+        is_foreign = is_browser and not is_localhost(host.name)
+    if is_foreign:
+        raise ProxyError(
+            "sent_by_page",
+            "a foreign web page may have sent this. A server that passes on a"
+            " browser's headers must add X-Forwarded-For",
+        )

@@ -1,0 +1,152 @@
+"""The connections of callers: their bound, their errors, and their orderly end."""
+
+import asyncio
+from collections.abc import Awaitable, Callable
+from typing import cast
+
+import orjson
+import structlog
+from aiohttp import web
+from aiohttp.http_exceptions import LineTooLong
+
+from registry.http.connections.sockets import hang_up
+from registry.http.problems import PROBLEM_JSON, problem_document
+from registry.proxy.counters import ProxyCounters
+from registry.proxy.errors import ERROR_HEADER, ProxyError
+from registry.proxy.upstream import BUFFER_BYTES, MAX_HEADERS, MAX_LINE_BYTES
+
+# Longer than any usual client's, so that we close no connection that it reuses.
+IDLE_S = 3_600.0
+FIRST_REQUEST_S = 120.0
+_LOOK_EVERY_S = 0.05
+
+Handler = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
+
+log = structlog.get_logger()
+
+
+class CallerConnections:
+    """The open connections of all ports."""
+
+    def __init__(self, most: int, counters: ProxyCounters) -> None:
+        self.most = most
+        self.counters = counters
+        # For each, a test of whether it has a call in flight.
+        self.open: dict[asyncio.Transport, Callable[[], bool]] = {}
+
+    def admit(self, transport: asyncio.Transport, is_busy: Callable[[], bool]) -> None:
+        """Add a connection; its owner removes it from ``open``. Raises ProxyError."""
+        if len(self.open) >= self.most:
+            detail = f"the proxy has {self.most} connections; see --max-connections"
+            raise ProxyError("too_many_connections", detail)
+        self.open[transport] = is_busy
+
+    def count_busy(self) -> int:
+        """Return the calls in flight, with those whose answers are not sent yet."""
+        return sum(
+            is_busy() or transport.get_write_buffer_size() > 0
+            for transport, is_busy in self.open.items()
+        )
+
+    async def finish(self, grace_s: float, hurry: asyncio.Event) -> None:
+        """Wait for the calls in flight, unless ``hurry`` is set; then close all."""
+        loop = asyncio.get_running_loop()
+        end_s = loop.time() + grace_s
+        await asyncio.sleep(_LOOK_EVERY_S)  # For requests that are on their way.
+        while (
+            (busy := self.count_busy()) and loop.time() < end_s and not hurry.is_set()
+        ):
+            await asyncio.sleep(_LOOK_EVERY_S)
+        if busy:
+            log.warning("Proxy ends calls that have not finished", calls=busy)
+        for transport in list(self.open):
+            transport.abort()
+        await asyncio.sleep(_LOOK_EVERY_S)  # Their handlers end, and count the calls.
+
+    def http_protocol(self, handler: Handler) -> Callable[[], asyncio.Protocol]:
+        """Return an HTTP port's protocol factory. ``handler`` may raise ProxyError."""
+
+        async def handle(request: web.BaseRequest) -> web.StreamResponse:
+            try:
+                return await handler(request)
+            except ProxyError as error:
+                self.counters.failed(error)
+                response = error.response()
+                if request.method == "CONNECT" or not request.content.is_eof():
+                    response.force_close()
+                return response
+
+        server = web.Server(handle, handler_cancellation=True)
+        return lambda: _CallerProtocol(server, self)
+
+
+class _CallerProtocol(web.RequestHandler):
+    def __init__(self, server: web.Server, connections: CallerConnections) -> None:
+        super().__init__(
+            server,
+            loop=asyncio.get_running_loop(),
+            keepalive_timeout=IDLE_S,
+            access_log=None,  # type: ignore[arg-type]
+            max_line_size=MAX_LINE_BYTES,
+            max_field_size=MAX_LINE_BYTES,
+            max_headers=MAX_HEADERS,
+            read_bufsize=BUFFER_BYTES,
+            auto_decompress=False,
+        )
+        self._connections = connections
+
+    def connection_made(self, transport: asyncio.BaseTransport) -> None:
+        # aiohttp forgets its transport when it begins to close it.
+        self._own = own = cast(asyncio.Transport, transport)
+        self._timer = self._loop.call_later(FIRST_REQUEST_S, self._close_if_silent)
+        try:
+            self._connections.admit(own, lambda: self._request_in_progress)
+        except ProxyError as error:
+            self._connections.counters.failed(error)
+            self.close()  # From now on, aiohttp ignores what it reads.
+            own.write(_unasked_answer(error))
+            hang_up(own, self._loop)
+        else:
+            super().connection_made(transport)
+
+    def connection_lost(self, exc: BaseException | None) -> None:
+        self._timer.cancel()
+        self._connections.open.pop(self._own, None)
+        super().connection_lost(exc)
+
+    def _close_if_silent(self) -> None:
+        if not self._request_count:
+            self.force_close()
+
+    def handle_error(
+        self,
+        request: web.BaseRequest,
+        status: int = 500,
+        exc: BaseException | None = None,
+        message: str | None = None,
+    ) -> web.StreamResponse:
+        # The rest of the message quotes the request, which may hold secrets.
+        cause = (message or "").partition(":")[0]
+        if isinstance(exc, LineTooLong) or cause.startswith("Too many headers"):
+            bounds = f"{MAX_HEADERS} headers, and {MAX_LINE_BYTES} bytes in a line"
+            error = ProxyError("head_too_large", f"a request may have {bounds}")
+        elif status < 500:
+            error = ProxyError("bad_request", f"this is not valid HTTP/1.1: {cause}")
+        else:
+            log.error("Proxy had an internal error", exc_info=exc)
+            error = ProxyError("internal_error", "see the proxy's log")
+        self._connections.counters.failed(error)
+        if request.writer.output_size > 0:
+            raise ConnectionError("the answer has begun, so no error can be sent")
+        response = error.response()
+        response.force_close()
+        return response
+
+
+def _unasked_answer(error: ProxyError) -> bytes:
+    body = orjson.dumps(problem_document(error))
+    return (
+        f"HTTP/1.1 {error.status} {error.title}\r\n{ERROR_HEADER}: {error.code}\r\n"
+        f"Content-Type: {PROBLEM_JSON}\r\nContent-Length: {len(body)}\r\n"
+        "Connection: close\r\n\r\n"
+    ).encode() + body

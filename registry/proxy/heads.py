@@ -1,0 +1,103 @@
+"""Writes the heads of relayed requests and answers. Pure.
+
+They are written from the received bytes. aiohttp's own writer would add headers, and
+drop bytes that are not UTF-8, such as those of a Latin-1 file name.
+"""
+
+import re
+from collections.abc import Iterable
+
+from aiohttp import web
+from aiohttp.http import RawResponseMessage
+
+from registry.client.instance import Instance
+from registry.client.integrations.target import host_header
+from registry.proxy.addressing import Target
+from registry.proxy.errors import ERROR_HEADER
+
+CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
+UPGRADE = b"Connection: Upgrade\r\nUpgrade: websocket\r\n"
+# These concern only one connection (RFC 9110, 7.6.1).
+_HOP_BY_HOP = frozenset(
+    b"connection keep-alive proxy-connection proxy-authorization proxy-authenticate"
+    b" te trailer upgrade http2-settings".split()
+)
+_NOT_IN_REQUESTS = _HOP_BY_HOP | {b"host"}
+_NOT_IN_ANSWERS = _HOP_BY_HOP | {b"transfer-encoding", ERROR_HEADER.lower().encode()}
+# Without these, the receiver would read a body as the next message.
+_FRAMING = frozenset((b"content-length", b"transfer-encoding"))
+_URL = re.compile(r"(?:(https?:)?//([^/?#]*))?(.*)", re.IGNORECASE | re.DOTALL)
+
+
+def is_websocket(request: web.BaseRequest) -> bool:
+    """True for the handshake of a WebSocket. Other upgrades are ignored."""
+    headers = request.headers
+    return headers.get("Upgrade", "").lower() == "websocket" and (
+        b"upgrade" in _words(headers.getall("Connection", ()))
+    )
+
+
+def request_head(
+    request: web.BaseRequest, target: Target, instance: Instance, *, has_stream: bool
+) -> bytes:
+    """Return the head for an instance. ``has_stream``: the body is not read yet."""
+    headers, host = request.headers, host_header(instance.netloc)
+    head = _raw(f"{request.method} {target.path} HTTP/1.1\r\nHost: {host}\r\n")
+    dropped = _dropped(_NOT_IN_REQUESTS, headers.getall("Connection", ()))
+    if "Expect" in headers and not has_stream:
+        dropped |= {b"expect"}
+    if is_websocket(request):
+        head += UPGRADE
+        # Many servers take a WebSocket only if its origin is their `Host`.
+        if headers.get("Origin") == f"http://{headers.get('Host')}":
+            dropped |= {b"origin"}
+            head += _raw(f"Origin: {instance.scheme}://{host}\r\n")
+    return head + _lines(request.raw_headers, dropped) + b"\r\n"
+
+
+def answer_head(
+    answer: RawResponseMessage,
+    request: web.BaseRequest,
+    target: Target,
+    instance: Instance,
+) -> bytes:
+    """Return the head for the caller, without its framing and its empty last line."""
+    head = _raw(f"HTTP/1.1 {answer.code} {answer.reason}\r\n")
+    dropped = _dropped(_NOT_IN_ANSWERS, answer.headers.getall("Connection", ()))
+    if location := answer.headers.get("Location"):
+        dropped |= {b"location"}
+        location = _through_proxy(location, request.host, target.prefix, instance)
+        head += _raw(f"Location: {location}\r\n")
+    return head + _lines(answer.raw_headers, dropped)
+
+
+def _through_proxy(location: str, host: str, prefix: str, instance: Instance) -> str:
+    """Let a redirect to the instance itself lead to its service."""
+    found = _URL.fullmatch(location)
+    assert found is not None
+    scheme, at, path = found.groups()
+    if at is None:
+        return prefix + path if path.startswith("/") else location
+    usual_port = ":443" if instance.scheme == "https" else ":80"
+    own = host_header(instance.netloc).removesuffix(usual_port)
+    is_same_scheme = not scheme or scheme.lower() == f"{instance.scheme}:"
+    if is_same_scheme and at.lower().removesuffix(usual_port) == own:
+        return f"http://{host}{prefix}{path}"
+    return location
+
+
+def _dropped(always: frozenset[bytes], connection: Iterable[str]) -> frozenset[bytes]:
+    return always | (_words(connection) - _FRAMING) if connection else always
+
+
+def _words(values: Iterable[str]) -> set[bytes]:
+    return {word.strip() for word in _raw(",".join(values)).lower().split(b",")}
+
+
+def _lines(headers: Iterable[tuple[bytes, bytes]], dropped: frozenset[bytes]) -> bytes:
+    kept = [b"%b: %b\r\n" % line for line in headers if line[0].lower() not in dropped]
+    return b"".join(kept)
+
+
+def _raw(text: str) -> bytes:
+    return text.encode("utf-8", "surrogateescape")

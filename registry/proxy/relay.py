@@ -1,0 +1,190 @@
+"""Sends a request to an instance of its service, and passes the answer back."""
+
+import asyncio
+import socket
+import struct
+from contextlib import closing, suppress
+from dataclasses import dataclass
+from http import HTTPStatus
+
+from aiohttp import ClientPayloadError, web
+
+from registry.client.calling.outcomes import CANCELLED, NOT_CONNECTED, RESET
+from registry.client.errors import NoInstance
+from registry.client.integrations.target import TIMEOUT, Attempts, Options
+from registry.proxy.addressing import Target
+from registry.proxy.counters import ProxyCounters
+from registry.proxy.errors import ProxyError
+from registry.proxy.heads import UPGRADE, answer_head, is_websocket, request_head
+from registry.proxy.services import Services
+from registry.proxy.upstream import Exchange, InstancePool, ask_for_body, body_timeout
+from registry.proxy.websockets import relay_websocket
+
+# A body up to this length is kept, so that it can be sent again.
+MAX_KEPT_BYTES = 64 * 1024
+# The time for all connections of one call.
+CONNECT_S = 10.0
+_WITHOUT_BODY = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
+
+
+class _Sent(web.StreamResponse):
+    """Tells aiohttp that the answer is written, and whether to keep the connection."""
+
+    def __init__(self, *, keeps_alive: bool) -> None:
+        super().__init__()
+        self._keeps_alive = keeps_alive
+
+    @property
+    def keep_alive(self) -> bool:
+        return self._keeps_alive
+
+    async def prepare(self, request: web.BaseRequest) -> None:
+        pass
+
+    async def write_eof(self, data: bytes = b"") -> None:
+        pass
+
+
+_KEEP, _CLOSE = _Sent(keeps_alive=True), _Sent(keeps_alive=False)
+
+
+@dataclass(slots=True)
+class HttpRelay:
+    """Relays HTTP/1.1 calls."""
+
+    services: Services
+    pool: InstancePool
+    counters: ProxyCounters
+    options: Options
+    timeout_s: float
+    # If True, each answer is the last one of its connection.
+    is_stopping: bool = False
+
+    async def call(
+        self, request: web.BaseRequest, target: Target
+    ) -> web.StreamResponse:
+        """Relay one request. Raises ProxyError, but only before an answer has begun."""
+        view = await self.services.view(target.name)
+        body = await self._kept_body(request) if request.body_exists else b""
+        attempts = Attempts(
+            self.services.calls,
+            view,
+            self.options,
+            request.method,
+            request.headers,
+            connect_s=CONNECT_S,
+            answer_s=self.timeout_s,
+            has_stream=body is None,
+            tags=target.name.tags,
+        )
+        try:
+            async with attempts:
+                while True:
+                    if (
+                        sent := await self._try(request, target, body, attempts)
+                    ) is not None:
+                        return sent
+                    self.counters.retries += 1
+        except NoInstance as error:
+            raise ProxyError("no_instance", error.detail) from None
+
+    async def _kept_body(self, request: web.BaseRequest) -> bytes | None:
+        """Return a short body; None if it must be streamed."""
+        length = request.content_length
+        if length is None or length > MAX_KEPT_BYTES:
+            return None
+        await ask_for_body(request)
+        try:
+            async with asyncio.timeout(self.timeout_s):
+                return await request.content.readexactly(length)
+        except TimeoutError:
+            raise body_timeout() from None
+
+    async def _try(
+        self,
+        request: web.BaseRequest,
+        target: Target,
+        body: bytes | None,
+        attempts: Attempts,
+    ) -> _Sent | None:
+        """Make the present try; return None if another one has begun."""
+        call = attempts.call
+        head = request_head(request, target, call.instance, has_stream=body is None)
+        limit_s = attempts.answer_s(self.timeout_s) or 0.0
+        try:
+            connection = await self.pool.connect(call.instance, attempts.connect_s)
+            with closing(Exchange(connection, call, limit_s)) as exchange:
+                await exchange.send(request, head, body)
+                if attempts.answered(exchange.answer.code):
+                    return None
+                return await self._answer(request, target, exchange, attempts)
+        except ProxyError as error:
+            is_instances = error.code in (NOT_CONNECTED, RESET, TIMEOUT)
+            if attempts.failed(error.code if is_instances else CANCELLED):
+                return None
+            detail = f"{call.service} at {call.instance.address}: {error.detail}"
+            raise ProxyError(error.code, detail) from None
+
+    async def _answer(
+        self,
+        request: web.BaseRequest,
+        target: Target,
+        exchange: Exchange,
+        attempts: Attempts,
+    ) -> _Sent:
+        call, answer = attempts.call, exchange.answer
+        is_upgraded = answer.code == HTTPStatus.SWITCHING_PROTOCOLS
+        if is_upgraded and not (answer.upgrade and is_websocket(request)):
+            raise ProxyError(RESET, "the answer switches to an unknown protocol")
+        self.counters.answers[answer.code // 100] += 1
+        head = answer_head(answer, request, target, call.instance)
+        kind = answer.headers.get("Content-Type", "")
+        if is_upgraded or kind.startswith("text/event-stream"):
+            # It may last for days, and its end at a deployment is no failure.
+            attempts.detach().close()
+        try:
+            if not is_upgraded:
+                return await self._pass_body(request, exchange, head)
+            await request.writer.write(head + UPGRADE + b"\r\n")
+            await relay_websocket(request, exchange)
+        except ClientPayloadError:
+            call.outcome = RESET
+            detail = f"{call.service} at {call.instance.address}: the answer broke off"
+            self.counters.failed(ProxyError(RESET, detail))
+            _reset(request)
+        except ConnectionError:  # The caller has hung up.
+            pass
+        return _CLOSE
+
+    async def _pass_body(
+        self, request: web.BaseRequest, exchange: Exchange, head: bytes
+    ) -> _Sent:
+        answer, body, writer = exchange.answer, exchange.body, request.writer
+        is_http_11 = request.version >= (1, 1)
+        has_body = request.method != "HEAD" and answer.code not in _WITHOUT_BODY
+        is_chunked = is_http_11 and has_body and "Content-Length" not in answer.headers
+        is_reusable = is_http_11 and request.keep_alive and request.content.is_eof()
+        is_last = self.is_stopping or not is_reusable
+        if is_last:
+            head += b"Connection: close\r\n"
+        if is_chunked:
+            await writer.write(head + b"Transfer-Encoding: chunked\r\n\r\n")
+            writer.enable_chunking()
+        else:
+            await writer.write(head + b"\r\n" + body.read_nowait())
+        while piece := await body.readany():
+            await writer.write(piece)
+        await writer.write_eof()
+        if exchange.upload and answer.code < HTTPStatus.MULTIPLE_CHOICES:
+            # The instance may have accepted the request before it has read all of it.
+            await asyncio.wait([exchange.upload], timeout=self.timeout_s)
+        return _CLOSE if is_last else _KEEP
+
+
+def _reset(request: web.BaseRequest) -> None:
+    """In HTTP/1.0, an orderly close would pass for the end of the body."""
+    if request.version < (1, 1) and (transport := request.transport) is not None:
+        with suppress(OSError):
+            own = transport.get_extra_info("socket")
+            own.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        transport.abort()

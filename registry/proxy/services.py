@@ -1,0 +1,64 @@
+"""The services that a proxy offers, and their lists."""
+
+import asyncio
+from collections.abc import Sequence
+from contextlib import suppress
+
+from registry.client.calling.calls import Calls
+from registry.client.calling.names import UrlName
+from registry.client.errors import NoInstance, Refused, Unavailable
+from registry.client.watching.view import View
+from registry.proxy.errors import ProxyError
+
+# How long the first call to a service waits for the registry.
+LOOK_UP_S = 2.5
+LOAD_AGAIN_S = 1.0
+
+
+class Services:
+    """Finds the list of a called service. Without ``offered``, all are offered."""
+
+    def __init__(self, calls: Calls, offered: Sequence[str] = ()) -> None:
+        self.calls = calls
+        exact = {name: UrlName(name, is_exact=True) for name in offered}
+        self._offered = {name.lower(): one for name, one in exact.items()} | exact
+        # The offered services whose lists have not arrived yet.
+        self.missing = set(exact.values())
+        for name in offered:
+            calls.keep(name)
+
+    def offered_as(self, name: str) -> UrlName | None:
+        """Return the entry of ``offered`` that a name means."""
+        return self._offered.get(name) or self._offered.get(name.lower())
+
+    async def view(self, name: UrlName) -> View:
+        """Return the list of a service, if it is offered. Raises ProxyError."""
+        wanted = self.offered_as(name.name) if self._offered else name
+        if wanted is None:
+            detail = f"this proxy does not offer {name.name}: add it with --service"
+            raise ProxyError("not_offered", detail)
+        return self.calls.found(wanted) or await self.look_up(wanted)
+
+    async def look_up(self, name: UrlName) -> View:
+        """Return the list of any service. Raises ProxyError."""
+        try:
+            return await self.calls.find(name, wait_s=LOOK_UP_S)
+        except Unavailable as error:
+            raise ProxyError("registry_unavailable", str(error)) from None
+        except NoInstance as error:
+            raise ProxyError("no_instance", error.detail) from None
+        except Refused as error:
+            if error.status in (401, 403):
+                detail = f"the proxy may not look up {name.name}: {error.detail}"
+                raise ProxyError("not_permitted", detail) from None
+            code = "invalid_name" if error.field else "registry_unavailable"
+            raise ProxyError(code, f"{name.name}: {error.detail}") from None
+
+    async def load_offered(self) -> None:
+        """Get the offered services' lists, so that no first call needs the registry."""
+        while self.missing:
+            for name in list(self.missing):
+                with suppress(ProxyError):
+                    await self.look_up(name)
+                    self.missing.remove(name)
+            await asyncio.sleep(LOAD_AGAIN_S)
