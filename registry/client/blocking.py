@@ -6,6 +6,7 @@ It runs an ``AsyncRegistry`` on an event loop in a thread of its own.
 import asyncio
 import functools
 import logging
+import math
 import os
 import ssl
 import time
@@ -305,12 +306,12 @@ class Registry:
         with inner.calls.made(view, HAND_OVER_S, **choice) as call:
             yield call
 
-    def found(self, wanted: UrlName) -> tuple[Calls, View]:
+    def found(self, wanted: UrlName, wait_s: float = math.inf) -> tuple[Calls, View]:
         """Return the view of a service that a URL names, for integrations."""
         inner, _ = self._running()
         view = inner.calls.found(wanted)
         if view is None:
-            view = self._run(lambda inner: inner.calls.find(wanted))
+            view = self._run(lambda inner: inner.calls.find(wanted, wait_s))
         self._refresh(view)
         return inner.calls, view
 

@@ -29,11 +29,13 @@ from registry.selection.results import Meaning
 # A report is due this long after the first call, or after an instance's failure.
 SUCCESS_S = 5.0
 FAILURE_S = 0.25
-# A report may hold 1,000 entries, and an instance needs up to two.
+# With more instances than this, a report is due as soon as after a failure.
 MAX_INSTANCES = 400
-# A larger report is sent in parts. A replica takes 256 KiB at once.
-MAX_BODY_BYTES = 128 * 1024
-# The latencies in one report: for each instance, and for all together.
+# Calls to further instances are dropped. So many gather only while the registry hangs.
+MAX_WAITING_INSTANCES = 10_000
+# A larger report is sent in parts. A replica takes 1,000 entries and 256 KiB at once.
+MAX_ENTRIES, MAX_BODY_BYTES = 1_000, 128 * 1024
+# The latencies in one report: for each instance, and for MAX_INSTANCES together.
 MAX_SAMPLE, MAX_SAMPLES = 32, 2_000
 # The registry refuses a report with a longer one.
 MAX_LATENCY_S = 86_400.0
@@ -44,8 +46,8 @@ _FIELDS = {
     "timeout": "timeout",
     "connect_error": "connect_error",
 }
-# Time limit of the last report, when the client closes.
-CLOSE_S = 2.0
+# Time limit of the last report, when the client closes. One connection may time out.
+CLOSE_S = 1.5
 
 # Not the shared generator, which the program may have seeded for its own use.
 _random = random.Random()
@@ -193,16 +195,17 @@ class Tally:
             return False
         entry = self._entries.get((service, instance))
         if entry is None:
-            if len(self._entries) >= MAX_INSTANCES:
+            if len(self._entries) >= MAX_WAITING_INSTANCES:
                 self.dropped += 1
-                return self._is_sooner(now_s + FAILURE_S)  # To make room soon.
+                return False
             entry = _InstanceCounts(Counts(service, instance))
             self._entries[service, instance] = entry
+        usual_s = FAILURE_S if len(self._entries) > MAX_INSTANCES else SUCCESS_S
         if first is not None:
             entry.add_first(first)
         if is_neutral:
             entry.ignored += outcome == IGNORED
-            return self._is_sooner(now_s + SUCCESS_S)
+            return self._is_sooner(now_s + usual_s)
         is_made = instance != NO_INSTANCE
         if is_made:
             entry.measured(took_s, first.key_hash if first else 0)
@@ -213,7 +216,7 @@ class Tally:
                 entry.since = None
             entry.before.ok += 1
             entry.before.slow += is_slow
-            return self._is_sooner(now_s + SUCCESS_S)
+            return self._is_sooner(now_s + usual_s)
         is_single_error = name == "error" and entry.since is None
         if entry.since is None:
             entry.since = Counts(service, instance)
@@ -221,7 +224,7 @@ class Tally:
         entry.since.unanswered += outcome == RESET
         is_new = (service, instance) not in self._reported
         is_urgent = is_made and not (is_single_error and is_new)
-        return self._is_sooner(now_s + (FAILURE_S if is_urgent else SUCCESS_S))
+        return self._is_sooner(now_s + (FAILURE_S if is_urgent else usual_s))
 
     def _is_sooner(self, due_s: float) -> bool:
         """Set the due time if it is earlier than the present one, and return True."""
@@ -236,7 +239,7 @@ class Tally:
         self._reported = {key for key, entry in entries.items() if entry.calls}
         found = []
         for entry in entries.values():
-            found += entry.finish(MAX_SAMPLES // len(entries))
+            found += entry.finish(MAX_SAMPLES // min(len(entries), MAX_INSTANCES))
         return found
 
 
@@ -327,7 +330,7 @@ class Reporter:
 
 
 def _parts(counts: list[Counts]) -> list[list[Counts]]:
-    half = len(counts) // 2
-    if half and len(msgspec.json.encode(counts)) > MAX_BODY_BYTES:
+    half, is_long = len(counts) // 2, len(counts) > MAX_ENTRIES
+    if is_long or (half and len(msgspec.json.encode(counts)) > MAX_BODY_BYTES):
         return _parts(counts[:half]) + _parts(counts[half:])
     return [counts] if counts else []

@@ -7,6 +7,7 @@
 An aiohttp session accepts only http URLs, so this class wraps one.
 """
 
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
 from copy import copy
@@ -33,6 +34,7 @@ from registry.client.integrations.target import (
     Options,
     checked,
     host_header,
+    lookup_limit_s,
     refuse,
 )
 
@@ -187,7 +189,9 @@ class ServiceSession:
     ) -> AsyncIterator[tuple[_T, Call]]:
         """Send to one instance after the other; yield the answer of the first."""
         calls, timeout = self._registry.calls, self._timeout(options)
-        view = calls.found(target.name) or await calls.find(target.name)
+        connect_s = _least(timeout.total, timeout.connect, timeout.sock_connect)
+        answer_s, began_s = _least(timeout.total, timeout.sock_read), time.monotonic()
+        view = await calls.find(target.name, lookup_limit_s(connect_s, answer_s))
         given = CIMultiDict(options.get("headers") or ())
         effective = CIMultiDict(self._session.headers)
         effective.update(given)
@@ -197,11 +201,12 @@ class ServiceSession:
             self._options,
             method,
             effective,
-            connect_s=_least(timeout.total, timeout.connect, timeout.sock_connect),
-            answer_s=_least(timeout.total, timeout.sock_read),
+            connect_s=connect_s,
+            answer_s=answer_s,
             has_stream=has_stream,
             tags=target.name.tags,
             hint=target.name.hint,
+            began_s=began_s,
         )
         # As in the other libraries, a URL with tags has cookies of its own.
         owner = ";".join((view.name, *target.name.tags))
@@ -284,7 +289,7 @@ def _limits(
     """Return what is left of the caller's time limits."""
     return aiohttp.ClientTimeout(
         total=attempts.total_s(timeout.total),
-        connect=attempts.total_s(timeout.connect),
+        connect=attempts.total_s(timeout.connect, has_lookup=False),
         sock_connect=attempts.connect_s,
         sock_read=attempts.answer_s(timeout.sock_read),
         ceil_threshold=timeout.ceil_threshold,

@@ -8,6 +8,7 @@ Without asyncio, use ``RegistryTransport``, ``httpx.Client`` and ``Registry``. A
 instance is picked for each request, and the outcome is reported.
 """
 
+import time
 from collections.abc import AsyncIterator, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -27,6 +28,7 @@ from registry.client.integrations.target import (
     Options,
     checked,
     host_header,
+    lookup_limit_s,
     refuse,
 )
 from registry.client.watching.view import View
@@ -52,9 +54,10 @@ class AsyncRegistryTransport(httpx.AsyncBaseTransport):
         """Send the request to an instance of the service. Raises NoInstance."""
         if request.url.scheme != SCHEME:
             return await self._transport.handle_async_request(request)
-        calls, name = self._registry.calls, _name(request)
-        view = calls.found(name) or await calls.find(name)
-        async with _attempts(request, name, calls, view, self._options) as attempts:
+        calls, name, began_s = self._registry.calls, _name(request), time.monotonic()
+        view = await calls.find(name, _lookup_limit_s(request))
+        attempts = _attempts(request, name, calls, view, self._options, began_s)
+        async with attempts:
             while True:
                 call = attempts.call
                 there = _addressed(request, call, attempts, self._cookies)
@@ -98,9 +101,9 @@ class RegistryTransport(httpx.BaseTransport):
         """Send the request to an instance of the service. Raises NoInstance."""
         if request.url.scheme != SCHEME:
             return self._transport.handle_request(request)
-        name = _name(request)
-        calls, view = self._registry.found(name)
-        with _attempts(request, name, calls, view, self._options) as attempts:
+        name, began_s = _name(request), time.monotonic()
+        calls, view = self._registry.found(name, _lookup_limit_s(request))
+        with _attempts(request, name, calls, view, self._options, began_s) as attempts:
             while True:
                 call = attempts.call
                 there = _addressed(request, call, attempts, self._cookies)
@@ -171,8 +174,18 @@ def _name(request: httpx.Request) -> UrlName:
     )
 
 
+def _lookup_limit_s(request: httpx.Request) -> float:
+    timeout = request.extensions.get("timeout", {})
+    return lookup_limit_s(timeout.get("connect"), timeout.get("read"))
+
+
 def _attempts(
-    request: httpx.Request, name: UrlName, calls: Calls, view: View, options: Options
+    request: httpx.Request,
+    name: UrlName,
+    calls: Calls,
+    view: View,
+    options: Options,
+    began_s: float,
 ) -> Attempts:
     timeout = request.extensions.get("timeout", {})
     return Attempts(
@@ -186,6 +199,7 @@ def _attempts(
         has_stream=not isinstance(request.stream, httpx.ByteStream),
         tags=name.tags,
         hint=name.hint,
+        began_s=began_s,
     )
 
 

@@ -12,6 +12,7 @@ to URLs of services. It treats all other URLs as before.
 
 import os
 import sys
+import time
 import weakref
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack
@@ -40,6 +41,7 @@ from registry.client.integrations.target import (
     Options,
     checked,
     host_header,
+    lookup_limit_s,
     refuse,
 )
 
@@ -112,8 +114,9 @@ class RegistryAdapter(BaseAdapter):
                 f'mount a RegistryAdapter only at "{SCHEME}://"'
             )
         name = url_name(url[2], keeps_case=True, login=url[1] or "")
-        calls, view = self._registry.found(name)
         connect_s, read_s, total_s = _seconds(timeout)
+        began_s = time.monotonic()
+        calls, view = self._registry.found(name, lookup_limit_s(connect_s, read_s))
         body = b"" if request.body is None else request.body
         has_stream = not isinstance(body, str | bytes)
         # urllib3 also sends the body within the time limit of the connection.
@@ -129,6 +132,7 @@ class RegistryAdapter(BaseAdapter):
             has_stream=has_stream,
             tags=name.tags,
             hint=name.hint,
+            began_s=began_s,
         ) as attempts:
             while True:
                 there = self._addressed(request, view.name, attempts.call)

@@ -9,6 +9,7 @@ All integrations treat a request to such a URL in the same way:
 - Redirects to the instance's own address, and cookies, belong to the service.
 """
 
+import math
 import re
 import time
 from collections.abc import Mapping
@@ -78,6 +79,14 @@ def refuse(registry: object, wrong: type, advice: str) -> None:
         raise TypeError(f"{wrong.__name__} does not work here: {advice}")
 
 
+def lookup_limit_s(connect_s: float | None, answer_s: float | None) -> float:
+    """Return how long a request with these time limits may wait for the registry.
+
+    It is the longer limit, as a look-up takes several round trips.
+    """
+    return max(connect_s or 0, answer_s or 0) or math.inf
+
+
 class Attempts:
     """The tries of one request. Together they keep the caller's time limits.
 
@@ -103,10 +112,12 @@ class Attempts:
         has_stream: bool = False,
         tags: Tags = (),
         hint: str = "",
+        began_s: float = 0.0,
     ) -> None:
         """``headers`` ignore letter case. ``has_stream``: the body is readable once.
 
         ``options`` have passed ``checked``. ``tags`` and ``hint`` are the URL's.
+        ``began_s``: when the request began to look up the service.
         """
         self._calls = calls
         self._view = view
@@ -127,9 +138,10 @@ class Attempts:
         self._retried = _retried(retry, method.upper())
         if has_stream:
             self._retried &= {NOT_CONNECTED}
-        self._connect_s = connect_s
-        self._answer_s = answer_s
         self._began_s = time.monotonic()
+        self._lookup_s = round(self._began_s - began_s, 3) if began_s else 0.0
+        self._connect_s = self._after_lookup_s(connect_s)
+        self._answer_s = self._after_lookup_s(answer_s)
         self._connecting_s = 0.0
         self._waited_s = 0.0
         self._end = ExitStack()
@@ -188,7 +200,7 @@ class Attempts:
 
         If a time-out would be retried, it leaves time for the other instances.
         """
-        left_s = _left(limit_s, self._waited_s)
+        left_s = _left(self._after_lookup_s(limit_s), self._waited_s)
         shared_s = _left(self._answer_s, self._waited_s)
         tries = self._tries_left(TIMEOUT)
         if shared_s is None or tries <= 1 or not self._withdraw():
@@ -196,9 +208,18 @@ class Attempts:
         self._view.retry_budget.deposit(100)  # The retry is not needed yet.
         return (left_s or shared_s) / tries
 
-    def total_s(self, limit_s: float | None) -> float | None:
-        """Return what is left of a limit that began with the first try; never 0."""
-        took_s = time.monotonic() - self._began_s
+    def _after_lookup_s(self, limit_s: float | None) -> float | None:
+        """Return what the look-up has left of the time limit of one step.
+
+        Half of it stays, or a slow registry would cause time-outs of good instances.
+        """
+        return limit_s and max(limit_s - self._lookup_s, limit_s / 2)
+
+    def total_s(
+        self, limit_s: float | None, *, has_lookup: bool = True
+    ) -> float | None:
+        """Return what is left of a limit for all tries together; never 0."""
+        took_s = time.monotonic() - self._began_s + has_lookup * self._lookup_s
         return max(limit_s - took_s, 0.001) if limit_s else limit_s
 
     def failed(self, outcome: str) -> bool:

@@ -225,3 +225,11 @@ async def test_the_largest_report_arrives_whole():
         client.reporter.count("shop", f"{'h' * 250}:{port}", "success", first=first)
 
     assert await client.sums() == {"ok": calls, "first": calls, "client": calls}
+
+
+async def test_calls_to_more_instances_than_fit_a_report_all_arrive():
+    client, calls = Client(), report_rules.MAX_REPORTS + 1
+    for port in range(calls):
+        client.reporter.count("shop", f"a:{port}", "success")
+
+    assert await client.sums() == {"ok": calls}

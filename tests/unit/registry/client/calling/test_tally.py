@@ -10,6 +10,7 @@ from registry.client.calling.reporter import (
     MAX_INSTANCES,
     MAX_SAMPLE,
     MAX_SAMPLES,
+    MAX_WAITING_INSTANCES,
     SUCCESS_S,
     Counts,
     Tally,
@@ -134,15 +135,20 @@ def test_full_report_is_due_soon() -> None:
     assert tally.due_s == 1.0 + FAILURE_S
 
 
-def test_size_of_a_report_is_bounded() -> None:
+def test_latencies_of_a_report_are_bounded() -> None:
     tally = Tally()
-    for port in range(1000):
+    for port in range(MAX_INSTANCES):
         counted(tally, *["success", "error"] * 5, instance=f"10.0.0.1:{port}")
 
-    entries = tally.take()
-    assert len(entries) <= 1000
-    assert sum(len(one.sample_ms) for one in entries) <= MAX_SAMPLES
-    assert tally.dropped > 0
+    assert sum(len(one.sample_ms) for one in tally.take()) <= MAX_SAMPLES
+
+
+def test_many_instances_are_reported_soon_and_bounded() -> None:
+    tally = Tally()
+    for port in range(MAX_WAITING_INSTANCES + 1):
+        tally.count("shop", f"a:{port}", "success", 0.0, took_s=0.1, is_slow=False)
+
+    assert (tally.due_s, tally.dropped) == (FAILURE_S, 1)
 
 
 def test_sample_is_small_and_covers_early_and_late_calls() -> None:
