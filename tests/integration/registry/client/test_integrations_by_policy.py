@@ -2,7 +2,6 @@
 
 import io
 import socket
-from typing import Any
 
 import aiohttp
 import pytest
@@ -12,28 +11,21 @@ from bench.launchers.ports import LOOPBACK
 from registry.client import AsyncRegistry
 from registry.client.integrations.aiohttp import ServiceSession
 from registry.protocols.xds.log_config import KEY_HEADER
-from tests.support.fakes.scripted_registry import ScriptedRegistry, scripted_registry
-from tests.support.services.calling import CALLERS, Service, lists, reported, service
+from tests.support.fakes.scripted_registry import scripted_registry
+from tests.support.services.calling import (
+    CALLERS,
+    Service,
+    lists,
+    publish,
+    reported,
+    service,
+)
 
 each_library = pytest.mark.parametrize("library", CALLERS)
 CANARY = [
     {"match": {"header.X-Canary": "yes"}, "subset": {"version": "2"}},
     {"subset": {"version": "1"}},
 ]
-
-
-def publish(
-    registry: ScriptedRegistry, name: str, *instances: Service, **policy: Any
-) -> None:
-    """List instances with the versions and zones 1, 2, ..."""
-    listed = [
-        one.listed(version=str(n), zone=str(n), listed=True)
-        for n, one in enumerate(instances, 1)
-    ]
-    lists(registry, {name: listed})
-    registry.headers["X-Registry-Policy"] = "7"
-    routing = {"policy": policy or None, "instances": listed}
-    registry.answers[f"GET /services/{name}/routing"] = (200, routing)
 
 
 def busy(_: web.Request) -> web.Response:

@@ -1,0 +1,89 @@
+"""Which service a request names, and which requests come from foreign pages."""
+
+from unittest.mock import Mock
+
+import pytest
+from aiohttp import web
+from aiohttp.test_utils import make_mocked_request
+
+from bench.launchers.browser import browsing
+from registry.proxy.addressing import target_of
+from registry.proxy.errors import ProxyError
+from registry.proxy.services import Services
+from tests.integration.registry.proxy.bed import proxying
+from tests.support.machine.chromium import shared_chromium  # noqa: F401
+from tests.support.services.calling import service
+
+BROWSER = {"User-Agent": "Mozilla/5.0", "Accept-Language": "en"}
+NODE = {"User-Agent": "node", "Accept-Language": "*", "Sec-Fetch-Mode": "cors"}
+PASSED_ON = {"Origin": "https://example.com", "X-Forwarded-For": "10.0.0.9"}
+EACH_KIND_OF_REQUEST = """async at => {
+  const ended = (one) => new Promise((done) => { one.onload = one.onerror = done; });
+  const url = `http://${at}/cart`;
+  await Promise.allSettled([
+    fetch(url, { mode: "no-cors", referrerPolicy: "no-referrer" }),
+    fetch(url, { mode: "no-cors", method: "POST", body: "x" }),
+    fetch(url, { headers: { "X-Forwarded-For": "10.0.0.9" } }),
+    ended(Object.assign(new Image(), { src: url })),
+    ended(new WebSocket(`ws://${at}/cart`)),
+  ]);
+}"""
+
+
+def called(host, path, headers=None, *, is_local=False):
+    transport = Mock(get_extra_info={"sockname": ("10.0.0.1", 8180)}.get)
+    headers = {"Host": host, **(headers or {})}
+    request = make_mocked_request("GET", path, headers, transport=transport)
+    try:
+        target = target_of(request, Services(Mock(), ["shop"]), is_local=is_local)
+    except ProxyError as error:
+        return error.code
+    return " ".join([target.name.name, *target.name.tags, target.path])
+
+
+def test_path_names_the_service_only_at_the_proxys_own_address():
+    for host, path, on_loopback, beyond in [
+        ("localhost:8180", "/Pay@west?a=/", "Pay@west /?a=/", "Pay@west /?a=/"),
+        ("[::1]:9999", "//db;tag=leader//x", "db leader //x", "db leader //x"),
+        ("shop", "/pay/x", "shop /pay/x", "shop /pay/x"),
+        ("shop.localhost:8180", "/x", "shop /x", "shop /x"),
+        ("sidecar:8180", "/pay/x", "sidecar /pay/x", "pay /x"),
+        ("shop:8180", "/pay/x", "shop /pay/x", "pay /x"),
+        ("any", "http://localhost:8180/pay/x", "pay /x", "pay /x"),
+        ("any", "http://localhost:22/pay", "localhost /pay", "localhost /pay"),
+    ]:
+        assert called(host, path, is_local=True) == on_loopback
+        assert called(host, path) == beyond
+
+
+def test_programs_are_told_from_foreign_pages():
+    for host, headers, is_refused in [
+        ("proxy.example.com", NODE, False),
+        ("proxy.team.svc", {"Accept-Language": "de"}, False),
+        ("localhost", BROWSER | {"Sec-Fetch-Site": "none"}, False),
+        ("shop", BROWSER | PASSED_ON, False),
+        ("localhost", {"Origin": "http://localhost:3000"}, True),
+        ("10.0.0.1:8180", BROWSER, True),
+        ("rebound.example.com:8180", BROWSER | PASSED_ON, True),
+    ]:
+        assert (called(host, "/shop/", headers) == "sent_by_page") == is_refused, host
+
+
+@pytest.mark.browser
+@pytest.mark.before_release
+async def test_real_page_cannot_call_but_its_user_can():
+    def html(_):
+        return web.Response(text="<p>", content_type="text/html")
+
+    async with (
+        service(html) as site,
+        service(html) as shop,
+        proxying(shop) as proxy,
+        browsing() as page,
+    ):
+        await page.do(page.tab.goto(f"http://{site.address}/"))
+        for at in (f"{proxy.host}/shop", f"shop.localhost:{proxy.port}"):
+            await page.do(page.tab.evaluate(EACH_KIND_OF_REQUEST, at))
+        await page.do(page.tab.goto(f"http://{proxy.host}/shop/typed"))
+
+    assert shop.lines == ["GET /typed"]
