@@ -140,6 +140,15 @@ class LockUsage(Struct, frozen=True, gc=False):
     all_delayed: bool
 
 
+class XdsPort(Struct, frozen=True, gc=False):
+    """Where this replica listens for xDS over gRPC, and what a client needs there."""
+
+    host: str
+    port: int
+    tls: bool
+    needs_certificate: bool
+
+
 class Cluster(Struct):
     """The cluster, as the replica that answers sees it.
 
@@ -185,6 +194,7 @@ class Cluster(Struct):
     locks: LockUsage | None
     datacenter: str
     waiting_code: str
+    xds: XdsPort | UnsetType = UNSET
 
     @property
     def hears_leader(self) -> bool:

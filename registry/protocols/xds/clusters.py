@@ -38,7 +38,7 @@ _HTTP_OPTIONS = "upstreams.http.v3.HttpProtocolOptions"
 _CHOICES = {"p2c": 2, "least_connections": 10}
 _LEAST_INTERVAL_MS = 1_000
 # Clients allow 1,024 unless they get a number. This one also fits a signed integer.
-_UNLIMITED = 2**31 - 1
+UNLIMITED = 2**31 - 1
 
 
 def speaks_http2(instances: Sequence[Instance]) -> bool:
@@ -74,7 +74,7 @@ def cluster(
     is_enforced = mode is BreakerMode.ENFORCE and breaker.max_ejection_pct > 0
     if client is Client.GRPC:
         document |= _grpc_balancing(algorithm)
-        document["circuit_breakers"] = {"thresholds": [{"max_requests": _UNLIMITED}]}
+        document["circuit_breakers"] = {"thresholds": [{"max_requests": UNLIMITED}]}
         if is_enforced:
             document["outlier_detection"] = _grpc_outliers(breaker)
         return document
@@ -90,13 +90,14 @@ def cluster(
         )
     document["circuit_breakers"] = _envoy_limits(policy.retry.budget_pct)
     if is_http2:
-        options = typed(
-            _HTTP_OPTIONS, explicit_http_config={"http2_protocol_options": {}}
-        )
-        document["typed_extension_protocol_options"] = {
-            f"envoy.extensions.{_HTTP_OPTIONS}": options
-        }
+        document |= http_options(explicit_http_config={"http2_protocol_options": {}})
     return document
+
+
+def http_options(**fields: object) -> Document:
+    """Return the field of an Envoy cluster that says how it speaks HTTP."""
+    options = {f"envoy.extensions.{_HTTP_OPTIONS}": typed(_HTTP_OPTIONS, **fields)}
+    return {"typed_extension_protocol_options": options}
 
 
 def _source(caller: Caller) -> Document:
@@ -114,9 +115,9 @@ def _source(caller: Caller) -> Document:
 
 def _envoy_limits(retry_budget_pct: int) -> Document:
     limits = {
-        "max_connections": _UNLIMITED,
-        "max_pending_requests": _UNLIMITED,
-        "max_requests": _UNLIMITED,
+        "max_connections": UNLIMITED,
+        "max_pending_requests": UNLIMITED,
+        "max_requests": UNLIMITED,
         # It replaces ``max_retries``.
         "retry_budget": {"budget_percent": {"value": retry_budget_pct}},
     }

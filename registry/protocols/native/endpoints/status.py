@@ -27,7 +27,7 @@ from registry.service_states.series import ServiceSeries
 from registry.telemetry import logs
 from registry.telemetry.activity import EVERY_S, Sample
 from registry.telemetry.metrics import CONTENT_TYPE, Metrics, services_text
-from registry.wire.cluster import Activity, Health, HealthStatus, Ready
+from registry.wire.cluster import Activity, Health, HealthStatus, Ready, XdsPort
 from registry.wire.times import time_of
 
 # As in COMPLAINTS of ``registry.diagnosis.advice``.
@@ -93,6 +93,9 @@ class StatusApi(Endpoints):
             locks = self._context.lock_meter.usage()
         datacenter = self._context.config.consul.datacenter
         body = cluster_answer(view, vitals, codes, client, key_store, locks, datacenter)
+        if where := self._context.config.xds.bind_address:
+            tls = self._context.config.tls
+            body.xds = XdsPort(*where, bool(tls.cert_file), bool(tls.client_ca_file))
         return struct_response(body)
 
     @handles("GET /activity")

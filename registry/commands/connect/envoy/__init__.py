@@ -1,0 +1,1 @@
+"""`registry envoy-config`: prints a bootstrap file for Envoy."""

@@ -1,0 +1,81 @@
+"""Asks the replicas where they serve xDS, and whether Envoy's calls could work."""
+
+from urllib.parse import urlsplit
+
+import msgspec
+
+from registry.client.asking.addresses import path_of
+from registry.client.instance import Instance
+from registry.commands.asking.all_replicas import cluster_state
+from registry.commands.asking.replicas import ask
+from registry.commands.connect.envoy.settings import Replicas
+from registry.commands.failures import CommandFailed
+from registry.commands.printing.output import note
+from registry.config.settings import Address
+from registry.http.access.grants import EVERY, Grant, Right
+from registry.names.addresses import is_wildcard
+from registry.wire.cluster import Access
+
+
+def find_replicas(urls: list[str], *, has_certificate: bool) -> Replicas:
+    """Return the members that serve xDS. Raises CommandFailed if Envoy can use none."""
+    state = cluster_state(urls)
+    serving = [status.xds for status in state.statuses if status.xds]
+    if not serving:
+        raise CommandFailed(
+            "no replica says that it serves xDS: set SERVICE_REGISTRY_XDS_BIND, or use"
+            " `registry dev --xds`. For replicas before 0.5.0, give --xds HOST:PORT"
+        )
+    if not has_certificate and any(xds.needs_certificate for xds in serving):
+        raise CommandFailed("the replicas' xDS port needs --client-certificate")
+    # --url may be a load balancer or a tunnel, which need not pass xDS on.
+    advertised = {one.node_id: one.http for _, one in state.views if one.http}
+    addresses, names = set(), set()
+    for replica in state.replicas:
+        host = urlsplit(advertised.get(replica.node_id, replica.url)).hostname
+        xds = replica.status.xds if replica.status else serving[0]
+        if not host or not xds:
+            note(f"Warning: left out replica {replica.node_id}: it has no xDS address")
+            continue
+        if replica.status is None:
+            note(f"Warning: no answer from {replica.node_id}; assuming port {xds.port}")
+        is_bound = replica.status is not None and not is_wildcard(xds.host)
+        addresses.add(Address(xds.host if is_bound else host, xds.port))
+        names.add(host)
+    has_tls = any(xds.tls for xds in serving)
+    return Replicas(sorted(addresses), sorted(names) if has_tls else [])
+
+
+def check_rights(urls: list[str], services: list[str]) -> None:
+    """Raise CommandFailed if the token would get no routes. No services: all."""
+    access = ask(urls, "GET", "/access", has="tokens").read(Access)
+    if not access.tokens:
+        return
+    if access.admin:
+        note("Warning: this is an administrator's token; give Envoy its own")
+        return
+    rights = {Right.DISCOVER: (*access.discover,), Right.REPORT: (*access.report,)}
+    grant = Grant(access.client, rights)
+    for service in services or [EVERY]:
+        if not grant.allows(Right.DISCOVER, service):
+            raise CommandFailed(f"Envoy's token needs the right --discover '{service}'")
+        if not grant.allows(Right.REPORT, service):
+            note(
+                f"Warning: the token lacks the right --report '{service}', which"
+                " breakers and canaries need"
+            )
+
+
+def check_instances(urls: list[str], service: str) -> None:
+    """Raise CommandFailed if Envoy would call an https instance without TLS."""
+    answer = ask(urls, "GET", path_of("services", service), absent=404)
+    instances = msgspec.convert(answer.field("instances") or [], list[Instance])
+    if not instances:
+        note(
+            f"Warning: {service} has no healthy instance now, so its calls may get 503"
+        )
+    if any(instance.scheme == "https" for instance in instances):
+        raise CommandFailed(
+            f"{service} has https instances, but Envoy calls without TLS; see"
+            " docs/guides/envoy.md#tls"
+        )

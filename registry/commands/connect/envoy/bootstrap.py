@@ -1,0 +1,286 @@
+"""Builds Envoy's bootstrap file. Pure.
+
+A gateway passes each call through two listeners in the same process:
+
+    public listener: host and path -> internal listener: the service's own routes
+
+So the file alone decides what is exposed, the replicas alone decide how a service is
+called, and the token needs no other service. Envoy cannot nest route configurations.
+"""
+
+import ipaddress
+
+from registry.commands.connect.envoy.settings import KeyPair, Route, Settings
+from registry.config.settings import Address
+from registry.protocols.xds.clusters import ADS, UNLIMITED, http_options
+from registry.protocols.xds.log_config import access_log, router_logs
+from registry.protocols.xds.resources import (
+    ALL_ROUTES,
+    STABLE_NAMES_KEY,
+    Document,
+    extension,
+    typed,
+)
+
+# No service has a slash in its name.
+_REPLICAS = "registry/replicas"
+_SECRET = "certificate"
+_TLS = "transport_sockets.tls.v3"
+# As in Envoy's image.
+_SYSTEM_CA = {"filename": "/etc/ssl/certs/ca-certificates.crt"}
+_MAX_CONNECTIONS = 50_000
+_BUFFER = {"per_connection_buffer_limit_bytes": 32_768}
+_WINDOWS = {
+    "initial_stream_window_size": 65_536,
+    "initial_connection_window_size": 1_048_576,
+}
+# After Envoy's "Configuring Envoy as an edge proxy". Uploads have no total time limit.
+_EDGE: Document = {
+    # Also removes the x-envoy-* headers by which a client sets retries and time-outs.
+    "use_remote_address": True,
+    "normalize_path": True,
+    "merge_slashes": True,
+    "path_with_escaped_slashes_action": "REJECT_REQUEST",
+    "common_http_protocol_options": {"headers_with_underscores_action": "DROP_HEADER"},
+    "http2_protocol_options": {"max_concurrent_streams": 100, **_WINDOWS},
+    "request_headers_timeout": "10s",
+    "stream_idle_timeout": "300s",
+}
+# Web frameworks believe these headers, so no stranger may set them.
+_FORGEABLE = [
+    "forwarded",
+    *(f"x-forwarded-{name}" for name in ("host", "port", "prefix", "scheme", "ssl")),
+    "x-original-url",
+    "x-real-ip",
+    "x-rewrite-url",
+]
+_CLIENT_ADDRESS = {
+    "header": {
+        "key": "x-forwarded-for",
+        "value": "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%",
+    },
+    "append_action": "OVERWRITE_IF_EXISTS_OR_ADD",
+}
+# Java's servers read /api/..;/admin as /admin.
+_REFUSE_DOTS = {
+    "match": {"safe_regex": {"regex": r"(?i).*/(\.|%2e){2}(;|%3b).*"}},
+    "direct_response": {"status": 400},
+}
+# Until a replica has sent routes, Envoy's 404 would look like a service's answer.
+_NO_ROUTES = {"filter": {"response_flag_filter": {"flags": ["NR"]}}, "status_code": 503}
+
+
+def bootstrap(settings: Settings) -> Document:
+    """Return the whole file."""
+    services = sorted({route.service for route in settings.routes})
+    internal = [_internal_listener(service, settings) for service in services]
+    connections = extension(
+        "envoy.resource_monitors.global_downstream_max_connections",
+        "resource_monitors.downstream_connections.v3.DownstreamConnectionsConfig",
+        max_active_downstream_connections=_MAX_CONNECTIONS,
+    )
+    document: Document = {
+        "node": {
+            "id": settings.caller,
+            "cluster": settings.caller,
+            "metadata": {STABLE_NAMES_KEY: True},
+            "locality": {"zone": settings.zone},
+        },
+        "dynamic_resources": {
+            "ads_config": {
+                "api_type": "DELTA_GRPC",
+                "set_node_on_first_message_only": True,
+                "grpc_services": [_grpc_service(settings)],
+            },
+            "cds_config": ADS,
+        },
+        "static_resources": {
+            "listeners": [_public_listener(settings), *internal],
+            "clusters": [_replicas(settings), *map(_internal_cluster, services)],
+        },
+        "overload_manager": {"resource_monitors": [connections]},
+    }
+    if internal:
+        document["bootstrap_extensions"] = [
+            extension("internal", "bootstrap.internal_listener.v3.InternalListener")
+        ]
+    if settings.admin_port:
+        document["admin"] = _socket(Address("127.0.0.1", settings.admin_port))
+    return document
+
+
+def secrets(certificate: KeyPair) -> Document:
+    """Return the SDS file. Envoy watches only the certificates in such a file."""
+    files = _files(certificate)
+    return {"resources": [typed(f"{_TLS}.Secret", name=_SECRET, tls_certificate=files)]}
+
+
+def _public_listener(settings: Settings) -> Document:
+    chain = _edge(settings) if settings.routes else _calling(ALL_ROUTES, settings)
+    if settings.certificate:
+        tls: Document = {"alpn_protocols": ["h2", "http/1.1"]}
+        if settings.sds_file:
+            source = {"path_config_source": {"path": settings.sds_file}}
+            secret = {"name": _SECRET, "sds_config": source}
+            tls["tls_certificate_sds_secret_configs"] = [secret]
+        else:
+            tls["tls_certificates"] = [_files(settings.certificate)]
+        chain["transport_socket_connect_timeout"] = "10s"
+        chain["transport_socket"] = extension(
+            "tls", f"{_TLS}.DownstreamTlsContext", common_tls_context=tls
+        )
+    listener = {"name": "public", **_socket(settings.listen), "filter_chains": [chain]}
+    return listener | _BUFFER if settings.routes else listener
+
+
+def _edge(settings: Settings) -> Document:
+    """Return the filter chain that chooses a service."""
+    by_host: dict[str, list[Document]] = {}
+    for route in sorted(settings.routes, key=lambda route: -len(route.path)):
+        by_host.setdefault(route.host, [_REFUSE_DOTS]).extend(_edge_routes(route))
+    routes = {
+        "ignore_port_in_host_matching": True,
+        "request_headers_to_remove": _FORGEABLE,
+        "request_headers_to_add": [_CLIENT_ADDRESS],
+        "virtual_hosts": [
+            {"name": host, "domains": [host], "routes": its}
+            for host, its in by_host.items()
+        ],
+    }
+    hops = settings.trusted_proxies
+    return _http("edge", {}, route_config=routes, xff_num_trusted_hops=hops, **_EDGE)
+
+
+def _edge_routes(route: Route) -> list[Document]:
+    action = {"cluster": _internal_name(route.service), "timeout": "0s"}
+    matches = [({"prefix": f"{route.path}/"}, f"{route.new_path}/")]
+    if route.path:
+        matches.append(({"path": route.path}, route.new_path or "/"))
+    return [
+        {"match": match, "route": action | {"prefix_rewrite": new_path}}
+        for match, new_path in matches
+    ]
+
+
+def _calling(routes: str, settings: Settings) -> Document:
+    """Return a filter chain that follows the registry's routes, and reports calls."""
+    registry = _grpc_service(settings)
+    return _http(
+        "services",
+        router_logs(registry),
+        access_log=access_log(registry),
+        rds={"route_config_name": routes, "config_source": ADS},
+        http2_protocol_options={"max_concurrent_streams": UNLIMITED},
+        stream_idle_timeout="0s",
+        local_reply_config={"mappers": [_NO_ROUTES]},
+    )
+
+
+def _http(name: str, router: Document, **fields: object) -> Document:
+    router = router | {"suppress_envoy_headers": True}
+    manager = extension(
+        "http",
+        "filters.network.http_connection_manager.v3.HttpConnectionManager",
+        stat_prefix=name,
+        upgrade_configs=[{"upgrade_type": "websocket"}],
+        # Java offers this upgrade with every call, and Envoy would answer 403.
+        http_protocol_options={"ignore_http_11_upgrade": [{"exact": "h2c"}]},
+        http_filters=[extension("router", "filters.http.router.v3.Router", **router)],
+        **fields,
+    )
+    return {"filters": [manager]}
+
+
+def _internal_name(service: str) -> str:
+    return f"registry/to/{service}"
+
+
+def _internal_listener(service: str, settings: Settings) -> Document:
+    chain = _calling(service, settings)
+    chain["filters"][0]["typed_config"]["http2_protocol_options"] = _WINDOWS
+    name = _internal_name(service)
+    return {"name": name, "internal_listener": {}, "filter_chains": [chain]}
+
+
+def _internal_cluster(service: str) -> Document:
+    name = _internal_name(service)
+    listener = {"address": {"envoy_internal_address": {"server_listener_name": name}}}
+    limits = ("max_connections", "max_pending_requests", "max_requests")
+    # Envoy closes a connection after 250 cancelled calls. That must hit no other call.
+    options = http_options(
+        common_http_protocol_options={
+            "max_requests_per_connection": 200,
+            "idle_timeout": "60s",
+        },
+        use_downstream_protocol_config={
+            "http_protocol_options": {},
+            "http2_protocol_options": {"max_concurrent_streams": 1, **_WINDOWS},
+        },
+    )
+    breakers = {"circuit_breakers": {"thresholds": [dict.fromkeys(limits, UNLIMITED)]}}
+    return _cluster(name, [listener]) | _BUFFER | breakers | options
+
+
+def _replicas(settings: Settings) -> Document:
+    # Notices a replica whose machine is gone.
+    pings = {"connection_keepalive": {"interval": "10s", "timeout": "5s"}}
+    cluster = _cluster(_REPLICAS, list(map(_socket, settings.replicas.addresses))) | {
+        "type": "STRICT_DNS",
+        "dns_lookup_family": "V4_PREFERRED",
+        "connect_timeout": "1s",
+        **http_options(
+            explicit_http_config={"http2_protocol_options": pings},
+            # A refused stream must not keep one of the replica's connections.
+            common_http_protocol_options={"max_requests_per_connection": 1},
+        ),
+    }
+    if names := settings.replicas.tls_names:
+        ca = {"inline_string": settings.ca_pem} if settings.ca_pem else _SYSTEM_CA
+        tls: Document = {
+            "alpn_protocols": ["h2"],
+            "validation_context": {
+                "trusted_ca": ca,
+                "match_typed_subject_alt_names": list(map(_certified, names)),
+            },
+        }
+        if settings.client_certificate:
+            tls["tls_certificates"] = [_files(settings.client_certificate)]
+        context = {"auto_host_sni": True, "common_tls_context": tls}
+        cluster["transport_socket"] = extension(
+            "tls", f"{_TLS}.UpstreamTlsContext", **context
+        )
+    return cluster
+
+
+def _certified(host: str) -> Document:
+    try:
+        kind, name = "IP_ADDRESS", str(ipaddress.ip_address(host))
+    except ValueError:
+        kind, name = "DNS", host.removesuffix(".")
+    return {"san_type": kind, "matcher": {"exact": name}}
+
+
+def _grpc_service(settings: Settings) -> Document:
+    # The default authority is the cluster's name, but it must not have a slash.
+    target = {"cluster_name": _REPLICAS, "authority": "service-registry"}
+    token = [{"key": "authorization", "value": settings.authorization}]
+    metadata = token if settings.authorization else []
+    return {"envoy_grpc": target, "initial_metadata": metadata}
+
+
+def _cluster(name: str, endpoints: list[Document]) -> Document:
+    group = {"lb_endpoints": [{"endpoint": each} for each in endpoints]}
+    assignment = {"cluster_name": name, "endpoints": [group]}
+    return {"name": name, "load_assignment": assignment}
+
+
+def _socket(address: Address) -> Document:
+    where = {"address": address.host, "port_value": address.port}
+    return {"address": {"socket_address": where}}
+
+
+def _files(pair: KeyPair) -> Document:
+    return {
+        "certificate_chain": {"filename": pair.cert_file},
+        "private_key": {"filename": pair.key_file},
+    }

@@ -1,0 +1,170 @@
+"""The options of `registry envoy-config`."""
+
+import ipaddress
+import re
+from pathlib import Path
+from typing import cast
+
+import click
+
+from registry.client import authorities, credentials
+from registry.commands.asking.replicas import parse_urls, target_options
+from registry.commands.connect.envoy import asking
+from registry.commands.connect.envoy.settings import (
+    KeyPair,
+    Replicas,
+    Settings,
+    parse_routes,
+)
+from registry.commands.failures import WrongSetting
+from registry.commands.printing.output import json_text, print_json
+from registry.config import parsers
+from registry.config.settings import Address
+
+_CERTIFICATE = re.compile("-+BEGIN CERTIFICATE-+[^-]+-+END CERTIFICATE-+")
+
+
+@click.command("envoy-config")
+@click.option(
+    "--route",
+    multiple=True,
+    metavar="HOST/PATH=SERVICE",
+    help="Be a gateway that exposes this service; may be repeated.",
+)
+@click.option(
+    "--listen",
+    metavar="IP:PORT",
+    help="Default: 127.0.0.1:8080, or 0.0.0.0:8080 with --route.",
+)
+@click.option("--caller", help="Its name on the map. Default: envoy, or gateway.")
+@click.option("--zone", default="", help="Envoy's zone, whose instances come first.")
+@click.option(
+    "--certificate", nargs=2, metavar="CERT KEY", help="End TLS with these two files."
+)
+@click.option(
+    "--sds-file",
+    metavar="FILE",
+    help="Also write this JSON file, by which Envoy notices a renewed --certificate.",
+)
+@click.option(
+    "--trusted-proxies",
+    type=click.IntRange(0, 10),
+    default=0,
+    help="How many proxies before the gateway add to X-Forwarded-For.",
+)
+@click.option(
+    "--admin-port",
+    type=click.IntRange(1, 65535),
+    help="Open Envoy's admin page on loopback. It shows the token.",
+)
+@click.option(
+    "--xds",
+    metavar="HOST:PORT,...",
+    help="Use these xDS addresses, and ask no replica. --ca-file or an https --url"
+    " turns TLS on.",
+)
+@click.option(
+    "--client-certificate",
+    nargs=2,
+    metavar="CERT KEY",
+    help="Envoy's two files for replicas that require a certificate.",
+)
+@target_options
+def envoy_config(
+    *, route: tuple[str, ...], listen: str | None, caller: str | None, zone: str,
+    certificate: tuple[str, str] | None, sds_file: str | None, trusted_proxies: int,
+    admin_port: int | None, xds: str | None, client_certificate: tuple[str, str] | None,
+    url: str, output: str,
+) -> None:  # fmt: skip
+    """Print a bootstrap file for Envoy, as JSON.
+
+    Envoy then follows the services' policies, and reports its calls. Without --route,
+    the Host header names the service. The file holds the token, so keep it secret.
+
+    \b
+    Examples:
+      registry envoy-config --caller checkout > envoy.json
+      registry envoy-config --route shop.example.com/api=shop > envoy.json
+    """
+    # Imported here, as it loads the server's code.
+    from registry.commands.connect.envoy.bootstrap import bootstrap, secrets
+
+    routes, urls = parse_routes(route), parse_urls(url)
+    if sds_file and not (certificate and sds_file.endswith(".json")):
+        raise WrongSetting("--sds-file needs --certificate, and must end with .json")
+    address = _listen(listen or ("0.0.0.0:8080" if routes else "127.0.0.1:8080"))
+    authorization, ca_pem = _login()
+    if xds is None:
+        replicas = asking.find_replicas(urls, has_certificate=bool(client_certificate))
+        services = sorted({each.service for each in routes})
+        asking.check_rights(urls, services)
+        for service in services:
+            asking.check_instances(urls, service)
+    else:
+        given = [_address("--xds", text) for text in parsers.items(xds) or [""]]
+        is_https = any(one.startswith("https:") for one in urls)
+        has_tls = ca_pem or client_certificate or is_https
+        replicas = Replicas(given, [each.host for each in given] if has_tls else [])
+    settings = Settings(
+        caller=caller or ("gateway" if routes else "envoy"),
+        zone=zone,
+        listen=address,
+        admin_port=admin_port,
+        routes=routes,
+        trusted_proxies=trusted_proxies,
+        certificate=_key_pair(certificate),
+        sds_file=sds_file and _absolute(sds_file),
+        replicas=replicas,
+        authorization=authorization,
+        ca_pem=ca_pem,
+        client_certificate=_key_pair(client_certificate),
+    )
+    if sds_file and settings.certificate:
+        try:
+            Path(sds_file).write_text(json_text(secrets(settings.certificate)))
+        except OSError as error:
+            raise WrongSetting(f"--sds-file {sds_file}: {error.strerror}") from None
+    print_json(bootstrap(settings))
+
+
+def _login() -> tuple[str, str]:
+    """Return the token's header and the authorities, without a key in their file."""
+    from registry.http.access.logins import is_signed
+
+    try:
+        header, text = credentials.authorization().get("Authorization", ""), ""
+        if file := authorities.ca_file():
+            authorities.trusting_setting(file, authorities.CA_SETTING)
+            text = Path(file).read_text(errors="replace")
+    except ValueError as error:
+        raise WrongSetting(str(error)) from None
+    if is_signed(header.removeprefix("Bearer ")):
+        raise WrongSetting(
+            "this token expires, and Envoy cannot renew it; use `registry token create`"
+        )
+    return header, "\n".join(_CERTIFICATE.findall(text))
+
+
+def _address(option: str, text: str) -> Address:
+    try:
+        return cast(Address, parsers.address()(text))
+    except ValueError as error:
+        raise WrongSetting(f"{option} {text!r}: {error}") from None
+
+
+def _listen(text: str) -> Address:
+    address = _address("--listen", text)
+    try:
+        ipaddress.ip_address(address.host)
+    except ValueError:
+        raise WrongSetting(f"--listen {text!r}: Envoy needs an IP address") from None
+    return address
+
+
+def _key_pair(files: tuple[str, str] | None) -> KeyPair | None:
+    return KeyPair(*map(_absolute, files)) if files else None
+
+
+def _absolute(file: str) -> str:
+    """Keep symbolic links, as a renewal changes their targets."""
+    return str(Path(file).absolute())

@@ -1,0 +1,76 @@
+"""What a bootstrap file is made from."""
+
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from registry.catalog.limits import NAME_PATTERN
+from registry.commands.failures import WrongSetting
+from registry.config.settings import Address
+from registry.names.remote_names import SUFFIX_PATTERN
+
+# Envoy compares normalized paths, which have no empty segment, "." or "..".
+_PATH = r"(?:/(?!\.\.?(?:[/=]|$))[\w.~:@+,-]+)*/?"
+_ROUTE = re.compile(
+    rf"(?P<host>\*?|(?:\*\.)?[\w.-]+)(?P<path>{_PATH})"
+    rf"=(?P<service>{NAME_PATTERN}{SUFFIX_PATTERN})(?P<new_path>{_PATH})",
+    re.ASCII,
+)
+
+
+class Route(NamedTuple):
+    """One --route. Its paths do not end with a slash."""
+
+    host: str
+    path: str
+    service: str
+    # What the service gets in place of ``path``.
+    new_path: str
+
+
+class Replicas(NamedTuple):
+    addresses: list[Address]
+    # A replica's certificate must have one of these hosts. Empty: no TLS.
+    tls_names: list[str]
+
+
+class KeyPair(NamedTuple):
+    cert_file: str
+    key_file: str
+
+
+@dataclass(frozen=True, kw_only=True)
+class Settings:
+    caller: str
+    zone: str
+    listen: Address
+    admin_port: int | None
+    # Empty: all services, by their names as the Host.
+    routes: list[Route]
+    trusted_proxies: int
+    certificate: KeyPair | None
+    sds_file: str | None
+    replicas: Replicas
+    authorization: str = field(repr=False)
+    # Empty: the system's authorities.
+    ca_pem: str
+    client_certificate: KeyPair | None
+
+
+def parse_routes(texts: Iterable[str]) -> list[Route]:
+    """Read the values of --route. Raises WrongSetting."""
+    routes: dict[tuple[str, str], Route] = {}
+    for text in texts:
+        found = _ROUTE.fullmatch(text)
+        if found is None or text.startswith("="):
+            raise WrongSetting(
+                f"--route {text!r} must be HOST/PATH=SERVICE, such as"
+                " shop.example.com/api=shop, without a scheme, a port or a path pattern"
+            )
+        host, path = found["host"].lower() or "*", found["path"].rstrip("/")
+        if (host, path) in routes:
+            raise WrongSetting(f"--route names {host}{path} twice")
+        new_path = (found["new_path"] or path).rstrip("/")
+        routes[host, path] = Route(host, path, found["service"], new_path)
+    return list(routes.values())

@@ -1,0 +1,38 @@
+"""An instance behind Envoy: `echo.py NAME PORT`. It prints each POST's path."""
+
+import asyncio
+import sys
+
+from aiohttp import web
+
+NAME, PORT = sys.argv[1:]
+
+
+async def answer(request: web.Request) -> web.StreamResponse:
+    if request.headers.get("Upgrade") == "websocket":
+        socket = web.WebSocketResponse()
+        await socket.prepare(request)
+        async for message in socket:
+            await socket.send_str(message.data)
+        return socket
+    size = len(await request.read())
+    if request.method == "POST":
+        print(request.path, flush=True)
+    if "break" in request.query and request.transport:
+        request.transport.abort()
+    if pause_s := request.query.get("pause"):
+        events = web.StreamResponse(headers={"Content-Type": "text/event-stream"})
+        await events.prepare(request)
+        await events.write(b"data: first\n")
+        await asyncio.sleep(float(pause_s))
+        await events.write(b"data: last\n")
+        return events
+    headers = {name.lower(): value for name, value in request.headers.items()}
+    return web.json_response(
+        {"name": NAME, "path": request.raw_path, "size": size, "headers": headers}
+    )
+
+
+app = web.Application(client_max_size=0)
+app.router.add_route("*", "/{path:.*}", answer)
+web.run_app(app, host="127.0.0.1", port=int(PORT))

@@ -1,0 +1,361 @@
+"""The real Envoy with the files of `registry envoy-config`, with tokens and TLS."""
+
+import asyncio
+import json
+import shlex
+import ssl
+import subprocess
+import sys
+from collections import Counter
+from collections.abc import Iterator
+from contextlib import ExitStack, chdir, closing
+from pathlib import Path
+
+import aiohttp
+import grpc
+import httpx
+import pytest
+from click.testing import CliRunner, Result
+from grpc_health.v1 import health_pb2, health_pb2_grpc
+
+from bench.launchers.cluster import process_cluster
+from bench.launchers.http import TIMEOUT_S
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from bench.launchers.waiting import wait_until
+from registry.commands.connect.envoy.command import envoy_config
+from registry.commands.operate.certificate import certificate
+from registry.http.access import token_file
+from registry.http.access.grants import Right
+from tests.clients.xds_callers import Document, Envoy
+from tests.clients.xds_site import Instance
+
+pytestmark = pytest.mark.clients
+
+ECHO = Path(__file__).parent / "programs" / "xds" / "echo.py"
+HOST = "shop.example.com"
+NAMED = ["shop", "admin", "late", "rpc", "split", "mortal", "secure"]
+ROUTES = (
+    f"{HOST}/api=shop",
+    f"{HOST}/api/admin=admin/",
+    f"{HOST}/late=late",
+    f"{HOST}/split=split",
+    f"{HOST}/mortal=mortal",
+    "/grpc.health.v1.Health=rpc",
+)
+
+
+class Site:
+    """Three replicas, two instances and a gateway."""
+
+    def __init__(self, folder: Path, stack: ExitStack) -> None:
+        self.folder, self.stack = folder, stack
+        self.ports = stack.enter_context(closing(ReservedPorts()))
+        self.certify("create", f"replica={LOOPBACK}", f"edge={LOOPBACK}")
+        self.tls = ssl.create_default_context(cafile=folder / "ca.pem")
+        self.http = stack.enter_context(
+            httpx.Client(verify=self.tls, timeout=TIMEOUT_S, trust_env=False)
+        )
+        self._start_replicas()
+        self.one, self.two = self.echo("one")[0], self.echo("two")[0]
+        self.register("shop", self.one)
+        self.register("admin", self.two)
+        self.register("hidden", self.two)
+        routes = " ".join(f"--route {route}" for route in ROUTES)
+        tls = "--certificate edge.pem edge.key --sds-file sds.json"
+        self.gateway = self.envoy("gateway", f"{routes} {tls}")
+        self.url = self.gateway.url.replace("http:", "https:")
+        self.reach("/api", "one")
+
+    def _start_replicas(self) -> None:
+        with (self.folder / "tokens.toml").open("w") as entries:
+            for name, services in (("admin", []), ("all", ["*"]), ("named", NAMED)):
+                token, digest = token_file.mint()
+                (self.folder / name).write_text(token)
+                rights = {Right.DISCOVER: services, Right.REPORT: services}
+                entry = token_file.entry(
+                    name, rights if services else {}, admin=not services
+                )
+                entries.write(entry % digest)
+        self.xds_ports = {node_id: self.ports.take() for node_id in "abc"}
+
+        def settings(node_id: str) -> dict[str, str]:
+            return {
+                "SERVICE_REGISTRY_XDS_BIND": f"{LOOPBACK}:{self.xds_ports[node_id]}",
+                "SERVICE_REGISTRY_TOKENS_FILE": f"{self.folder}/tokens.toml",
+                "SERVICE_REGISTRY_TLS_CERT_FILE": f"{self.folder}/replica.pem",
+                "SERVICE_REGISTRY_TLS_KEY_FILE": f"{self.folder}/replica.key",
+                "SERVICE_REGISTRY_TLS_CLIENT_CA_FILE": f"{self.folder}/ca.pem",
+            }
+
+        self.cluster = self.stack.enter_context(
+            process_cluster(self.folder, settings=settings, start=False)
+        )
+        self.urls = [each.url.replace("http:", "https:") for each in self.cluster]
+        for replica in self.cluster:
+            replica.start()
+        for url in self.urls:
+            self._wait_for(f"{url}/ready?leader=1")
+
+    def _wait_for(self, url: str) -> None:
+        def answers() -> bool:
+            try:
+                return self.http.get(url).is_success
+            except httpx.TransportError:
+                return False
+
+        wait_until(answers, url)
+
+    def certify(self, *words: str) -> None:
+        with chdir(self.folder):
+            assert CliRunner().invoke(certificate, words).exit_code == 0
+
+    def ask(self, method: str, path: str, body: object = None) -> Document:
+        token = {"Authorization": f"Bearer {(self.folder / 'admin').read_text()}"}
+        reply = self.http.request(method, self.urls[0] + path, json=body, headers=token)
+        assert reply.is_success, reply.text
+        return reply.json()
+
+    def echo(self, name: str) -> tuple[int, subprocess.Popen[bytes]]:
+        port = self.ports.take()
+        with (self.folder / f"{name}.out").open("w") as out:
+            command = [sys.executable, str(ECHO), name, str(port)]
+            process = self.stack.enter_context(subprocess.Popen(command, stdout=out))
+        self.stack.callback(process.kill)
+        self._wait_for(f"http://{LOOPBACK}:{port}")
+        return port, process
+
+    def register(self, name: str, port: int, **fields: object) -> None:
+        where = {"name": name, "host": LOOPBACK, "port": port, "ttl_seconds": 0}
+        self.ask("POST", "/register", where | fields)
+
+    def command(self, options: str, token: str = "named") -> Result:
+        line = (
+            f"--url {self.urls[0]} --ca-file ca.pem --token-file {token} {options}"
+            " --client-certificate edge.pem edge.key"
+        )
+        with chdir(self.folder):
+            return CliRunner().invoke(envoy_config, shlex.split(line))
+
+    def envoy(self, name: str, options: str, token: str = "named") -> Envoy:
+        result = self.command(f"{options} --admin-port 1", token)
+        assert result.exit_code == 0, result.output
+        envoy = Envoy(name, self.folder, self.ports, json.loads(result.stdout))
+        self.stack.callback(envoy.kill)
+        wait_until(lambda: envoy.admin("/ready"), "Envoy's start")
+        return envoy
+
+    def get(self, path: str, headers: Document = {}) -> httpx.Response:  # noqa: B006
+        """Send the path as it is."""
+        raw = {"target": path.encode()}
+        return self.http.get(self.url, headers={"Host": HOST} | headers, extensions=raw)
+
+    def reach(self, path: str, *names: str) -> None:
+        def reached() -> set[str]:
+            replies = [self.get(path) for _ in range(12)]
+            return {r.json()["name"] if r.is_success else r.text for r in replies}
+
+        wait_until(lambda: "LIVE" in self.gateway.admin("/ready"), "a ready gateway")
+        wait_until(lambda: reached() == set(names), f"calls to {names}")
+
+    def session(self) -> aiohttp.ClientSession:
+        connector = aiohttp.TCPConnector(ssl=self.tls)
+        return aiohttp.ClientSession(
+            self.url, connector=connector, headers={"Host": HOST}
+        )
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    with ExitStack() as stack:
+        yield Site(tmp_path_factory.mktemp("gateway"), stack)
+
+
+async def burst(session: aiohttp.ClientSession, path: str, calls: int) -> Counter[int]:
+    async def status() -> int:
+        async with session.get(path) as reply:
+            await reply.read()
+            return reply.status
+
+    return Counter(await asyncio.gather(*(status() for _ in range(calls))))
+
+
+@pytest.mark.gate
+def test_longest_path_chooses_the_service(site: Site) -> None:
+    for path, expected in {
+        "/api?a=%2F": ("one", "/api?a=%2F"),
+        "/api/a%20b": ("one", "/api/a%20b"),
+        "/api/administer": ("one", "/api/administer"),
+        "/api/admin?a": ("two", "/?a"),
+        "/api//admin/users": ("two", "/users"),
+    }.items():
+        got = site.get(path, {"Host": "SHOP.example.com:8443"}).json()
+        assert (got["name"], got["path"]) == expected
+        assert got["headers"]["host"] == "SHOP.example.com:8443"
+
+
+@pytest.mark.gate
+def test_nothing_else_is_exposed(site: Site) -> None:
+    for path in (
+        "/", "/apiary", "/API", "/api/../x", "/api/%2e%2E/x", "/api/..%2Fx",
+        "/api/..%5cx", "/api/..\\x", "/api/..;/x", "/api/.%2e;a/x", "/api//../../x",
+    ):  # fmt: skip
+        assert site.get(path).status_code in (400, 404), path
+    for host in ("shop", "hidden", "example.com"):
+        assert site.get("/api", {"Host": host}).status_code == 404
+    assert "hidden" not in site.gateway.admin("/clusters")
+
+
+@pytest.mark.gate
+def test_clients_cannot_forge_headers(site: Site) -> None:
+    names = (
+        "x-forwarded-for", "x-forwarded-proto", "x-forwarded-host", "x_forwarded_for",
+        "forwarded", "x-real-ip", "x-envoy-original-path", "x-envoy-external-address",
+    )  # fmt: skip
+    got = site.get("/api", dict.fromkeys(names, "10.9.9.9")).json()["headers"]
+
+    assert "10.9.9.9" not in str(got)
+    assert (got["x-forwarded-for"], got["x-forwarded-proto"]) == (LOOPBACK, "https")
+    hurried = site.get("/api?pause=0.05", {"x-envoy-upstream-rq-timeout-ms": "1"})
+    assert "last" in hurried.text
+
+
+@pytest.mark.gate
+def test_sent_post_is_not_repeated(site: Site) -> None:
+    headers = {"Host": HOST, "x-envoy-retry-on": "reset"}
+    reply = site.http.post(f"{site.url}/api/once?break", headers=headers)
+
+    assert reply.status_code == 503
+    assert (site.folder / "one.out").read_text().count("/api/once") == 1
+
+
+@pytest.mark.gate
+async def test_websockets_uploads_and_javas_upgrade_pass(site: Site) -> None:
+    async with site.session() as session, session.ws_connect("/api") as socket:
+        await socket.send_str("hello")
+        assert await socket.receive_str() == "hello"
+    body = bytes(5_000_000)
+    reply = site.http.put(f"{site.url}/api", headers={"Host": HOST}, content=body)
+    assert reply.json()["size"] == len(body)
+    assert site.get("/api", {"Connection": "Upgrade", "Upgrade": "h2c"}).is_success
+
+
+@pytest.mark.gate
+def test_service_may_register_later(site: Site) -> None:
+    assert site.get("/late").status_code == 503
+    site.register("late", site.two)
+    site.reach("/late", "two")
+
+
+@pytest.mark.gate
+def test_command_finds_all_replicas_and_names_obstacles(site: Site) -> None:
+    site.register("secure", site.one, metadata={"scheme": "https"})
+    result = site.command("--route /=unknown", "admin")
+
+    assert all(f": {port}\n" in result.stdout for port in site.xds_ports.values())
+    assert "administrator's token" in result.stderr
+    assert "unknown has no healthy instance" in result.stderr
+    for options, words in {
+        "": "--discover '*'",
+        "--route /=hidden": "--discover 'hidden'",
+        "--route /=secure": "https instances",
+    }.items():
+        result = site.command(options)
+        assert (result.exit_code, result.stdout) == (1, "")
+        assert words in result.stderr
+
+
+@pytest.mark.gate
+def test_without_routes_the_host_names_the_service(site: Site) -> None:
+    envoy = site.envoy("sidecar", "--caller checkout", "all")
+
+    wait_until(lambda: '"two"' in envoy.call({"Host": "hidden"}), "a call")
+
+
+def test_replica_with_another_name_is_not_trusted(site: Site) -> None:
+    result = site.command(f"--xds shop.invalid:{site.xds_ports['a']} --admin-port 1")
+    text = result.stdout.replace(
+        '"address": "shop.invalid"', f'"address": "{LOOPBACK}"'
+    )
+    envoy = Envoy("misled", site.folder, site.ports, json.loads(text))
+    site.stack.callback(envoy.kill)
+
+    wait_until(lambda: envoy.count("fail_verify_san"), "a refused certificate")
+
+
+def test_grpc_passes(site: Site) -> None:
+    site.register("rpc", Instance("rpc", {}, site.stack).ports["shop"], tags=["grpc"])
+    wait_until(lambda: f"\nrpc::{LOOPBACK}" in site.gateway.admin("/clusters"), "rpc")
+    trust = grpc.ssl_channel_credentials((site.folder / "ca.pem").read_bytes())
+    direct = [("grpc.enable_http_proxy", 0)]
+    with grpc.secure_channel(
+        site.url.removeprefix("https://"), trust, direct
+    ) as channel:
+        check = health_pb2_grpc.HealthStub(channel).Check
+        for _ in range(250):
+            reply = check(health_pb2.HealthCheckRequest(), timeout=TIMEOUT_S)
+            assert reply.status == reply.SERVING
+
+
+def test_event_stream_outlasts_envoys_default_time_out(site: Site) -> None:
+    url = f"{site.url}/api?pause=16"
+    reply = site.http.get(url, headers={"Host": HOST}, timeout=16 + TIMEOUT_S)
+
+    assert reply.text == "data: first\ndata: last\n"
+
+
+async def test_no_call_fails_while_a_split_changes(site: Site) -> None:
+    site.register("split", site.one, version="v1")
+    site.register("split", site.two, version="v2")
+    site.reach("/split", "one", "two")
+    tester = {"match": {"header.x-old": "1"}, "subset": {"version": "v1"}}
+
+    def release() -> None:
+        for pct, names in [(0, ["one"]), (50, ["one", "two"]), (100, ["two"])] * 2:
+            shares = {"v1": 100 - pct, "v2": pct}.items()
+            split = [{"subset": {"version": v}, "pct": pct} for v, pct in shares]
+            policy = {"routes": [tester, {"split": split}]}
+            site.ask("PUT", "/services/split/policy", policy)
+            site.reach("/split", *names)
+
+    statuses: Counter[int] = Counter()
+    steps = asyncio.create_task(asyncio.to_thread(release))
+    async with site.session() as session:
+        while not steps.done():
+            statuses += await burst(session, "/split", 8)
+    await steps
+
+    assert set(statuses) == {200}
+    assert site.get("/split", {"x-old": "1"}).json()["name"] == "one"
+    assert not site.gateway.count("update_rejected")
+
+
+def test_renewed_certificate_needs_no_restart(site: Site) -> None:
+    address = (LOOPBACK, int(site.url.rpartition(":")[2]))
+    former = ssl.get_server_certificate(address)
+    site.certify("renew")
+
+    wait_until(lambda: ssl.get_server_certificate(address) != former, "the renewal")
+
+
+@pytest.mark.parametrize("balancing", ["", "p2c", "least_connections"])
+async def test_no_get_fails_when_instances_and_replicas_are_killed(
+    tmp_path: Path, balancing: str
+) -> None:
+    with ExitStack() as stack:
+        site = Site(tmp_path, stack)
+        if balancing:
+            policy = {"balancing": {"policy": balancing}}
+            site.ask("PUT", "/services/mortal/policy", policy)
+        port, process = site.echo("three")
+        for each in (site.one, site.two, port):
+            site.register("mortal", each)
+        site.reach("/mortal", "one", "two", "three")
+        async with site.session() as session:
+            assert await burst(session, "/mortal", 80) == {200: 80}
+            process.kill()
+            process.wait()
+            assert await burst(session, "/mortal", 80) == {200: 80}
+            for replica in site.cluster:
+                replica.kill()
+            wait_until(lambda: not site.gateway.count("connected_state"), "the loss")
+            assert await burst(session, "/mortal", 80) == {200: 80}
