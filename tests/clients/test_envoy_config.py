@@ -57,9 +57,9 @@ class Site:
         )
         self._start_replicas()
         self.one, self.two = self.echo("one")[0], self.echo("two")[0]
-        self.register("shop", self.one)
-        self.register("admin", self.two)
-        self.register("hidden", self.two)
+        self.add("shop", self.one)
+        self.add("admin", self.two)
+        self.add("hidden", self.two)
         routes = " ".join(f"--route {route}" for route in ROUTES)
         tls = "--certificate edge.pem edge.key --sds-file sds.json"
         self.gateway = self.envoy("gateway", f"{routes} {tls}")
@@ -124,7 +124,7 @@ class Site:
         self._wait_for(f"http://{LOOPBACK}:{port}")
         return port, process
 
-    def register(self, name: str, port: int, **fields: object) -> None:
+    def add(self, name: str, port: int, **fields: object) -> None:
         where = {"name": name, "host": LOOPBACK, "port": port, "ttl_seconds": 0}
         self.ask("POST", "/register", where | fields)
 
@@ -242,13 +242,13 @@ async def test_websockets_uploads_and_javas_upgrade_pass(site: Site) -> None:
 @pytest.mark.gate
 def test_service_may_register_later(site: Site) -> None:
     assert site.get("/late").status_code == 503
-    site.register("late", site.two)
+    site.add("late", site.two)
     site.reach("/late", "two")
 
 
 @pytest.mark.gate
 def test_command_finds_all_replicas_and_names_obstacles(site: Site) -> None:
-    site.register("secure", site.one, metadata={"scheme": "https"})
+    site.add("secure", site.one, metadata={"scheme": "https"})
     result = site.command("--route /=unknown", "admin")
 
     assert all(f": {port}\n" in result.stdout for port in site.xds_ports.values())
@@ -283,7 +283,7 @@ def test_replica_with_another_name_is_not_trusted(site: Site) -> None:
 
 
 def test_grpc_passes(site: Site) -> None:
-    site.register("rpc", Instance("rpc", {}, site.stack).ports["shop"], tags=["grpc"])
+    site.add("rpc", Instance("rpc", {}, site.stack).ports["shop"], tags=["grpc"])
     wait_until(lambda: f"\nrpc::{LOOPBACK}" in site.gateway.admin("/clusters"), "rpc")
     trust = grpc.ssl_channel_credentials((site.folder / "ca.pem").read_bytes())
     direct = [("grpc.enable_http_proxy", 0)]
@@ -304,8 +304,8 @@ def test_event_stream_outlasts_envoys_default_time_out(site: Site) -> None:
 
 
 async def test_no_call_fails_while_a_split_changes(site: Site) -> None:
-    site.register("split", site.one, version="v1")
-    site.register("split", site.two, version="v2")
+    site.add("split", site.one, version="v1")
+    site.add("split", site.two, version="v2")
     site.reach("/split", "one", "two")
     tester = {"match": {"header.x-old": "1"}, "subset": {"version": "v1"}}
 
@@ -348,7 +348,7 @@ async def test_no_get_fails_when_instances_and_replicas_are_killed(
             site.ask("PUT", "/services/mortal/policy", policy)
         port, process = site.echo("three")
         for each in (site.one, site.two, port):
-            site.register("mortal", each)
+            site.add("mortal", each)
         site.reach("/mortal", "one", "two", "three")
         async with site.session() as session:
             assert await burst(session, "/mortal", 80) == {200: 80}

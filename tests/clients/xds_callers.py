@@ -1,4 +1,4 @@
-"""Envoy and the gRPC programs, configured as envoy.md and grpc.md say.
+"""Envoy and the gRPC programs, configured as the released envoy.md and grpc.md say.
 
 Envoy calls the HTTP service `web`, and the programs call the gRPC service `shop`.
 """
@@ -20,9 +20,10 @@ from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK, ReservedPorts
 from bench.launchers.programs import END_S
 from tests.clients.running import installed
-from tests.support.pages import block_with, replaced
+from tests.support.pages import TOP, block_with, replaced
 
 ENVOY_PAGE, GRPC_PAGE = "docs/guides/envoy.md", "docs/guides/grpc.md"
+RELEASED_BLOCKS = (TOP / "tests/formats/envoy_0_4.yaml").read_text().split("---\n")[1:]
 TRANSPORTS = ("rest", "ads", "delta")
 LANGUAGES = ("python", "go")
 # The zone of all callers, as on the pages.
@@ -173,7 +174,7 @@ class GrpcProgram(Caller):
 def envoy_config(
     transport: str, registry: Registry, *, own_routes: bool = False
 ) -> Document:
-    """Put the blocks of the page together."""
+    """Put the blocks of the released page together."""
     is_rest = transport == "rest"
     config = _shown("api_type: REST" if is_rest else "ads_config:")
     (cluster,) = config["static_resources"]["clusters"]
@@ -202,8 +203,9 @@ def envoy_config(
 
 
 def _shown(words: str, ours: Mapping[str, str] = {}) -> Document:
-    """Return the block of Envoy's page that has these words."""
-    return yaml.safe_load(replaced(block_with("yaml", words, ENVOY_PAGE), ours))
+    """Return the released block that has these words."""
+    (block,) = [each for each in RELEASED_BLOCKS if words in each]
+    return yaml.safe_load(replaced(block, ours))
 
 
 def _listen(part: Document, port: int, host: str = LOOPBACK) -> str:

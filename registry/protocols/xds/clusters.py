@@ -7,6 +7,7 @@ A48 (least request), A50 (outlier detection) and A52 (lists of balancing policie
 from collections.abc import Sequence
 
 from registry.catalog.policies.policy import (
+    DEFAULT,
     Balancing,
     BreakerMode,
     BreakerSettings,
@@ -37,6 +38,9 @@ _HTTP_OPTIONS = "upstreams.http.v3.HttpProtocolOptions"
 # How many instances are compared for a call. gRPC allows at most 10.
 _CHOICES = {"p2c": 2, "least_connections": 10}
 _LEAST_INTERVAL_MS = 1_000
+# A killed instance fails its whole share of the calls at once, and Envoy charges even
+# failed connections to the budget. A policy with a lower budget keeps Envoy's 3.
+_FREE_RETRIES = 100
 # Clients allow 1,024 unless they get a number. This one also fits a signed integer.
 UNLIMITED = 2**31 - 1
 
@@ -114,12 +118,15 @@ def _source(caller: Caller) -> Document:
 
 
 def _envoy_limits(retry_budget_pct: int) -> Document:
+    budget: Document = {"budget_percent": {"value": retry_budget_pct}}
+    if retry_budget_pct >= DEFAULT.retry.budget_pct:
+        budget["min_retry_concurrency"] = _FREE_RETRIES
     limits = {
         "max_connections": UNLIMITED,
         "max_pending_requests": UNLIMITED,
         "max_requests": UNLIMITED,
         # It replaces ``max_retries``.
-        "retry_budget": {"budget_percent": {"value": retry_budget_pct}},
+        "retry_budget": budget,
     }
     # A user's own routes may choose the high priority, which has limits of its own.
     return {"thresholds": [{"priority": p, **limits} for p in ("DEFAULT", "HIGH")]}

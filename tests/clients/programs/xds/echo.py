@@ -17,7 +17,7 @@ async def answer(request: web.Request) -> web.StreamResponse:
         return socket
     size = len(await request.read())
     if request.method == "POST":
-        print(request.path, flush=True)
+        print(request.path, flush=True)  # noqa: T201
     if "break" in request.query and request.transport:
         request.transport.abort()
     if pause_s := request.query.get("pause"):

@@ -48,7 +48,10 @@ async def test_clients_get_no_limit_of_open_calls() -> None:
     for each in envoy:
         for limit in ("max_connections", "max_pending_requests", "max_requests"):
             assert each[limit] == 2**31 - 1
-        assert each["retry_budget"] == {"budget_percent": {"value": 20}}
+        assert each["retry_budget"] == {
+            "budget_percent": {"value": 20},
+            "min_retry_concurrency": 100,
+        }
 
 
 async def test_breaker_settings_become_outlier_detection() -> None:
