@@ -23,6 +23,7 @@ COMMANDS = {
     "docs": "get_started.manual.command:docs",
     "doctor": "diagnose.doctor.command:doctor",
     "drain": "change.registrations:drain",
+    "envoy-config": "connect.envoy.command:envoy_config",
     "expect": "change.expect:expect",
     "hana": "operate.hana:hana",
     "history": "look.services:history",
@@ -78,8 +79,8 @@ TASKS = {
     "Connect programs": {
         "run, proxy": "Keep a program registered; let it call services.",
         "lock, locks": "Run a command under a lock; show or break locks.",
-        "sync": "List pods, containers, files or another datacenter.",
-        "import": "Copy the services of Eureka or Consul.",
+        "envoy-config": "Set up Envoy as a proxy or as a gateway.",
+        "sync, import": "List pods, containers, files or other registries.",
     },
     "Run a cluster": {
         "serve, config": "Run one replica; check its settings.",

@@ -136,6 +136,8 @@ def _envoy_balancing(algorithm: str, balancing: Balancing) -> Document:
     # Envoy panics below its threshold and never with 0; a policy says "at most".
     threshold = {"value": min(100, balancing.panic_pct + 1)}
     config: Document = {"healthy_panic_threshold": threshold}
+    # Otherwise an ejection can take a second to reach Envoy's workers.
+    config["update_merge_window"] = "0s"
     if balancing.zone is ZoneUse.IGNORE:
         config["zone_aware_lb_config"] = {"routing_enabled": {"value": 0}}
     common = {"common_lb_config": config}

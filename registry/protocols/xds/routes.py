@@ -34,6 +34,9 @@ UNKNOWN_HOST: Document = {
 _WEIGHT_PER_PCT = 1_000
 # gRPC makes no more, and logs an error if it is asked to.
 _MAX_GRPC_ATTEMPTS = 5
+# Envoy draws until a retry has another instance. A dead one has the fewest open calls,
+# so with ``least_connections`` it wins nearly every draw.
+_MAX_DRAWS = 1_000
 _IS_IDEMPOTENT = {
     "name": ":method",
     "string_match": {"safe_regex": {"regex": "GET|HEAD|OPTIONS|PUT|DELETE|TRACE"}},
@@ -198,6 +201,6 @@ def _envoy_retry(attempts: int, errors: tuple[str, ...]) -> Document:
         "num_retries": attempts - 1,
         "retriable_status_codes": statuses,
         "retry_host_predicate": [_ANOTHER_INSTANCE],
-        "host_selection_retry_max_attempts": 3,
+        "host_selection_retry_max_attempts": _MAX_DRAWS,
     }
     return {"retry_policy": policy}
