@@ -17,9 +17,9 @@ from registry.names.addresses import host_port, is_loopback
 from registry.proxy.addressing import OWN_PREFIX, target_of
 from registry.proxy.connections import CallerConnections
 from registry.proxy.counters import ProxyCounters
-from registry.proxy.errors import ProxyError
 from registry.proxy.relay import HttpRelay
 from registry.proxy.services import Services
+from registry.proxy.status import ProxyStatus
 from registry.proxy.upstream import InstancePool
 
 BACKLOG = 1_024
@@ -39,6 +39,7 @@ class ProxySettings:
     offered: Sequence[str] = ()
     zone: str = ""
     instance_tls: ssl.SSLContext | None = None
+    status_listener: socket.socket | None = None
 
 
 async def serve(
@@ -49,6 +50,7 @@ async def serve(
     counters = ProxyCounters()
     services = Services(registry.calls, settings.offered)
     connections = CallerConnections(settings.max_connections, counters)
+    status = ProxyStatus(services, connections)
     pool = InstancePool(settings.instance_tls)
     options = Options(zone=settings.zone)
     relay = HttpRelay(services, pool, counters, options, settings.timeout_s)
@@ -59,11 +61,11 @@ async def serve(
         target = target_of(request, services, is_local=is_local)
         if target.prefix != OWN_PREFIX:
             return await relay.call(request, target)
-        if target.path != "/ready":
-            raise ProxyError("not_found", "the proxy has /-/ready and /-/metrics")
-        return web.Response(status=503 if services.missing else 200)
+        return status.answer(OWN_PREFIX + target.path)
 
     async with AsyncExitStack() as at_end:
+        if settings.status_listener:
+            await at_end.enter_async_context(status.serving(settings.status_listener))
         at_end.push_async_callback(pool.close)
         at_end.callback(loop.create_task(services.load_offered()).cancel)
         at_end.push_async_callback(connections.finish, settings.grace_s, stop)
@@ -75,5 +77,5 @@ async def serve(
         log.info("Proxy is listening", url=f"http://{host_port(host, port)}")
         await stop.wait()
         stop.clear()
-        relay.is_stopping = True
+        relay.is_stopping = status.is_stopping = True
         log.info("Proxy is stopping", calls=connections.count_busy())

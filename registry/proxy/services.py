@@ -2,7 +2,8 @@
 
 import asyncio
 from collections.abc import Sequence
-from contextlib import suppress
+
+import structlog
 
 from registry.client.calling.calls import Calls
 from registry.client.calling.names import UrlName
@@ -14,6 +15,8 @@ from registry.proxy.errors import ProxyError
 LOOK_UP_S = 2.5
 LOAD_AGAIN_S = 1.0
 
+log = structlog.get_logger()
+
 
 class Services:
     """Finds the list of a called service. Without ``offered``, all are offered."""
@@ -22,8 +25,8 @@ class Services:
         self.calls = calls
         exact = {name: UrlName(name, is_exact=True) for name in offered}
         self._offered = {name.lower(): one for name, one in exact.items()} | exact
-        # The offered services whose lists have not arrived yet.
-        self.missing = set(exact.values())
+        # The offered services whose lists have not arrived yet, each with the reason.
+        self.missing = dict.fromkeys(exact.values(), "starting")
         for name in offered:
             calls.keep(name)
 
@@ -58,7 +61,17 @@ class Services:
         """Get the offered services' lists, so that no first call needs the registry."""
         while self.missing:
             for name in list(self.missing):
-                with suppress(ProxyError):
-                    await self.look_up(name)
-                    self.missing.remove(name)
+                await self._load(name)
             await asyncio.sleep(LOAD_AGAIN_S)
+
+    async def _load(self, name: UrlName) -> None:
+        try:
+            await self.look_up(name)
+        except ProxyError as error:
+            if self.missing[name] != error.code:
+                log.warning("Proxy is not ready", service=name.name, cause=error.detail)
+            self.missing[name] = error.code
+        else:
+            del self.missing[name]
+            if not self.missing:
+                log.info("Proxy is ready")

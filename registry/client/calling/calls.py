@@ -137,6 +137,11 @@ class Calls:
         self._compared: dict[Call, int] = {}
         self._next_look_s = 0.0
 
+    @property
+    def views(self) -> Collection[View]:
+        """The views of the called services."""
+        return self._views.values()
+
     async def view(self, name: str) -> View:
         """Return the view of a service; the first call to the service creates it.
 

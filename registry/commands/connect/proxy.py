@@ -47,6 +47,12 @@ def _setting(option: str, *names: str, **details: Any) -> Callable[[F], F]:
     metavar="[HOST:]PORT",
     help="Where to take HTTP calls. Beyond loopback it needs --service.",
 )
+@_setting(
+    "--status-listen",
+    default="",
+    metavar="[HOST:]PORT",
+    help="Also serve /-/ready and /-/metrics there, and no calls; such as :8181.",
+)
 @click.option(
     "--caller",
     default="",
@@ -95,6 +101,7 @@ def proxy(
     url: str,
     output: str,
     listen: str,
+    status_listen: str,
     caller: str,
     services: tuple[str, ...],
     max_connections: int,
@@ -134,8 +141,10 @@ def proxy(
             f"--listen {listen} lets other machines call with the proxy's rights:"
             " name each service that it offers with --service"
         )
+    status = _address(status_listen, "--status-listen") if status_listen else None
     settings = ProxySettings(
         listener=_bound(host, port),
+        status_listener=_bound(*status) if status else None,
         offered=offered,
         max_connections=min(max_connections, _possible_connections()),
         instance_tls=tls,

@@ -12,6 +12,7 @@ from aiohttp import web
 
 from registry.copying.errors import UnusableSetting
 from registry.names.addresses import host_port
+from registry.telemetry.process_metrics import metric, metric_by
 
 
 @dataclass(frozen=True, slots=True, kw_only=True)
@@ -35,14 +36,10 @@ def _metrics(now: Condition) -> str:
         ("registry_up", "1 if the registry accepts it.", not now.registry_error),
         ("problems", "Problems that its log has named.", now.problem_count),
     )
-    lines = []
-    for ending, about, value in gauges:
-        name = f"registry_sync_process_{ending}"
-        lines += [f"# HELP {name} {about}", f"# TYPE {name} gauge", f"{name} {value:d}"]
-    name = "registry_sync_process_changes_total"
-    lines += [f"# HELP {name} Copies by result.", f"# TYPE {name} counter"]
-    lines += [f'{name}{{result="{kind}"}} {n}' for kind, n in now.changes.items()]
-    return "\n".join([*lines, ""])
+    prefix = "registry_sync_process_"
+    text = "".join(metric(prefix + name, about, value) for name, about, value in gauges)
+    name = f"{prefix}changes_total"
+    return text + metric_by("result", name, "Copies by result.", now.changes)
 
 
 @asynccontextmanager

@@ -1,0 +1,89 @@
+"""The proxy's own routes: ``/-/ready`` and ``/-/metrics``.
+
+No label names a service, as callers choose those names. The replicas have the figures
+of each service, from the proxy's reports.
+"""
+
+import asyncio
+import socket
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+
+from aiohttp import web
+
+from registry.http.connections.sockets import detect_dead_peers
+from registry.proxy.connections import CallerConnections
+from registry.proxy.counters import ProxyCounters
+from registry.proxy.errors import STATUSES, ProxyError
+from registry.proxy.services import Services
+from registry.telemetry.process_metrics import metric, metric_by
+
+MAX_STATUS_CONNECTIONS = 32
+_PREFIX = "registry_proxy_"
+
+
+@dataclass(slots=True)
+class ProxyStatus:
+    """Answers probes and scrapes."""
+
+    services: Services
+    connections: CallerConnections
+    is_stopping: bool = False
+
+    def answer(self, path: str) -> web.Response:
+        """Answer a request for one of the two routes. Raises ProxyError."""
+        match path.partition("?")[0]:
+            case "/-/ready":
+                why = self._why_not_ready()
+                return web.Response(status=503 if why else 200, text=why or "ready\n")
+            case "/-/metrics":
+                return web.Response(text=self._metrics())
+        raise ProxyError("not_found", "the proxy has /-/ready and /-/metrics")
+
+    @asynccontextmanager
+    async def serving(self, listener: socket.socket) -> AsyncIterator[None]:
+        """Serve only these routes at a second port, which callers cannot fill."""
+
+        async def handle(request: web.BaseRequest) -> web.Response:
+            return self.answer(request.path)
+
+        own = CallerConnections(MAX_STATUS_CONNECTIONS, ProxyCounters())
+        detect_dead_peers(listener)
+        loop = asyncio.get_running_loop()
+        server = await loop.create_server(own.http_protocol(handle), sock=listener)
+        try:
+            yield
+        finally:
+            server.close()
+            await own.finish(0.0, asyncio.Event())
+
+    def _why_not_ready(self) -> str:
+        """Old lists are no reason, or the registry's outage would stop every pod."""
+        if self.is_stopping:
+            return "stopping\n"
+        missing = self.services.missing.items()
+        return "".join(f"no list of {one.name}: {code}\n" for one, code in missing)
+
+    def _metrics(self) -> str:
+        connections, counters = self.connections, self.connections.counters
+        views = self.services.calls.views
+        age_s = max((view.age_s for view in views), default=0.0)
+        plain = (
+            ("retries_total", "Tries after a call's first.", counters.retries),
+            ("connections", "Open connections of callers.", len(connections.open)),
+            ("max_connections", "The bound of those connections.", connections.most),
+            ("followed_services", "Services whose lists it keeps.", len(views)),
+            ("list_age_seconds", "How old these lists may be.", round(age_s, 3)),
+        )
+        # With the zeros, so that Prometheus sees the first error as an increase.
+        calls = {
+            f"{n}xx": counters.answers[n] for n in (*range(1, 6), *counters.answers)
+        }
+        errors = {code: counters.errors[code] for code in STATUSES}
+        parts = [
+            metric_by("status", f"{_PREFIX}calls_total", "Answers passed on.", calls),
+            metric_by("code", f"{_PREFIX}errors_total", "Its own errors.", errors),
+            *(metric(_PREFIX + name, about, value) for name, about, value in plain),
+        ]
+        return "".join(parts)

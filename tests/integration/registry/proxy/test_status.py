@@ -1,0 +1,105 @@
+"""The proxy's readiness and metrics, and their second port."""
+
+import asyncio
+import socket
+from dataclasses import replace
+
+import pytest
+from prometheus_client.parser import text_string_to_metric_families
+from structlog.testing import capture_logs
+
+from bench.launchers.ports import LOOPBACK
+from tests.integration.registry.proxy.bed import proxying, raw_instance, says
+from tests.support.pages import TOP
+from tests.support.services.calling import publish, service
+
+pytestmark = pytest.mark.slow
+
+
+async def scrape(proxy):
+    text = (await proxy.ask("GET /-/metrics?any")).body.decode()
+    return {
+        " ".join([name.removeprefix("registry_proxy_"), *labels.values()]): value
+        for family in text_string_to_metric_families(text)
+        for name, labels, value, *_ in family.samples
+    }
+
+
+async def readiness(proxy, text):
+    """Return the status, once the proxy gives this text."""
+    while (answer := await proxy.ask("GET /-/ready")).body.decode() != text:
+        await asyncio.sleep(0.01)
+    return answer.status
+
+
+async def test_metrics_count_calls_and_callers_add_no_series():
+    async with (
+        service() as good,
+        raw_instance(says(b"")) as broken,
+        proxying(good, broken) as proxy,
+    ):
+        before = await scrape(proxy)
+        for name in ("shop", "shop", "two%20words"):
+            await proxy.ask(f"GET /{name}/")
+        after = await scrape(proxy)
+
+    assert before.keys() == after.keys()
+    assert after["calls_total 2xx"] == 2
+    assert after["errors_total invalid_name"] == 1
+    assert after["retries_total"] in (1, 2)
+    assert (before["followed_services"], after["followed_services"]) == (0, 1)
+    assert (before["connections"], before["max_connections"]) == (1, 100)
+    page = (TOP / "docs/reference/proxy.md").read_text()
+    assert [name for name in after if f"_{name.split()[0]}`" not in page] == []
+
+
+async def test_proxy_stays_ready_while_its_lists_grow_old():
+    """shop has no instance: two services that call each other must be able to start."""
+    async with proxying(offered=["shop"]) as proxy:
+        assert await readiness(proxy, "ready\n") == 200
+        for asked in (*proxy.registry.answers, "GET /events"):
+            proxy.registry.answers[asked] = (503, {})
+        proxy.registry.hang_up()
+        while (await scrape(proxy))["list_age_seconds"] < 0.1:
+            await asyncio.sleep(0.02)
+
+        assert (await proxy.ask("GET /-/ready")).status == 200
+
+
+async def test_refused_list_is_named_logged_once_and_read_again(monkeypatch):
+    monkeypatch.setattr("registry.proxy.services.LOAD_AGAIN_S", 0.01)
+    monkeypatch.setattr("registry.client.calling.calls.LOOK_AGAIN_S", 0.2)
+    refusal = {"code": "not_permitted", "detail": "it lacks discover"}
+    with capture_logs() as lines:
+        async with proxying(offered=["vault", "shop"]) as proxy:
+            proxy.registry.answers["GET /services/vault"] = (403, refusal)
+            assert await readiness(proxy, "no list of vault: not_permitted\n") == 503
+            publish(proxy.registry, "vault")
+            assert await readiness(proxy, "ready\n") == 200
+
+    (line,) = [one for one in lines if one["event"] == "Proxy is not ready"]
+    assert "it lacks discover" in line["cause"]
+
+
+async def test_second_port_takes_no_calls_and_answers_when_full_or_stopping():
+    listener, called = socket.create_server((LOOPBACK, 0)), asyncio.Event()
+    settings = {"status_listener": listener, "max_connections": 1, "grace_s": 60}
+
+    async def hang(reader, _writer):
+        called.set()
+        await reader.read()
+
+    async with (
+        raw_instance(hang) as shop,
+        proxying(shop, **settings) as proxy,
+        proxy.connection(proxy.head("GET /shop/")),
+    ):
+        await called.wait()
+        second = replace(proxy, port=listener.getsockname()[1])
+        for line in ("GET /shop/", "GET /", "GET http://shop/"):
+            assert (await second.ask(line, {"Host": "shop"})).error == "not_found"
+        metrics = await scrape(second)
+        assert (metrics["connections"], metrics["errors_total not_found"]) == (1, 0)
+        assert await readiness(second, "ready\n") == 200
+        proxy.stop.set()
+        assert await readiness(second, "stopping\n") == 503
