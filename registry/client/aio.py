@@ -155,14 +155,21 @@ class AsyncRegistry:
                 steps.push_async_callback(closer.aclose)
             steps.callback(self._caller.close)
             steps.push_async_callback(self._transport.close)
-            steps.push_async_callback(self._reporter.close)
-            steps.push_async_callback(self._views.close)
+            steps.push_async_callback(self._close_views_and_reporter)
             steps.push_async_callback(self.calls.close)
             steps.push_async_callback(self.locks.close)
             for holder, client in _holders.copy().items():
                 if client is self:
                     steps.push_async_callback(_release, holder)
             await self.registrations.end_all()
+
+    async def _close_views_and_reporter(self) -> None:
+        """Close both at once, as each may wait for a registry that is down."""
+        last_report = asyncio.create_task(self._reporter.close())
+        try:
+            await self._views.close()
+        finally:
+            await last_report
 
     async def _disconnect_with_loop(self) -> AsyncGenerator[None, None]:
         # ``asyncio.run`` closes open generators after all tasks have ended.

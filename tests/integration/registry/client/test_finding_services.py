@@ -160,3 +160,19 @@ async def test_invalid_and_forbidden_names_are_refused_and_harm_no_view():
             assert caught.value.status == (403 if name == "secret" else 400)
         await at.start(1)
         await until(lambda: shop.instances)
+
+
+async def test_last_report_does_not_wait_for_the_last_misses(monkeypatch):
+    async with scripted_registry() as replica, AsyncRegistry(replica.url) as client:
+        close_misses = client._views.misses.close
+
+        async def close_late():
+            await until(lambda: "POST /report" in replica.asked)
+            await close_misses()
+
+        monkeypatch.setattr(client._views.misses, "close", close_late)
+        monkeypatch.setattr("registry.client.calling.reporter.CLOSE_S", 60.0)
+        monkeypatch.setattr("registry.client.calling.reporter.SUCCESS_S", 600.0)
+        with pytest.raises(NoInstance):
+            async with client.call("shop"):
+                pass
