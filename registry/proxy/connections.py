@@ -126,12 +126,12 @@ class _CallerProtocol(web.RequestHandler):
         message: str | None = None,
     ) -> web.StreamResponse:
         # The rest of the message quotes the request, which may hold secrets.
-        cause = (message or "").partition(":")[0]
-        if isinstance(exc, LineTooLong) or cause.startswith("Too many headers"):
+        reason = (message or "").partition(":")[0]
+        if isinstance(exc, LineTooLong) or reason.startswith("Too many headers"):
             bounds = f"{MAX_HEADERS} headers, and {MAX_LINE_BYTES} bytes in a line"
             error = ProxyError("head_too_large", f"a request may have {bounds}")
         elif status < 500:
-            error = ProxyError("bad_request", f"this is not valid HTTP/1.1: {cause}")
+            error = ProxyError("bad_request", f"this is not valid HTTP/1.1: {reason}")
         else:
             log.error("Proxy had an internal error", exc_info=exc)
             error = ProxyError("internal_error", "see the proxy's log")

@@ -69,9 +69,8 @@ class InstancePool:
             resolver=aiohttp.ThreadedResolver(),
             ssl=tls or client_tls.system_https(),
         )
-        self._connector._factory = partial[ResponseHandler](
-            InstanceProtocol, self._loop
-        )
+        protocol: type[ResponseHandler] = InstanceProtocol
+        self._connector._factory = partial(protocol, self._loop)
         self._key_of = lru_cache(_MAX_CACHED)(self._new_key)
 
     async def connect(self, instance: Instance, limit_s: float | None) -> Connection:
