@@ -1,5 +1,6 @@
 """What Envoy's reports cost a replica: `access-logs`."""
 
+import random
 import time
 from collections.abc import Iterator
 
@@ -22,8 +23,7 @@ WORKLOAD = (
 CALLS_PER_S, MESSAGES_PER_S, INSTANCES = 10_000, 20, 100
 SHARE_FLOOR = 20.0
 TAKEN = 'registry_xds_log_entries_total{result="taken"}'
-# A prime number of them, so that the failures go to different instances.
-STATUSES = [500] + [404] * 4 + [200] * 96
+STATUSES = [500] + [404] * 4 + [200] * 95
 
 
 def run(stage: Stage) -> Outcome:
@@ -56,14 +56,15 @@ def run(stage: Stage) -> Outcome:
 
 
 def _messages(count: int, *, has_keys: bool) -> Iterator[bytes]:
-    sent = message(
-        entry(
-            f"shop {host(number % INSTANCES)}:80",
-            STATUSES[number % len(STATUSES)],
-            f"user-{number}" if has_keys else "",
-        )
-        for number in range(CALLS_PER_S // MESSAGES_PER_S)
-    )
+    draw = random.Random(1)
     for _ in range(count):
-        yield sent
-        time.sleep(1 / MESSAGES_PER_S)
+        due_s = time.monotonic() + 1 / MESSAGES_PER_S
+        yield message(
+            entry(
+                f"shop {host(draw.randrange(INSTANCES))}:80",
+                draw.choice(STATUSES),
+                f"user-{draw.random()}" if has_keys else "",
+            )
+            for _ in range(CALLS_PER_S // MESSAGES_PER_S)
+        )
+        time.sleep(max(0, due_s - time.monotonic()))

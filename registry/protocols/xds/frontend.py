@@ -78,6 +78,7 @@ class XdsFrontend(Frontend):
             if self._grpc is not None:
                 group.create_task(self._grpc.streams.run())
                 group.create_task(self._grpc.logs.run())
+                group.create_task(self._grpc.logs.sums.run())
                 group.create_task(self._grpc.run_pauses())
 
     async def stop(self) -> None:

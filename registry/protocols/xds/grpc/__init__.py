@@ -1,7 +1,7 @@
 """xDS over gRPC, on a port of its own.
 
     discovery -> server -> streams -> stream -> conversation -> subscription
-                        -> access_logs -> log_entries
+                        -> access_logs -> log_sums -> log_entries
 
 A stream also uses ``access`` and ``encoding``. Only a replica with ``xds.bind_address``
 imports these files, as they need the extra [grpc].

@@ -4,7 +4,7 @@ Envoy never learns what became of an entry. So a replica counts the entries that
 drops, and logs each reason once for a caller.
 """
 
-from collections import Counter
+from collections import Counter, defaultdict
 from typing import Any
 
 import structlog
@@ -13,13 +13,13 @@ from google.protobuf.message import DecodeError
 
 from registry.callers.lookups import PICK, said_name
 from registry.errors import BadRequest, BodyTimeout
+from registry.fields import ANY_NAME
 from registry.http.access.grants import Right
 from registry.names.addresses import NO_INSTANCE
-from registry.protocols.xds.grpc.log_entries import ended_s, report_of
+from registry.protocols.xds.grpc.log_entries import LoggedCall, call_in, ended_s
+from registry.protocols.xds.grpc.log_sums import LogSums
 from registry.protocols.xds.grpc.stream import Access, Call, Shared, Wire
 from registry.protocols.xds.grpc.streams import OpenStreams
-from registry.protocols.xds.subsets import is_cluster_name
-from registry.routing.outcomes.reports import Report
 
 # Older calls waited in a buffer, and say nothing about their instances now.
 MAX_AGE_S = 10
@@ -40,6 +40,7 @@ class AccessLogs(OpenStreams["LogStream"]):
     def __init__(self, shared: Shared, max_streams: int) -> None:
         super().__init__(shared, max_streams)
         self.lane = shared.context.pacer.lane("access logs")
+        self.sums = LogSums(shared.context, self.lane)
         self.entries = Counter(dict.fromkeys(("taken", "ignored", *_ADVICE), 0))
         # The size of the messages that are being counted.
         self.pending_bytes = 0
@@ -107,41 +108,42 @@ class LogStream:
         logs.pending_bytes += size
         try:
             async for some in logs.lane.slices(entries):
-                self._report(self._reports(some), self._access)
+                for service, calls in self._by_service(some).items():
+                    await self._report(service, calls, self._access)
         finally:
             logs.pending_bytes -= size
 
-    def _reports(self, entries: list[Any]) -> list[Report]:
+    def _by_service(self, entries: list[Any]) -> dict[str, list[LoggedCall]]:
         # Entries are in the order of their ends, so the first one is the oldest.
         since_s = self._shared.context.clock.wall_ms() / 1_000 - MAX_AGE_S
         if ended_s(entries[0]) < since_s:
             fresh = [each for each in entries if ended_s(each) >= since_s]
             self._drop(len(entries) - len(fresh), "old")
             entries = fresh
-        reports = list(filter(None, map(report_of, entries)))
-        self._logs.entries["ignored"] += len(entries) - len(reports)
-        return reports
-
-    def _report(self, reports: list[Report], access: Access) -> None:
-        context, address = self._shared.context, self._call.caller.address
-        permitted = set()
-        for service, count in Counter(each.service for each in reports).items():
-            if not is_cluster_name(service) or "/" in service:
-                self._logs.entries["ignored"] += count
-            elif access.allows(service, Right.REPORT):
-                permitted.add(service)
+        found = defaultdict(list)
+        for call in map(call_in, entries):
+            if call is None:
+                self._logs.entries["ignored"] += 1
             else:
-                self._drop(count, "not_permitted", service_name=service)
-        reports = [each for each in reports if each.service in permitted]
-        self._logs.entries["taken"] += len(reports)
-        said, token, add_traffic = self._said, access.token_name, None
-        if said is not None:
-            add_traffic = context.traffic_of((said, token, address))
-            # Like a pick that finds nothing, such a call can turn its service down.
-            missed = {each.service for each in reports if each.instance == NO_INSTANCE}
-            for service in filter(access.allows, missed):
-                context.lookups.note((service, PICK, said, token), address)
-        context.reports.report(reports, reporter=address, add_traffic=add_traffic)
+                found[call.service].append(call)
+        return found
+
+    async def _report(
+        self, service: str, calls: list[LoggedCall], access: Access
+    ) -> None:
+        if not ANY_NAME.fullmatch(service):
+            self._logs.entries["ignored"] += len(calls)
+            return
+        if not access.allows(service, Right.REPORT):
+            self._drop(len(calls), "not_permitted", service_name=service)
+            return
+        said, token, address = self._said, access.token_name, self._call.caller.address
+        # Like a pick that finds nothing, such a call can turn its service down.
+        is_missed = calls[-1].instance == NO_INSTANCE
+        if is_missed and said is not None and access.allows(service):
+            self._shared.context.lookups.note((service, PICK, said, token), address)
+        await self._logs.sums.add((said, token, address), service, calls)
+        self._logs.entries["taken"] += len(calls)
 
     def _drop(self, count: int, reason: str, **details: str) -> None:
         caller = self._said or self._call.caller.address

@@ -14,6 +14,7 @@ Entries have paths, queries and keys. Never log them.
 from typing import Any
 
 from envoy.data.accesslog.v3.accesslog_pb2 import UpstreamEnd, UpstreamPeriodic
+from msgspec import Struct
 
 from registry.names.addresses import NO_INSTANCE
 from registry.protocols.xds.log_config import (
@@ -24,12 +25,15 @@ from registry.protocols.xds.log_config import (
     LABEL,
     ROUTE_PREFIX,
 )
-from registry.routing.outcomes.reports import Report
 from registry.selection.results import FIRST_ERROR_STATUS, key_hash_of
-from registry.traffic.first_tries import Tries
 
+# The outcome of a call that still waits for its answer.
+HANGING = "hanging"
 PROMPT_MS = 1_000.0
 _IN_FLIGHT_MS = IN_FLIGHT_S * 1_000.0
+# By then, Envoy has surely logged a call as in flight.
+_COMPARED_MS = _IN_FLIGHT_MS + 1_000
+_MAX_INSTANCE_CHARS = 1_024
 # All other flags are the trouble of Envoy or of its caller.
 _FAILURES = {
     "upstream_connection_failure": "connect_error",
@@ -46,20 +50,32 @@ _HTTP_STATUSES = {
 }  # fmt: skip
 
 
+class LoggedCall(Struct, gc=False):
+    """The fields of a ``Report`` of one call, which takes far longer to build."""
+
+    service: str
+    instance: str
+    outcome: str
+    status: int = 0
+    latency_ms: float = 0.0
+    retry: bool = False
+    key_hash: int = 0
+
+
 def ended_s(entry: Any) -> int:
     """Return the Unix time of the call's end by Envoy's clock, rounded up."""
     common = entry.common_properties
     return int(common.start_time.seconds + common.duration.seconds + 2)
 
 
-def report_of(entry: Any) -> Report | None:
-    """Return the report of an ``HTTPAccessLogEntry``; None if it says nothing."""
+def call_in(entry: Any) -> LoggedCall | None:
+    """Return the call in an ``HTTPAccessLogEntry``; None if it says nothing."""
     common = entry.common_properties
     kind = common.access_log_type
     if kind not in (UpstreamEnd, UpstreamPeriodic):
         return _without_instance(common)
     service, _, instance = common.custom_tags[LABEL].partition(" ")
-    if not instance:
+    if not 0 < len(instance) <= _MAX_INSTANCE_CHARS:
         return None
     status = _status(entry.response)
     outcome, waited_ms = _result(common, status)
@@ -67,45 +83,33 @@ def report_of(entry: Any) -> Report | None:
         return None
     headers = entry.request.request_headers
     is_retry = headers[ATTEMPT_HEADER] not in ("", "1")
-    key_hash = key_hash_of(headers[KEY_HEADER])
+    key_hash = key_hash_of(headers[KEY_HEADER]) if KEY_HEADER in headers else 0
     if kind == UpstreamPeriodic:
         is_first_entry = _ms(common.duration) < 1.5 * _IN_FLIGHT_MS
         if status or is_retry or not is_first_entry:
             return None
-        hanging = Tries(1, given_up=1, key_hash=key_hash or None)
-        return Report(service=service, instance=instance, first_tries=(hanging,))
+        outcome = HANGING
     # As in the library, a call that has hung is compared again only if it fails.
-    was_compared = (
-        waited_ms > _IN_FLIGHT_MS + PROMPT_MS
-        and outcome in ("success", "cancelled")
-        and status < FIRST_ERROR_STATUS
-    )
-    return Report(
-        service=service,
-        instance=instance,
-        outcome=outcome,
-        status=status,
-        latency_ms=waited_ms,
-        retry=is_retry or was_compared,
-        key_hash=key_hash,
-    )
+    if waited_ms > _COMPARED_MS and outcome in ("success", "cancelled"):
+        is_retry |= status < FIRST_ERROR_STATUS
+    return LoggedCall(service, instance, outcome, status, waited_ms, is_retry, key_hash)
 
 
-def _without_instance(common: Any) -> Report | None:
+def _without_instance(common: Any) -> LoggedCall | None:
     flags, route = common.response_flags, common.route_name
     has_none = flags.no_healthy_upstream or flags.no_cluster_found
     if not has_none or not route.startswith(ROUTE_PREFIX):
         return None
-    service = route.removeprefix(ROUTE_PREFIX)
-    return Report(service=service, instance=NO_INSTANCE, error=1)
+    return LoggedCall(route.removeprefix(ROUTE_PREFIX), NO_INSTANCE, "error")
 
 
 def _status(response: Any) -> int:
     status: int = response.response_code.value
-    if status != 200:
-        return status
-    code = response.response_trailers[GRPC_STATUS]
-    return _HTTP_STATUSES.get(code or response.response_headers[GRPC_STATUS], status)
+    if status == 200 and (
+        sent := response.response_trailers or response.response_headers
+    ):
+        return _HTTP_STATUSES.get(sent[GRPC_STATUS], status)
+    return status
 
 
 def _result(common: Any, status: int) -> tuple[str, float]:

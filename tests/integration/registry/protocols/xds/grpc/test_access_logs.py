@@ -3,16 +3,21 @@
 import asyncio
 import time
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 from structlog.testing import capture_logs
 
 from bench.fakes.access_logs import METHOD, entry, message
 from bench.launchers.issuer import CLUSTER, LIFE_S, trusting
+from registry.budgets.pacer import Pacer
+from registry.catalog.policies.policy import Policy
 from registry.http.access import token_file
 from registry.protocols.xds.grpc.access_logs import MAX_MESSAGE_BYTES
-from registry.protocols.xds.grpc.log_entries import report_of
+from registry.protocols.xds.grpc.log_entries import HANGING, call_in
+from registry.protocols.xds.grpc.log_sums import LogSums
 from registry.protocols.xds.resources import ResourceType
+from registry.selection.results import key_hash_of
 from registry.traffic.first_tries import Tries
 from tests.integration.registry.protocols.xds.grpc.serving import Served, serving
 from tests.support.api.tokens import ENTRIES, TOKENS, gate_of
@@ -53,7 +58,7 @@ async def test_only_fresh_and_permitted_entries_count() -> None:
             gate.tokens = token_file.read(narrowed)
             await call.write(sent)
             await _counted(xds, taken=1, not_permitted=3)
-        assert xds.has_metric('registry_reported_calls_total{outcome="success"} 1.0')
+        assert xds.has_metric('registry_reported_calls_total{outcome="error"} 1.0')
         gate.tokens = gate_of("ops").tokens
         assert (await call.code()).name == "UNAUTHENTICATED"
 
@@ -97,15 +102,29 @@ async def test_broken_or_huge_message_ends_its_stream() -> None:
             assert (await (await _opened(xds, sent)).code()).name == "INVALID_ARGUMENT"
 
 
+async def test_good_calls_are_summed_and_count_before_a_later_failure() -> None:
+    context = Mock(**{"catalog.policies.in_force.return_value": Policy()})
+    entries = [entry(SHOP, status, "ann") for status in (200, 404, 500)]
+    entries.append(entry(SHOP, 0, access_log_type="UpstreamPeriodic"))
+    sums = LogSums(context, Pacer().lane("test"))
+    await sums.add(("gateway", "", "10.0.0.9"), "shop", list(map(call_in, entries)))
+
+    good, bad, hanging = (each.args[0][0] for each in context.reports.report.mock_calls)
+    key_hash = key_hash_of("ann")
+    assert (good.ok, good.first_tries) == (2, [Tries(2, 0, 0, 1, key_hash, [12, 12])])
+    assert (bad.outcome, bad.status, bad.key_hash) == ("error", 500, key_hash)
+    assert hanging.first_tries == [Tries(1, given_up=1)]
+
+
 def test_hanging_call_is_compared_once() -> None:
     def in_flight(status: int, seconds: int) -> Any:
         kind, took = "UpstreamPeriodic", {"seconds": seconds}
-        return report_of(entry(SHOP, status, access_log_type=kind, duration=took))
+        return call_in(entry(SHOP, status, access_log_type=kind, duration=took))
 
-    assert in_flight(0, 30).first_tries == (Tries(1, given_up=1),)
+    assert in_flight(0, 30).outcome == HANGING
     assert in_flight(0, 60) is None
     assert in_flight(200, 30) is None
-    assert report_of(entry(SHOP, 0, duration={"seconds": 300})).retry
+    assert call_in(entry(SHOP, 0, duration={"seconds": 300})).retry
 
 
 @pytest.mark.parametrize(
@@ -131,5 +150,5 @@ def test_long_calls(
         time_to_first_upstream_rx_byte=answered,
         duration=ended,
     )
-    report = report_of(logged)
+    report = call_in(logged)
     assert (report and (report.outcome, report.latency_ms)) == expected
