@@ -54,6 +54,12 @@ def authorization(token: str = "") -> dict[str, str]:
     return {}
 
 
+def is_from_descriptor() -> bool:
+    """True if the token's file is one that another process cannot open by its name."""
+    file = file_options.given(FILE_SETTING) or os.environ.get(FILE_SETTING, "")
+    return file_name(file).startswith((_STDIN, *_DESCRIPTORS))
+
+
 def header_from(file: str, setting: str) -> dict[str, str]:
     """Return the header with the token in a setting's file. Raises ValueError."""
     return _header(_text(file, setting), f"{setting}: {file}")

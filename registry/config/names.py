@@ -31,11 +31,13 @@ OTHER_ENV: frozenset[str] = frozenset(
         "SERVICE_REGISTRY_PROXY_INSTANCE_CA_FILE",
         "SERVICE_REGISTRY_PROXY_MAX_CONNECTIONS",
         "SERVICE_REGISTRY_PROXY_SERVICE",
+        "SERVICE_REGISTRY_PROXY_TCP",
         "SERVICE_REGISTRY_PROXY_TIMEOUT",
         "SERVICE_REGISTRY_PROXY_ZONE",
-        # `registry lock` and `registry run --elect` set these for their programs.
+        # `registry lock` and `registry run` set these for their programs.
         "SERVICE_REGISTRY_LOCK_NAME",
         "SERVICE_REGISTRY_LOCK_FENCE",
+        "SERVICE_REGISTRY_PROXY",
         "SERVICE_REGISTRY_ROLE_FILE",
     }
 )

@@ -22,6 +22,7 @@ class ProxyCounters:
     # The proxy's own errors, by code.
     errors: Counter[str] = field(default_factory=Counter)
     retries: int = 0
+    tcp_connections: int = 0
     _next_line_s: dict[str, float] = field(default_factory=dict)
 
     def failed(self, error: ProxyError) -> None:

@@ -22,6 +22,7 @@ STATUSES = {
     "internal_error": 500,
     "connect_error": 502,
     "reset": 502,
+    "tag_lost": 502,
     "no_instance": 503,
     "registry_unavailable": 503,
     "too_many_connections": 503,

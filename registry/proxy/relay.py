@@ -1,9 +1,7 @@
 """Sends a request to an instance of its service, and passes the answer back."""
 
 import asyncio
-import socket
-import struct
-from contextlib import closing, suppress
+from contextlib import closing
 from dataclasses import dataclass
 from http import HTTPStatus
 
@@ -12,6 +10,7 @@ from aiohttp import ClientPayloadError, web
 from registry.client.calling.outcomes import CANCELLED, NOT_CONNECTED, RESET
 from registry.client.errors import NoInstance
 from registry.client.integrations.target import TIMEOUT, Attempts, Options
+from registry.http.connections.sockets import reset_at_close
 from registry.proxy.addressing import Target
 from registry.proxy.counters import ProxyCounters
 from registry.proxy.errors import ProxyError
@@ -119,11 +118,8 @@ class HttpRelay:
                     return None
                 return await self._answer(request, target, exchange, attempts)
         except ProxyError as error:
-            is_instances = error.code in (NOT_CONNECTED, RESET, TIMEOUT)
-            if attempts.failed(error.code if is_instances else CANCELLED):
-                return None
-            detail = f"{call.service} at {call.instance.address}: {error.detail}"
-            raise ProxyError(error.code, detail) from None
+            retry_or_raise(attempts, error)
+            return None
 
     async def _answer(
         self,
@@ -141,7 +137,7 @@ class HttpRelay:
         kind = answer.headers.get("Content-Type", "")
         if is_upgraded or kind.startswith("text/event-stream"):
             # It may last for days, and its end at a deployment is no failure.
-            attempts.detach().close()
+            attempts.report_now()
         try:
             if not is_upgraded:
                 return await self._pass_body(request, exchange, head)
@@ -181,10 +177,16 @@ class HttpRelay:
         return _CLOSE if is_last else _KEEP
 
 
+def retry_or_raise(attempts: Attempts, error: ProxyError) -> None:
+    """Record a failed try, and begin the next. Raises ProxyError if there is none."""
+    call, is_instances = attempts.call, error.code in (NOT_CONNECTED, RESET, TIMEOUT)
+    if not attempts.failed(error.code if is_instances else CANCELLED):
+        detail = f"{call.service} at {call.instance.address}: {error.detail}"
+        raise ProxyError(error.code, detail) from None
+
+
 def _reset(request: web.BaseRequest) -> None:
     """In HTTP/1.0, an orderly close would pass for the end of the body."""
     if request.version < (1, 1) and (transport := request.transport) is not None:
-        with suppress(OSError):
-            own = transport.get_extra_info("socket")
-            own.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+        reset_at_close(transport)
         transport.abort()

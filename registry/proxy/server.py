@@ -3,14 +3,16 @@
 import asyncio
 import socket
 import ssl
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import AsyncExitStack
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from functools import partial
 
 import structlog
 from aiohttp import web
 
 from registry.client import AsyncRegistry
+from registry.client.calling.names import UrlName
 from registry.client.integrations.target import Options
 from registry.http.connections.sockets import detect_dead_peers
 from registry.names.addresses import host_port, is_loopback
@@ -20,6 +22,7 @@ from registry.proxy.counters import ProxyCounters
 from registry.proxy.relay import HttpRelay
 from registry.proxy.services import Services
 from registry.proxy.status import ProxyStatus
+from registry.proxy.tcp import TcpRelay
 from registry.proxy.upstream import InstancePool
 
 BACKLOG = 1_024
@@ -32,7 +35,8 @@ class ProxySettings:
     """The options of `registry proxy`."""
 
     # The bound socket of the HTTP port.
-    listener: socket.socket
+    listener: socket.socket | None
+    tcp_ports: Mapping[socket.socket, UrlName] = field(default_factory=dict)
     timeout_s: float
     grace_s: float
     max_connections: int
@@ -54,8 +58,11 @@ async def serve(
     pool = InstancePool(settings.instance_tls)
     options = Options(zone=settings.zone)
     relay = HttpRelay(services, pool, counters, options, settings.timeout_s)
-    host, port = settings.listener.getsockname()[:2]
-    is_local = is_loopback(host)
+    tcp = TcpRelay(services, connections, options)
+    for name in settings.tcp_ports.values():
+        services.follow(name)
+    listener = settings.listener
+    is_local = listener is not None and is_loopback(listener.getsockname()[0])
 
     async def handle(request: web.BaseRequest) -> web.StreamResponse:
         target = target_of(request, services, is_local=is_local)
@@ -67,15 +74,25 @@ async def serve(
         if settings.status_listener:
             await at_end.enter_async_context(status.serving(settings.status_listener))
         at_end.push_async_callback(pool.close)
+        at_end.push_async_callback(tcp.close)
         at_end.callback(loop.create_task(services.load_offered()).cancel)
         at_end.push_async_callback(connections.finish, settings.grace_s, stop)
-        detect_dead_peers(settings.listener)
-        server = await loop.create_server(
-            connections.http_protocol(handle), sock=settings.listener, backlog=BACKLOG
-        )
-        at_end.callback(server.close)
-        log.info("Proxy is listening", url=f"http://{host_port(host, port)}")
+        if listener is not None:
+            detect_dead_peers(listener)
+            protocol = connections.http_protocol(handle)
+            log.info("Proxy is listening", url=_url("http", listener))
+            server = await loop.create_server(protocol, sock=listener, backlog=BACKLOG)
+            at_end.callback(server.close)
+        for port, name in settings.tcp_ports.items():
+            accept = partial(tcp.accept, name)
+            log.info("Proxy is listening", url=_url("tcp", port), service=name.name)
+            server = await asyncio.start_server(accept, sock=port, backlog=BACKLOG)
+            at_end.callback(server.close)
         await stop.wait()
         stop.clear()
         relay.is_stopping = status.is_stopping = True
         log.info("Proxy is stopping", calls=connections.count_busy())
+
+
+def _url(scheme: str, listener: socket.socket) -> str:
+    return f"{scheme}://{host_port(*listener.getsockname()[:2])}"

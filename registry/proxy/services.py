@@ -26,9 +26,14 @@ class Services:
         exact = {name: UrlName(name, is_exact=True) for name in offered}
         self._offered = {name.lower(): one for name, one in exact.items()} | exact
         # The offered services whose lists have not arrived yet, each with the reason.
-        self.missing = dict.fromkeys(exact.values(), "starting")
-        for name in offered:
-            calls.keep(name)
+        self.missing: dict[UrlName, str] = {}
+        for name in exact.values():
+            self.follow(name)
+
+    def follow(self, name: UrlName) -> None:
+        """Let ``load_offered`` get a service's list, and keep it for good."""
+        self.missing[name] = "starting"
+        self.calls.keep(name.name)
 
     def offered_as(self, name: str) -> UrlName | None:
         """Return the entry of ``offered`` that a name means."""

@@ -71,6 +71,7 @@ class ProxyStatus:
         age_s = max((view.age_s for view in views), default=0.0)
         plain = (
             ("retries_total", "Tries after a call's first.", counters.retries),
+            ("tcp_connections_total", "Relayed by --tcp.", counters.tcp_connections),
             ("connections", "Open connections of callers.", len(connections.open)),
             ("max_connections", "The bound of those connections.", connections.most),
             ("followed_services", "Services whose lists it keeps.", len(views)),

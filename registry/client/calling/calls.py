@@ -93,11 +93,12 @@ class Call:
         "outcome",
         "service",
         "status",
+        "view",
     )
 
-    def __init__(self, instance: Instance, service: str = "") -> None:
+    def __init__(self, instance: Instance, view: View) -> None:
         # After a failover, not the service that was asked for.
-        self.service = service
+        self.view, self.service = view, view.name
         self.instance = instance
         # True if the instance is cut off, and so is not among the listed ones.
         self.is_trial = False
@@ -345,7 +346,7 @@ class Calls:
         else:
             view, instance = self._pick(view, choice, tags, wait_s)
         slow_s = choice.get("slow_s")
-        call = Call(instance, view.name)
+        call = Call(instance, view)
         call.is_trial = permit is not None
         exclude, key_hash = choice.get("exclude"), 0
         is_first = not exclude or not self._is_retry(exclude)

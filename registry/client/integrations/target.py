@@ -175,6 +175,12 @@ class Attempts:
             self._view.retry_budget.deposit(self._retry.budget_pct)
         return self
 
+    def report_now(self) -> None:
+        """Report a try that may last for days. It stays a load until the block ends."""
+        self.call.view.began(self.call.instance)
+        self._end.close()
+        self._end.callback(self.call.view.ended, self.call.instance)
+
     def detach(self) -> ExitStack:
         """Let the present try outlast the block; closing the result ends it."""
         return self._end.pop_all()

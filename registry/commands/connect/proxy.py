@@ -9,9 +9,12 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 import click
+from click.core import ParameterSource
 
 from registry.catalog import limits
 from registry.client.authorities import trusting_setting
+from registry.client.calling.names import UrlName, check_name, url_name
+from registry.client.errors import InvalidRequest
 from registry.commands.arguments.options import F, Seconds
 from registry.commands.asking.own_replica import named_authorities
 from registry.commands.asking.replicas import (
@@ -19,6 +22,7 @@ from registry.commands.asking.replicas import (
     parse_urls,
     target_options,
 )
+from registry.commands.connect.supervising import own_proxy
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.http.connections import open_files
 from registry.names.addresses import host_port, is_loopback
@@ -53,6 +57,15 @@ def _setting(option: str, *names: str, **details: Any) -> Callable[[F], F]:
     metavar="[HOST:]PORT",
     help="Also serve /-/ready and /-/metrics there, and no calls; such as :8181.",
 )
+@_setting(
+    "--tcp",
+    multiple=True,
+    metavar="[HOST:]PORT=NAME[;tag=TAG]",
+    help="Relay this port's connections to a service; repeatable. There is then no"
+    " HTTP port, unless you give --listen or --service.",
+)
+# The descriptor of the HTTP port that `registry run --proxy` has opened.
+@click.option("--under-run", type=int, hidden=True)
 @click.option(
     "--caller",
     default="",
@@ -101,6 +114,8 @@ def proxy(
     url: str,
     output: str,
     listen: str,
+    tcp: tuple[str, ...],
+    under_run: int | None,
     status_listen: str,
     caller: str,
     services: tuple[str, ...],
@@ -115,9 +130,10 @@ def proxy(
     registry is down. Its token needs the rights discover and report.
 
     \b
-    Example:
+    Examples:
       registry proxy --caller checkout
       curl http://127.0.0.1:8180/shop/cart
+      registry proxy --tcp '5432=db;tag=leader'
     """
     # Imported here, as they bring aiohttp, which other commands do not need.
     from registry.client import AsyncRegistry
@@ -142,8 +158,16 @@ def proxy(
             " name each service that it offers with --service"
         )
     status = _address(status_listen, "--status-listen") if status_listen else None
+    tcp_ports, listener = dict(map(_tcp_port, tcp)), None
+    listen_source = click.get_current_context().get_parameter_source("listen")
+    if under_run is not None:
+        listener = socket.socket(fileno=under_run)
+        given["grace_s"] = own_proxy.GRACE_S
+    elif offered or not tcp or listen_source is not ParameterSource.DEFAULT:
+        listener = _bound(host, port)
     settings = ProxySettings(
-        listener=_bound(host, port),
+        listener=listener,
+        tcp_ports=tcp_ports,
         status_listener=_bound(*status) if status else None,
         offered=offered,
         max_connections=min(max_connections, _possible_connections()),
@@ -153,17 +177,22 @@ def proxy(
     logs.configure(log_format="json" if output == "json" else "auto", stream=sys.stderr)
     try:
         with asyncio.Runner(loop_factory=new_event_loop) as runner:
-            runner.run(_serve(settings, registry))
+            runner.run(_serve(settings, registry, is_under_run=under_run is not None))
     finally:
         logs.flush(timeout_s=2.0)
 
 
-async def _serve(settings: "ProxySettings", registry: "AsyncRegistry") -> None:
+async def _serve(
+    settings: "ProxySettings", registry: "AsyncRegistry", *, is_under_run: bool
+) -> None:
     from registry.proxy.server import serve
 
     stop = asyncio.Event()
-    for number in (signal.SIGTERM, signal.SIGINT):
-        asyncio.get_running_loop().add_signal_handler(number, stop.set)
+    if is_under_run:
+        own_proxy.stop_with_run(stop)
+    else:
+        for number in (signal.SIGTERM, signal.SIGINT):
+            asyncio.get_running_loop().add_signal_handler(number, stop.set)
     async with registry:
         await serve(settings, registry, stop)
 
@@ -174,6 +203,17 @@ def _offered(services: tuple[str, ...]) -> list[str]:
         if not re.fullmatch(limits.NAME_PATTERN, plain_name(name)):
             raise WrongSetting(f"--service {name!r} {limits.NAME_RULE}")
     return names
+
+
+def _tcp_port(text: str) -> tuple[socket.socket, UrlName]:
+    address, _, service = text.partition("=")
+    try:
+        name = url_name(service, keeps_case=True)
+        check_name(name.name)
+    except InvalidRequest:
+        rule = "a port and a service's name, as in 5432=db or '5432=db;tag=leader'"
+        raise WrongSetting(f"--tcp {text!r} must be {rule}") from None
+    return _bound(*_address(address, "--tcp")), name
 
 
 def _address(text: str, option: str) -> tuple[str, int]:

@@ -40,6 +40,7 @@ from registry.commands.asking.replicas import (
 from registry.commands.connect.supervising import election
 from registry.commands.connect.supervising.election import Election, Terms
 from registry.commands.connect.supervising.guarded import LOST, GuardedProgram
+from registry.commands.connect.supervising.own_proxy import PROXY_SETTING, own_proxy
 from registry.commands.connect.supervising.program import (
     STOP_SIGNALS,
     TERMINAL_SIGNALS,
@@ -87,6 +88,11 @@ ROLE_SIGNALS = ("HUP", "USR1", "USR2", "WINCH")
     help="Seconds between taking the instance off the list and passing on SIGTERM.",
 )
 @click.option(
+    "--proxy",
+    is_flag=True,
+    help=f"Run `registry proxy` for the program's calls. {PROXY_SETTING} has its URL.",
+)
+@click.option(
     "--elect",
     is_flag=True,
     help="Stand for election: one instance gets the tag leader. The program reads its"
@@ -131,9 +137,10 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
     Examples:
       registry run --name shop --port 9000 -- ./shop
       registry run --name db --port 5432 --elect -- ./db
+      registry run --name checkout --port 9001 --proxy -- ./checkout
     """
     urls = parse_urls(url)
-    elects = given.pop("elect")
+    elects, has_proxy = given.pop("elect"), given.pop("proxy")
     names = ("elect_ttl", "role_file", "role_signal", "stop_at_loss")
     voting = {name: value for name in names if (value := given.pop(name))}
     if voting and not elects:
@@ -148,10 +155,10 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
         is_registered = not is_off()
     except ValueError as error:
         raise WrongSetting(str(error)) from None
-    if is_registered:
+    if is_registered or has_proxy:
         authorization_for(urls)
         named_authorities(urls)
-    else:
+    if not is_registered:
         say(f"registry: {off_notice(fields['name'])}", err=True)
     show_warnings()
     if ttl_s is None:
@@ -159,9 +166,18 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
     if elects and LEADER in fields["tags"]:
         say("registry: --tag leader has no effect: the election gives it", err=True)
         fields["tags"] = tuple(tag for tag in fields["tags"] if tag != LEADER)
+    caller = os.environ.get(CALLER_SETTING) or fields["name"]
+    environ = os.environ | {CALLER_SETTING: caller}
+
+    async def supervise(terms: Terms | None) -> int:
+        async with AsyncExitStack() as at_end:
+            if has_proxy:
+                proxy = own_proxy(urls, fields["zone"], environ)
+                environ[PROXY_SETTING] = await at_end.enter_async_context(proxy)
+            return await _supervise(command, environ, urls, terms, fields)
+
     with ExitStack() as stack:
-        terms = _terms(voting, stack) if elects else None
-        code = asyncio.run(_supervise(command, urls, terms, fields))
+        code = asyncio.run(supervise(_terms(voting, stack) if elects else None))
     raise SystemExit(exit_code(code))
 
 
@@ -185,11 +201,14 @@ def _is_not_about_the_ttl(record: logging.LogRecord) -> bool:
 
 
 async def _supervise(
-    command: Sequence[str], urls: list[str], terms: Terms | None, fields: dict[str, Any]
+    command: Sequence[str],
+    environ: dict[str, str],
+    urls: list[str],
+    terms: Terms | None,
+    fields: dict[str, Any],
 ) -> int:
     """Run the program to its end; return its exit code. Raises CommandFailed."""
     name = fields["name"]
-    environ = os.environ | {CALLER_SETTING: os.environ.get(CALLER_SETTING) or name}
     if terms is None:
         return await _serve(Program(command), environ, urls, None, **fields)
     file = terms.file

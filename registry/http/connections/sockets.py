@@ -3,6 +3,7 @@
 import asyncio
 import fcntl
 import socket
+import struct
 import sys
 import termios
 from contextlib import suppress
@@ -45,6 +46,22 @@ def close(transport: asyncio.BaseTransport) -> None:
     """Close it only once: after a second time, asyncio's TLS transport is unusable."""
     if not transport.is_closing():
         transport.close()
+
+
+def reset_at_close(transport: asyncio.BaseTransport, *, resets: bool = True) -> None:
+    """Make a close drop the unsent bytes, and reach the peer as an error."""
+    if not transport.is_closing():
+        own, linger = transport.get_extra_info("socket"), struct.pack("ii", resets, 0)
+        with suppress(OSError):
+            own.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
+
+
+def is_broken(transport: asyncio.BaseTransport) -> bool:
+    """True if a connection has ended, even if no read or write has noticed that."""
+    if transport.is_closing():
+        return True
+    own = transport.get_extra_info("socket")
+    return bool(own.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
 
 
 def kernel_unsent_bytes(transport: asyncio.Transport) -> int:

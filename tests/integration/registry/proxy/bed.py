@@ -40,6 +40,7 @@ class Proxy:
     port: int
     stop: asyncio.Event
     task: asyncio.Task
+    client: AsyncRegistry
 
     @property
     def host(self):
@@ -102,7 +103,7 @@ async def proxying(*instances, policy=None, **given):
         settings = ProxySettings(listener=listener, **usual | given)
         task = asyncio.create_task(serve(settings, client, stop))
         try:
-            yield Proxy(registry, listener.getsockname()[1], stop, task)
+            yield Proxy(registry, listener.getsockname()[1], stop, task, client)
         finally:
             stop.set()
             await task

@@ -1,0 +1,212 @@
+"""TCP ports that each lead to one service.
+
+Each connection is one call, which is reported as soon as it is made. It counts as load
+until it ends. Unless both sides close it in order, both get a reset, so that neither
+takes a broken stream for a complete one.
+"""
+
+import asyncio
+from collections.abc import Iterator
+from contextlib import contextmanager, nullcontext, suppress
+from functools import cache, partial
+from typing import Any, NamedTuple, cast
+
+from registry.catalog.policies.policy import DEFAULT
+from registry.client.calling.calls import Call
+from registry.client.calling.names import UrlName
+from registry.client.calling.outcomes import NOT_CONNECTED
+from registry.client.calling.picking import Tags, key_of
+from registry.client.errors import NoInstance
+from registry.client.instance import Instance
+from registry.client.integrations.target import Attempts, Options
+from registry.client.watching.view import View
+from registry.http.connections.sockets import (
+    detect_dead_peers,
+    is_broken,
+    reset_at_close,
+)
+from registry.model import Status
+from registry.names.leader_tag import LEADER
+from registry.proxy.connections import CallerConnections
+from registry.proxy.errors import ProxyError
+from registry.proxy.relay import CONNECT_S, retry_or_raise
+from registry.proxy.services import Services
+from registry.proxy.upstream import BUFFER_BYTES, connect_error
+from registry.selection.routes import ordinary_split
+from registry.selection.subsets import has_tags
+
+# How often to look for the error of a side that is not read, as after its half-close.
+LOOK_EVERY_S = 15.0
+
+
+class _Side(NamedTuple):
+    reader: asyncio.StreamReader
+    writer: asyncio.StreamWriter
+
+
+class TcpRelay:
+    """Relays the connections of all TCP ports."""
+
+    def __init__(
+        self, services: Services, connections: CallerConnections, options: Options
+    ) -> None:
+        self._services = services
+        self._connections = connections
+        self._counters = connections.counters
+        self._options = options
+        self._tasks: set[asyncio.Task[None]] = set()
+        # The connections by tag, each with its instance and the tags that it needs.
+        self._tagged: dict[View, dict[asyncio.Task[Any], tuple[str, Tags]]] = {}
+
+    def accept(
+        self, name: UrlName, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        """Begin to relay a caller's connection to a service."""
+        task = asyncio.create_task(self._serve(name, _Side(reader, writer)))
+        self._tasks.add(task)
+        task.add_done_callback(self._tasks.discard)
+
+    async def close(self) -> None:
+        """Reset the connections that are left."""
+        for task in self._tasks:
+            task.cancel()
+        await asyncio.gather(*self._tasks, return_exceptions=True)
+
+    async def _serve(self, name: UrlName, caller: _Side) -> None:
+        with suppress(OSError), _owned(caller) as transport:
+            try:
+                self._connections.admit(transport, lambda: True)
+                async with Attempts(
+                    self._services.calls,
+                    await self._services.look_up(name),
+                    self._options,
+                    "CONNECT",
+                    {},
+                    connect_s=CONNECT_S,
+                    answer_s=None,
+                    tags=name.tags,
+                ) as attempts:
+                    while not await self._try(caller, attempts, name.tags):
+                        self._counters.retries += 1
+            except NoInstance as error:
+                self._counters.failed(ProxyError("no_instance", error.detail))
+            except ProxyError as error:
+                self._counters.failed(error)
+            finally:
+                self._connections.open.pop(transport, None)
+
+    async def _try(self, caller: _Side, attempts: Attempts, tags: Tags) -> bool:
+        """Connect, and relay to the end; return False if another try has begun."""
+        call = attempts.call
+        tags = _needed_tags(call, tags)
+        with self._while_tagged(call, tags) if tags else nullcontext():
+            try:
+                callee = await _open(call.instance, caller, attempts.connect_s)
+            except ProxyError as error:
+                retry_or_raise(attempts, error)
+                return False
+            attempts.report_now()
+            self._counters.tcp_connections += 1
+            with _owned(callee):
+                await _relay(caller, callee)
+        return True
+
+    @contextmanager
+    def _while_tagged(self, call: Call, tags: Tags) -> Iterator[None]:
+        """Cancel the running task if the instance loses the tags during the block."""
+        task, view = asyncio.current_task(), call.view
+        assert task is not None
+        tagged = self._tagged.setdefault(view, {})
+        tagged[task] = key_of(call.instance), tags
+        view.on_update = partial(self._close_untagged, view)
+        try:
+            yield
+        finally:
+            del tagged[task]
+            if not tagged:
+                del self._tagged[view]
+
+    def _close_untagged(self, view: View) -> None:
+        tagged = self._tagged.get(view, {})
+        holders = cache(partial(_holders, view))
+        for task, (key, tags) in tagged.items():
+            if key not in holders(tags) and not task.cancelling():
+                task.cancel()
+                detail = f"{view.name} at {key} has lost the tag {', '.join(tags)}"
+                self._counters.failed(ProxyError("tag_lost", detail))
+
+
+def _needed_tags(call: Call, asked: Tags) -> Tags:
+    """Add ``leader`` if the service's policy sends all calls there."""
+    if LEADER in asked or LEADER not in call.instance.tags:
+        return asked
+    split = ordinary_split((call.view.policy or DEFAULT).routes)
+    return (*asked, LEADER) if split.is_for_leader else asked
+
+
+def _holders(view: View, tags: Tags) -> set[str]:
+    """Return the instances that keep their connections by these tags.
+
+    A frozen primary cannot remove a tag that it has set itself. So an unhealthy
+    instance's tags count only while no healthy one has them.
+    """
+    every = (one for entry in view.entries for one in (entry.instance, *entry.others))
+    found = [one for one in every if has_tags(one.tags, tags)]
+    if any(one.status == Status.HEALTHY for one in found):
+        found = [one for one in found if one.status != Status.UNHEALTHY]
+    return set(map(key_of, found))
+
+
+async def _open(instance: Instance, caller: _Side, limit_s: float | None) -> _Side:
+    address = instance.host, instance.port
+    if address == (caller.writer.get_extra_info("sockname") or ())[:2]:
+        raise ProxyError(NOT_CONNECTED, "that is the proxy's own port")
+    try:
+        async with asyncio.timeout(limit_s):
+            return _Side(*await asyncio.open_connection(*address))
+    except (OSError, ValueError) as error:
+        raise connect_error(error) from None
+
+
+@contextmanager
+def _owned(side: _Side) -> Iterator[asyncio.Transport]:
+    transport = cast(asyncio.Transport, side.writer.transport)
+    if transport.is_closing():
+        raise ConnectionResetError
+    try:
+        detect_dead_peers(transport.get_extra_info("socket"))
+        reset_at_close(transport)
+        # With this, ``drain`` returns only when the kernel has all bytes.
+        transport.set_write_buffer_limits(0)
+        yield transport
+    finally:
+        transport.abort()
+
+
+async def _relay(*sides: _Side) -> None:
+    """Copy in both directions until both have ended, or one has broken."""
+    copies = [asyncio.create_task(_copy(*way)) for way in (sides, sides[::-1])]
+    both = asyncio.gather(*copies)
+    try:
+        while not both.done():
+            await asyncio.wait([both], timeout=LOOK_EVERY_S)
+            if not both.done() and any(is_broken(s.writer.transport) for s in sides):
+                return
+        both.result()
+        for side in sides:
+            reset_at_close(side.writer.transport, resets=False)
+    finally:
+        for copy in copies:
+            copy.cancel()
+        await asyncio.gather(both, *copies, return_exceptions=True)
+
+
+async def _copy(source: _Side, sink: _Side) -> None:
+    while piece := await source.reader.read(BUFFER_BYTES):
+        if sink.writer.is_closing():
+            break
+        sink.writer.write(piece)
+        await sink.writer.drain()
+    if source.writer.is_closing() or sink.writer.is_closing():
+        raise ConnectionAbortedError
+    sink.writer.write_eof()

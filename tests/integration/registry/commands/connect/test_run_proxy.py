@@ -1,0 +1,105 @@
+"""`registry run --proxy` as a process."""
+
+import asyncio
+import os
+import re
+import signal
+import sys
+from contextlib import asynccontextmanager, closing
+from pathlib import Path
+
+import aiohttp
+import pytest
+
+from bench.launchers.ports import LOOPBACK, ReservedPorts
+from tests.support.fakes.scripted_registry import scripted_registry
+from tests.support.processes.signals import heard
+from tests.support.programs import line, program
+from tests.support.services.calling import publish, reported, service
+
+pytestmark = pytest.mark.slow
+long = pytest.mark.before_release
+
+# It makes a last call at SIGINT.
+CHECKOUT = """
+import os, signal, urllib.request
+signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
+url = os.environ["SERVICE_REGISTRY_PROXY"]
+os.write(1, f"> {url}\\n".encode())
+signal.sigwait([signal.SIGINT])
+urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url + "/shop/last")
+"""
+WITH_PIPED_TOKEN = ("bash", "-c", 'exec "$@" < <(echo piped)', "bash")
+
+
+@asynccontextmanager
+async def checkout(*options, **settings):
+    """Yield `run`, its registry, and the instance of `shop` in its zone."""
+    with heard(), closing(ReservedPorts()) as ports:
+        async with scripted_registry() as registry, service() as far, service() as near:
+            publish(registry, "shop", far, near)
+            async with program(
+                *WITH_PIPED_TOKEN, sys.executable, "-m", "registry", "run", "--proxy",
+                "--url", registry.url, "--token-file", "/dev/stdin", "--zone", "2",
+                "--name", "checkout", "--host", LOOPBACK, "--port", str(ports.take()),
+                *options, "--", sys.executable, "-c", CHECKOUT, **settings,
+            ) as process:  # fmt: skip
+                yield process, registry, near
+
+
+async def said(process, beginning="> "):
+    before = []
+    while not (text := await line(process)).startswith(beginning):
+        assert text, before
+        before.append(text)
+    return text.removeprefix(beginning)
+
+
+def proxy_of(process):
+    pids = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
+    return next(
+        int(pid)
+        for pid in pids
+        if "--under-run" in Path(f"/proc/{pid}/cmdline").read_text()
+    )
+
+
+async def test_proxy_is_started_again_and_ends_after_the_program():
+    async with checkout(SERVICE_REGISTRY_REGISTER="false") as (process, registry, near):
+        url = await said(process)
+        assert re.fullmatch(r"http://127\.0\.0\.1:\d+", url)
+
+        os.kill(proxy_of(process), signal.SIGKILL)
+        await said(process, "registry: the proxy has ended")
+        async with aiohttp.request("GET", f"{url}/shop/") as answer:
+            assert answer.status == 200
+
+        os.kill(proxy_of(process), signal.SIGTERM)  # As systemd does.
+        os.killpg(process.pid, signal.SIGINT)  # As a terminal does.
+        output, _ = await process.communicate()
+
+        assert process.returncode == 0, output
+        assert b"the proxy has ended" not in output
+        assert len(near.seen) == 2
+        assert sum(reported(registry, near).values()) == 2
+        assert "checkout" in registry.callers
+
+
+@long
+async def test_proxy_does_not_outlive_a_killed_run():
+    async with checkout("--elect") as (process, _, _):
+        port = int((await said(process)).rpartition(":")[2])
+        process.kill()
+        await process.communicate()  # The proxy holds this pipe, too.
+        with pytest.raises(ConnectionRefusedError):
+            await asyncio.open_connection(LOOPBACK, port)
+
+
+@long
+@pytest.mark.parametrize("wrong", ["5432", "x=db", "0=d/b", "0=db;leader", "0="])
+async def test_wrong_setting_of_the_proxy_keeps_the_program_from_starting(wrong):
+    async with checkout(SERVICE_REGISTRY_PROXY_TCP=wrong) as (process, _, _):
+        output, _ = await process.communicate()
+        assert process.returncode == 1
+        assert b"Error: --tcp" in output
+        assert b"the program was not started" in output
