@@ -150,7 +150,8 @@ def _holders(view: View, tags: Tags) -> set[str]:
     A frozen primary cannot remove a tag that it has set itself. So an unhealthy
     instance's tags count only while no healthy one has them.
     """
-    every = (one for entry in view.entries for one in (entry.instance, *entry.others))
+    entries = () if view.is_closed else view.entries
+    every = (one for entry in entries for one in (entry.instance, *entry.others))
     found = [one for one in every if has_tags(one.tags, tags)]
     if any(one.status == Status.HEALTHY for one in found):
         found = [one for one in found if one.status != Status.UNHEALTHY]

@@ -89,8 +89,9 @@ def test_psql_follows_the_leader(site: Site) -> None:
         assert program.process.wait(END_S) == 2
         site.tell(f"closed {time.monotonic() - began_s:.2f} s after {number.name}")
         assert "closed the connection" in program.output
-        del servers[leader]
-        wait_until(lambda: site.listed("?tag=leader") <= set(servers), "the change")
+        wait_until(
+            lambda old=leader: old not in site.listed("?tag=leader"), "the change"
+        )
     assert "has lost the tag leader" in proxy.output
 
     program, leader = session()
@@ -99,6 +100,11 @@ def test_psql_follows_the_leader(site: Site) -> None:
     wait_until(lambda: "No replica pushes" in proxy.output, "the outage")
     assert int(subprocess.check_output(psql, env={}, timeout=END_S)) == leader
     program.assert_running()
+
+    for run in servers.values():  # A killed PostgreSQL leaves its shared memory behind.
+        run.process.send_signal(signal.SIGCONT)
+        run.process.send_signal(signal.SIGINT)
+        run.process.wait(END_S)
 
 
 def test_saturated_proxy_costs_no_lease_and_no_lead(site: Site) -> None:

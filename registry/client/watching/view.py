@@ -203,7 +203,9 @@ class View:
         self.has_run_out = False
         # Called when the names of the failover services change, and at the end.
         self.on_failover: Callable[[], None] = lambda: None
-        # Called after each change of ``entries``.
+        # All addresses, also the unlisted ones. ``on_update`` is called after each
+        # change of them, and at the end.
+        self.entries: Sequence[Entry] = ()
         self.on_update: Callable[[], None] = lambda: None
         # Called with the service, tags and zone of a pick that no stand-in can take.
         self.on_miss: Callable[[str, Tags, str], None] = lambda *_: None
@@ -227,11 +229,6 @@ class View:
             self._changed.set()
             self.on_failover()
             self.on_update()
-
-    @property
-    def entries(self) -> Sequence[Entry]:
-        """All addresses, also the unlisted ones; none once the view is closed."""
-        return () if self.is_closed else self._latest[2]
 
     @property
     def age_s(self) -> float:
@@ -468,6 +465,7 @@ class View:
         if is_changed:
             former, self._changed = self._changed, asyncio.Event()
             former.set()
+        self.entries = entries
         self.on_update()
 
     def _retag(self, tags: set[Tags]) -> None:
