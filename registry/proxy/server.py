@@ -85,7 +85,9 @@ async def serve(
             at_end.callback(server.close)
         for port, name in settings.tcp_ports.items():
             accept = partial(tcp.accept, name)
-            log.info("Proxy is listening", url=_url("tcp", port), service=name.name)
+            log.info(
+                "Proxy is listening", url=_url("tcp", port), service_name=name.name
+            )
             server = await asyncio.start_server(accept, sock=port, backlog=BACKLOG)
             at_end.callback(server.close)
         await stop.wait()

@@ -74,7 +74,9 @@ class Services:
             await self.look_up(name)
         except ProxyError as error:
             if self.missing[name] != error.code:
-                log.warning("Proxy is not ready", service=name.name, cause=error.detail)
+                log.warning(
+                    "Proxy is not ready", service_name=name.name, cause=error.detail
+                )
             self.missing[name] = error.code
         else:
             del self.missing[name]

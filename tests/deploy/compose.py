@@ -36,9 +36,13 @@ class Composed:
         """Return the services that have a container."""
         return set(_run(*self._command, "ps", "--all", "--services").split())
 
-    def execute(self, service: str, *command: str) -> None:
-        """Run a command in a service; it must succeed."""
-        _run(*self._command, "exec", "-T", service, *command)
+    def run(self, *words: str) -> str:
+        """Run a command of compose that must succeed; return what it printed."""
+        return _run(*self._command, *words)
+
+    def execute(self, service: str, *command: str) -> str:
+        """Run a command that must succeed in a service; return what it printed."""
+        return self.run("exec", "-T", service, *command)
 
     def container(self, service: str) -> str:
         """Return the id of the container of a service."""
@@ -72,7 +76,7 @@ def composed(
 
 
 def _override(services: Mapping[str, int], taken: Mapping[str, int]) -> str:
-    lines = ["services:"]
+    lines = ["services:" if services else "services: {}"]
     for name, port in services.items():
         published = yaml.safe_dump(f"{LOOPBACK}:{taken[name]}:{port}").splitlines()[0]
         lines += [f"  {name}:", "    ports: !override", f"      - {published}"]

@@ -74,7 +74,15 @@ class Kubernetes:
         recipe = f'FROM {IMAGE}\nENTRYPOINT ["sleep", "infinity"]\n'
         build = ("docker", "build", "--tag", PAUSE_IMAGE, "-")
         subprocess.run(build, input=recipe.encode(), check=True, capture_output=True)
-        save = ("docker", "save", IMAGE, PAUSE_IMAGE)
+        self.load(IMAGE, PAUSE_IMAGE)
+        hub = "docker.io/library/"
+        names = [f"{hub}{name}" for name in NAMES]
+        tag = self._images("tag", "--force", f"{hub}{IMAGE}", *names)
+        subprocess.run(tag, check=True, capture_output=True)
+
+    def load(self, *images: str) -> None:
+        """Copy images from the docker engine."""
+        save = ("docker", "save", *images)
         with subprocess.Popen(save, stdout=subprocess.PIPE) as saving:
             subprocess.run(
                 self._images("import", "-"),
@@ -83,10 +91,6 @@ class Kubernetes:
                 capture_output=True,
             )
         assert saving.returncode == 0, f"docker save failed: {saving.returncode}"
-        hub = "docker.io/library/"
-        names = [f"{hub}{name}" for name in NAMES]
-        tag = self._images("tag", "--force", f"{hub}{IMAGE}", *names)
-        subprocess.run(tag, check=True, capture_output=True)
 
     def _images(self, *words: str) -> list[str]:
         ctr = ("ctr", f"--address={CONTAINERD}", "--namespace=k8s.io", "images")
