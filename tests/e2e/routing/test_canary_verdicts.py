@@ -5,91 +5,33 @@ warm-up. Faults follow from the numbers of the calls, and not from chance.
 """
 
 import asyncio
-import re
 import time
-from collections import Counter
-from contextlib import AsyncExitStack, ExitStack, suppress
-from functools import partial
-from itertools import count
+from contextlib import ExitStack, suppress
 from typing import ClassVar
 
 import aiohttp
 import httpx
 import pytest
 import requests
-from aiohttp import web
 
-from bench.launchers.http import ask
-from bench.launchers.ports import LOOPBACK
 from bench.launchers.waiting import wait_until
-from registry.client import AsyncRegistry, NoInstance, Registry, Unavailable
+from registry.client import NoInstance, Registry
 from registry.client.asking.transport import HttpTransport
 from registry.client.integrations.aiohttp import ServiceSession
 from registry.client.integrations.httpx import AsyncRegistryTransport
 from registry.client.integrations.requests import RegistryAdapter
-from tests.support.processes.background import Background
-from tests.support.processes.releasing import release, secured_cluster, serve
+from tests.support.processes.releasing import (
+    WORSE,
+    Hangs,
+    Platform,
+    Service,
+    expect_verdicts,
+    secured_cluster,
+)
 
 pytestmark = pytest.mark.e2e
 
-WORSE = "v2 is rolled back: it does worse .*"
-PROMOTED = "v2 is promoted"
 KEY_PREFIX = "customer-"
-
-
-class Service:
-    """Its instances, its callers, and the right end of its release."""
-
-    exit_code, reason = 0, PROMOTED
-    options = "--steps 50 --timeout 3m"
-    versions = ("v1", "v1", "v2")
-    policy = None
-    callers, pause_s = 1, 0.03
-
-    def __init__(self, folder):
-        self.name = type(self).__name__.lower()
-        self.url = f"registry://{self.name}/"
-        self.served = Counter()
-        self.command, self.log = None, folder / self.name
-
-    def said(self):
-        return self.log.read_text()
-
-    def has_ended(self):
-        return self.command.poll() is not None
-
-    async def handle(self, at, request):
-        self.served[at] += 1
-        answer = self.new if self.versions[at] == "v2" else self.old
-        return web.Response(status=await answer(at, request))
-
-    async def old(self, at, request):
-        return 200
-
-    async def new(self, at, request):
-        return await self.old(at, request)
-
-    async def call(self, clients, number):
-        async with clients.aiohttp.get(self.url, headers=self.headers(number)):
-            pass
-
-    def headers(self, number):
-        return {}
-
-
-class Hangs(Service):
-    exit_code, reason = 1, WORSE + "were given up"
-    callers = 8
-
-    async def new(self, at, request):
-        if self.served[at] % 2:
-            await asyncio.Future()
-        return 200
-
-    async def call(self, clients, number):
-        with suppress(TimeoutError):
-            async with asyncio.timeout(1):
-                await super().call(clients, number)
 
 
 class NotFound(Service):
@@ -233,47 +175,16 @@ WITHOUT_FAILURES = (Slow, SlowUntimed, Hangs, NotFound, Throttles, IgnoredStatus
 KINDS = (*WITHOUT_FAILURES, SickHost, Retried, RetriedByCaller, OneUser, ErrorStatus)
 
 
-class Platform(Background):
-    """Runs all instances, and calls each service while its command runs."""
-
-    def __init__(self, urls, services):
-        super().__init__("platform")
-        self._urls, self._services = urls, services
-        self.is_registered = False
-
-    def run(self):
-        asyncio.run(self._run())
-
-    async def _run(self):
-        async with AsyncExitStack() as stack:
-            enter = stack.enter_async_context
-            self.registry = await enter(AsyncRegistry(self._urls, token="apps"))
-            for one in self._services:
-                for at, version in enumerate(one.versions):
-                    port = await serve(stack, partial(one.handle, at))
-                    await self.registry.register(
-                        one.name, LOOPBACK, port, version=version
-                    )
-            self.plain = await enter(aiohttp.ClientSession())
-            self.aiohttp = await enter(ServiceSession(self.registry))
-            transport = AsyncRegistryTransport(self.registry)
-            self.httpx = await enter(httpx.AsyncClient(transport=transport, timeout=60))
-            blocking = stack.enter_context(Registry(self._urls, token="apps"))
-            self.requests = stack.enter_context(requests.Session())
-            self.requests.mount("registry://", RegistryAdapter(blocking))
-            self.is_registered = True
-            async with asyncio.TaskGroup() as tasks:
-                for one in self._services:
-                    numbers = count()
-                    for _ in range(one.callers):
-                        tasks.create_task(self._call(one, numbers))
-
-    async def _call(self, service, numbers):
-        while not self.is_over:
-            if service.command and service.command.returncode is None:
-                with suppress(Unavailable):
-                    await service.call(self, next(numbers))
-            await asyncio.sleep(service.pause_s)
+class LibraryPlatform(Platform):
+    async def open_clients(self, stack):
+        enter = stack.enter_async_context
+        self.plain = await enter(aiohttp.ClientSession())
+        self.aiohttp = await enter(ServiceSession(self.registry))
+        transport = AsyncRegistryTransport(self.registry)
+        self.httpx = await enter(httpx.AsyncClient(transport=transport, timeout=60))
+        blocking = stack.enter_context(Registry(self._urls, token="apps"))
+        self.requests = stack.enter_context(requests.Session())
+        self.requests.mount("registry://", RegistryAdapter(blocking))
 
 
 @pytest.fixture
@@ -297,44 +208,10 @@ def test_bad_versions_are_rolled_back_and_equal_ones_are_promoted(
     with ExitStack() as stack:
         names = [one.name for one in services]
         cluster = stack.enter_context(secured_cluster(tmp_path, monkeypatch, names))
-        leader, urls = cluster.leader(), [replica.url for replica in cluster]
-        request = partial(ask, urls[0], headers=leader.headers)
-        platform = stack.enter_context(Platform(urls, services))
+        platform = stack.enter_context(LibraryPlatform(cluster.urls, services))
         wait_until(lambda: platform.is_registered, "the registrations")
 
-        for one in services:
-            if one.policy:
-                path = f"/services/{one.name}/policy"
-                assert request(path, method="PUT", body=one.policy).status == 200
-            options = f"{one.options} --every 10s"
-            command = release(stack, urls, one.name, options, one.log)
-            wait_until(
-                lambda one=one: "step 1" in one.said(), f"the split of {one.name}"
-            )
-            one.command = command
-
-        problems = set()
-
-        def have_ended():
-            for name in unharmed:
-                state = request(f"/services/{name}/state")
-                problems.update((name, one["code"]) for one in state["problems"])
-            return not [one for one in services if not one.has_ended()]
-
-        wait_until(have_ended, "the end of all releases", deadline_s=240)
-
-        wrong = [
-            f"{one.name} exited with {one.command.returncode}:\n{one.said()}"
-            for one in services
-            if one.command.returncode != one.exit_code
-            or not re.search(one.reason, one.said())
-        ]
-        assert not wrong, "\n".join(wrong)
-        assert {problem for _, problem in problems} <= {"worse_version"}, problems
-        for name in unharmed:
-            history = request(f"/services/{name}/history").body
-            assert b"registered" in history
-            assert b"breaker:open" not in history
+        expect_verdicts(stack, cluster, services, unharmed)
 
     assert any(text.startswith("/report") and "oneuser" in text for text in sent)
     assert not [text for text in sent if KEY_PREFIX in text]
