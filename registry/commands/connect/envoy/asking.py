@@ -30,7 +30,9 @@ def find_replicas(urls: list[str], *, has_certificate: bool) -> Replicas:
         raise CommandFailed("the replicas' xDS port needs --client-certificate")
     # --url may be a load balancer or a tunnel, which need not pass xDS on.
     advertised = {one.node_id: one.http for _, one in state.views if one.http}
-    addresses, names = set(), set()
+    addresses = set()
+    # The certificates may have only the name that clients use.
+    names = {urlsplit(url).hostname or "" for url in urls if url.startswith("https:")}
     for replica in state.replicas:
         host = urlsplit(advertised.get(replica.node_id, replica.url)).hostname
         xds = replica.status.xds if replica.status else serving[0]
