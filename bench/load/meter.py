@@ -1,6 +1,7 @@
-"""The CPU time of servers, busy and idle (Linux only)."""
+"""The CPU time of servers, busy and idle, and their peak memory (Linux only)."""
 
 import os
+import re
 import sys
 import time
 from collections.abc import Iterable, Sequence
@@ -88,6 +89,12 @@ def wanted_s(pids: Iterable[int]) -> float:
                 continue  # a thread that has just ended
             total_ns += int(ran_ns) + int(waited_ns)
     return total_ns / 1e9
+
+
+def peak_rss_mb(pid: int) -> float:
+    """Return the most resident memory that a process has had since its start."""
+    status = Path(f"/proc/{pid}/status").read_text()
+    return int(re.findall(r"VmHWM:\s*(\d+)", status)[0]) * 1024 / 1e6
 
 
 def is_runnable(pids: Iterable[int]) -> bool:

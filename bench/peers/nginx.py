@@ -3,6 +3,7 @@
 import os
 from collections.abc import Iterator
 from contextlib import contextmanager
+from pathlib import Path
 
 from bench.launchers.ports import LOOPBACK
 from bench.load.cores import pin
@@ -30,7 +31,8 @@ http {{
   fastcgi_temp_path {folder}/fastcgi;
   uwsgi_temp_path {folder}/uwsgi;
   scgi_temp_path {folder}/scgi;
-  server {{ listen {host}:{port}; root {folder}/root; }}
+  {upstream}
+  server {{ listen {host}:{port}; {content} }}
 }}
 """
 
@@ -38,20 +40,37 @@ http {{
 @contextmanager
 def nginx(setting: Setting) -> Iterator[Peer]:
     """Serve the file under the path of a read."""
-    binary = program(setting, NAME)
     folder = setting.own_folder(NAME)
     read = RegistryWords().read(SERVICE)
     file = folder / "root" / read.split(b" ")[1].decode().lstrip("/")
     file.parent.mkdir(parents=True)
     file.write_bytes(setting.answer.partition(b"\r\n\r\n")[2])
+    content = f"root {folder}/root;"
+    with serving(setting, folder, f"/services/{SERVICE}", content) as server:
+        yield Peer(NAME, (server,), ConstantWords(read))
+
+
+@contextmanager
+def serving(
+    setting: Setting, folder: Path, path: str, content: str, upstream: str = ""
+) -> Iterator[Server]:
+    """Run nginx with ``content`` in its server block, once it answers at ``path``."""
+    binary = program(setting, NAME)
     # Started by root its worker would run as another user, which cannot read the file.
     user = "user root;" if os.geteuid() == 0 else ""
     with ports(1) as (port,):
-        text = CONFIGURATION.format(user=user, folder=folder, host=LOOPBACK, port=port)
+        text = CONFIGURATION.format(
+            user=user,
+            folder=folder,
+            host=LOOPBACK,
+            port=port,
+            content=content,
+            upstream=upstream,
+        )
         (folder / "nginx.conf").write_text(text)
         command = [binary, "-p", str(folder), "-c", str(folder / "nginx.conf")]
         with process(NAME, command, folder, setting.cores) as pid:
-            url = wait_answers(NAME, pid, port, f"/services/{SERVICE}", folder)
+            url = wait_answers(NAME, pid, port, path, folder)
             pids = with_children(pid)
             pin(pids, setting.cores)  # its worker may have begun before it was pinned
-            yield Peer(NAME, (Server(url, pids),), ConstantWords(read))
+            yield Server(url, pids)

@@ -1,12 +1,13 @@
 """Ours: durable replicas, each a process, as anyone would run them."""
 
 import os
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
 from bench.launchers.cluster import READY_S, ProcessCluster, process_cluster
 from bench.launchers.other_version import serve_command
+from bench.launchers.ports import LOOPBACK
 from bench.launchers.waiting import wait_until
 from bench.load.cores import pin
 from bench.load.sockets import try_ask
@@ -18,6 +19,7 @@ from registry.http.access import token_file
 from registry.http.access.grants import Right
 
 NAME = "ours"
+SECURED_FOLDER = "secured"
 LOG_LEVEL = "SERVICE_REGISTRY_LOG_LEVEL"
 
 
@@ -44,16 +46,19 @@ def open_and_secured(setting: Setting) -> Iterator[tuple[Peer, Peer]]:
 
 
 @contextmanager
-def secured(setting: Setting) -> Iterator[Peer]:
-    """Run a cluster whose clients need TLS and a team's token; it logs at `info`."""
-    folder = setting.own_folder("secured")
-    tokens, token = _tokens_file(folder, f"{TEAM}*", with_keys=True)
+def secured(
+    setting: Setting, *, names: str = f"{TEAM}*", xds_ports: Sequence[int] = ()
+) -> Iterator[Peer]:
+    """Run a cluster that needs TLS and a token for ``names``; it logs at `info`."""
+    folder = setting.own_folder(SECURED_FOLDER)
+    tokens, token = _tokens_file(folder, names, with_keys=True)
     files = certificate(folder)
     tls = {
         "SERVICE_REGISTRY_TLS_CERT_FILE": str(files.cert_file),
         "SERVICE_REGISTRY_TLS_KEY_FILE": str(files.key_file),
     }
-    with starting(folder, settings=_default_logging() | tokens | tls) as cluster:
+    settings = _default_logging() | tokens | tls
+    with starting(folder, settings=settings, xds_ports=xds_ports) as cluster:
         servers = tuple(
             Server(one.url.replace("http:", "https:"), (one.pid,)) for one in cluster
         )
@@ -67,6 +72,16 @@ def secured(setting: Setting) -> Iterator[Peer]:
         yield peer
 
 
+def login(setting: Setting, peer: Peer) -> dict[str, str]:
+    """Return the variables with which our commands reach a ``secured`` cluster."""
+    return {
+        # The name in its certificate.
+        "SERVICE_REGISTRY_URL": ",".join(peer.urls).replace(LOOPBACK, "localhost"),
+        "SERVICE_REGISTRY_TOKEN": peer.token,
+        "SERVICE_REGISTRY_CA_FILE": str(setting.folder / SECURED_FOLDER / "ca.pem"),
+    }
+
+
 def _default_logging() -> dict[str, str]:
     return {LOG_LEVEL: os.environ.get(LOG_LEVEL, "info")}
 
@@ -77,12 +92,14 @@ def starting(
     tree: Path | None = None,
     size: int = 3,
     settings: Mapping[str, str] | None = None,
+    xds_ports: Sequence[int] = (),
 ) -> Iterator[ProcessCluster]:
     """Start replicas without waiting for them, so clusters can start together."""
     folder.mkdir(exist_ok=True)
     given = {LOG_LEVEL: os.environ.get(LOG_LEVEL, "warning"), **(settings or {})}
+    xds = ({"SERVICE_REGISTRY_XDS_BIND": f"{LOOPBACK}:{port}"} for port in xds_ports)
     with process_cluster(
-        folder, size=size, settings=lambda _: given, start=False
+        folder, size=size, settings=lambda _: given | next(xds, {}), start=False
     ) as cluster:
         for replica in cluster:
             if tree is not None:

@@ -20,6 +20,18 @@ MAIN_FIGURES: Rows = {
         "ours: reads, p99",
     ),
     "share of a core for an idle replica": ("discovery", "CPU of an idle replica"),
+    "CPU per request with 16 connections: the proxy; Envoy; nginx": (
+        "proxy",
+        "ours: CPU, 16 *",
+        "envoy: CPU, 16 *",
+        "nginx: CPU, 16 *",
+    ),
+    "the same with one connection": (
+        "proxy",
+        "ours: CPU, one *",
+        "envoy: CPU, one *",
+        "nginx: CPU, one *",
+    ),
     "memory per instance": ("memory", "memory per instance"),
     "rate of reads while the service changes 100 times a second / without changes": (
         "changing",
@@ -210,6 +222,13 @@ TARGETS: Rows = {
     "a change reaches 3,000 streams, p99": ("watch", "change to event, p99"),
     "a change reaches the last of 10,000 streams": ("watch", "10,000 watchers: *"),
     "longest callback with 10,000 streams": ("watch", "*: longest callback"),
+    # The proxy
+    "the proxy's CPU / Envoy's: 16 connections; one": (
+        "proxy",
+        "*, 16 connections / envoy",
+        "*, one connection / envoy",
+    ),
+    "the proxy's peak memory with bodies of 1 GiB": ("proxy", "peak memory *"),
     # Health and syncs
     "p99 of reads with 10,000 checks / without": ("checked", "*, with over without"),
     "share of a core for 10,000 checks every 30 s": ("checked", "*: CPU of the leader"),

@@ -51,6 +51,7 @@ SCENARIOS = {
     "reports": Scenario("reports", takes_any_peer=True),
     "access-logs": Scenario("access_logs"),
     "routing": Scenario("routing"),
+    "proxy": Scenario("proxy", peers=("nginx",)),
     "watch": Scenario("watch"),
     "dns": Scenario("dns", peers=("coredns",)),
     "eureka": Scenario("eureka"),

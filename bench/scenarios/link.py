@@ -1,19 +1,17 @@
 """10,000 instances from another datacenter, 100 ms away: `link`."""
 
 import asyncio
-import re
 import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from pathlib import Path
 from urllib.parse import urlsplit
 
 from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK
 from bench.launchers.sync import sync_process
 from bench.launchers.waiting import wait_until
-from bench.load.meter import cpu_s
+from bench.load.meter import cpu_s, peak_rss_mb
 from bench.peers.ours import starting
 from bench.runs.results import Figure, Outcome, cost, figure
 from bench.scenarios import filling
@@ -57,8 +55,7 @@ def run(stage: Stage) -> Outcome:
                 figures += _at_rest(here, intervals)
                 numbers, pid = range(count, count + changes), link.process.pid
                 figures += _changes(here, there, numbers, pid)
-                status = Path(f"/proc/{pid}/status").read_text()
-    peak_mb = int(re.findall(r"VmHWM:\s*(\d+)", status)[0]) * 1024 / 1e6
+                peak_mb = peak_rss_mb(pid)
     figures.append(cost("peak memory of the link", peak_mb, "MB"))
     return Outcome(NAME, WORKLOAD, figures=tuple(figures))
 

@@ -1,12 +1,10 @@
 """5,000 pods from a real API server into the registry: `sync-kubernetes`."""
 
 import json
-import re
 import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from pathlib import Path
 
 from bench.launchers.api_server import api_server
 from bench.launchers.http import ask
@@ -14,6 +12,7 @@ from bench.launchers.namespace import Namespace
 from bench.launchers.programs import is_installed
 from bench.launchers.sync import sync_process
 from bench.launchers.waiting import wait_until
+from bench.load.meter import peak_rss_mb
 from bench.peers.ours import starting
 from bench.runs.results import Figure, Outcome, cost, figure, ratio
 from bench.scenarios.stage import Stage
@@ -56,8 +55,7 @@ def run(stage: Stage) -> Outcome:
             with _slice_events(shop) as events:
                 figures = _end_pods(shop, url, events, services)
                 figures.append(_register(url, events, services))
-            status = Path(f"/proc/{sync.process.pid}/status").read_text()
-    peak_mb = int(re.findall(r"VmHWM:\s*(\d+)", status)[0]) * 1024 / 1e6
+            peak_mb = peak_rss_mb(sync.process.pid)
     first = cost(f"first copy of {pods:,} pods", first_s, "s", FIRST_COPY_S)
     memory = cost("peak memory of the sync", peak_mb, "MB", MEMORY_MB)
     return Outcome(NAME, WORKLOAD, figures=(first, memory, *figures))

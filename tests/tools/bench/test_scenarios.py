@@ -36,10 +36,8 @@ def test_url_leaves_out_the_scenarios_that_need_their_own_cluster(
     assert found == [(name, (LEFT_OUT,)) for name in names]
 
 
-@pytest.mark.parametrize("name", ["many", "proofs", "platform", "capacity"])
-def test_platform_scenario_runs_without_a_failed_request(
-    name: str, tmp_path: Path
-) -> None:
+@pytest.mark.parametrize("name", ["many", "proofs", "platform", "capacity", "proxy"])
+def test_scenario_runs_without_a_failed_request(name: str, tmp_path: Path) -> None:
     path = tmp_path / "run.json"
 
     assert main(["--quick", name, "--json", str(path)]) == 0
