@@ -7,6 +7,7 @@ the same id.
 import http
 import uuid
 from collections.abc import Mapping
+from typing import TYPE_CHECKING
 from urllib.parse import unquote
 
 import orjson
@@ -27,8 +28,10 @@ from registry.errors import (
     RegistryError,
     Unauthenticated,
 )
-from registry.http.request import Request
 from registry.wire.problems import Problem
+
+if TYPE_CHECKING:  # It would load the catalog into the proxy.
+    from registry.http.request import Request
 
 PROBLEM_JSON = "application/problem+json"
 # The console sends this header with each request.
@@ -89,7 +92,7 @@ def problem_response(
     )
 
 
-def error_response(request: Request, error: RegistryError) -> web.Response:
+def error_response(request: "Request", error: RegistryError) -> web.Response:
     """Render the error of a request to our own API."""
     return problem_response(error, asks_itself=PAGE_HEADER in request.headers)
 

@@ -19,13 +19,15 @@ secrets count as a page's if any browser sends them.
 import re
 from collections.abc import Container
 from ipaddress import ip_address
-from typing import NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
 from aiohttp import web
 
-from registry.http.request import Request
 from registry.names.addresses import canonical_host, is_loopback
 from registry.wording.visible import visible
+
+if TYPE_CHECKING:  # It would load the catalog into the proxy.
+    from registry.http.request import Request
 
 READS = frozenset(("GET", "HEAD"))
 # No page sent the request: the user did, for example in the address bar.
@@ -46,7 +48,7 @@ class _Address(NamedTuple):
     port: int | None
 
 
-def is_by_page(request: Request) -> bool:
+def is_by_page(request: "Request") -> bool:
     """Return True if a web page sends this write from a browser."""
     if request.method in READS:
         return False
@@ -95,7 +97,7 @@ def is_ip(host: str) -> bool:
     return True
 
 
-def page_of(request: Request) -> str:
+def page_of(request: "Request") -> str:
     """Return the origin of the page that sends a write; empty: no page does."""
     if not is_by_page(request):
         return ""

@@ -19,7 +19,7 @@ from registry.client import authorities, credentials, file_options
 from registry.commands.arguments.login_files import CA_OPTION, TOKEN_OPTION
 from registry.commands.connect.supervising.program import FORWARDED_SIGNALS, tell
 from registry.commands.failures import CommandFailed
-from registry.commands.get_started.dev.cluster import module_command
+from registry.commands.module_command import module_command
 
 PROXY_SETTING = "SERVICE_REGISTRY_PROXY"
 START_AGAIN_S = 0.5

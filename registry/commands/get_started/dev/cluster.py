@@ -11,7 +11,6 @@ import shutil
 import signal
 import socket
 import subprocess
-import sys
 import time
 from collections.abc import Mapping
 from contextlib import suppress
@@ -22,6 +21,7 @@ from registry.commands.asking.all_replicas import Place, replica_at
 from registry.commands.asking.replicas import authorization_for
 from registry.commands.failures import CommandFailed
 from registry.commands.get_started.dev.credentials import Credentials
+from registry.commands.module_command import is_here, is_run_from_here, module_command
 from registry.config.names import ENV_PREFIX
 from registry.config.table import BY_ENV, BY_NAME
 from registry.wire.cluster import Cluster
@@ -40,7 +40,6 @@ INHERITED_SETTINGS = (
 # The file that marks a folder as ours -> the command that has made it.
 MARKER, DEMO_MARKER = "registry-dev", "registry-demo"
 USERS = {MARKER: "registry dev", DEMO_MARKER: "registry dev --demo"}
-PACKAGES = Path(__file__).parents[4]
 # A longer log is set aside (one generation) at the next start.
 LOG_BYTES_KEPT = 4 * 1024 * 1024
 LOG_TAIL_BYTES = 64 * 1024
@@ -245,32 +244,10 @@ def serve_command() -> tuple[str, ...]:
     return (*module_command("registry"), "serve")
 
 
-def module_command(module: str) -> tuple[str, ...]:
-    """Return the command that runs a module of the same code as this process.
-
-    With `-m` alone Python would look for modules in the current folder first, and take
-    a click.py or json.py there for the library.
-    """
-    safe_path = () if _is_run_from_here() else ("-P",)
-    return (sys.executable, *safe_path, "-m", module)
-
-
-def _is_run_from_here() -> bool:
-    """Tell if Python found this package through the current folder."""
-    return _is_here(PACKAGES) and any(_is_here(entry) for entry in sys.path)
-
-
-def _is_here(folder: str | Path) -> bool:
-    try:
-        return os.path.samefile(folder or os.curdir, os.curdir)
-    except OSError:  # An entry of sys.path need not exist.
-        return False
-
-
 def _safe_path(python_path: str) -> str:
     """Remove the current folder; an empty entry stands for it, too."""
     entries = python_path.split(os.pathsep)
-    return os.pathsep.join(entry for entry in entries if not _is_here(entry))
+    return os.pathsep.join(entry for entry in entries if not is_here(entry))
 
 
 def unused_settings(environ: Mapping[str, str]) -> list[str]:
@@ -287,7 +264,7 @@ def unused_settings(environ: Mapping[str, str]) -> list[str]:
 def without_settings(environ: Mapping[str, str]) -> dict[str, str]:
     """Return what every child inherits: no setting with our prefix."""
     child = {n: value for n, value in environ.items() if not n.startswith(ENV_PREFIX)}
-    if child.get("PYTHONPATH") and not _is_run_from_here():
+    if child.get("PYTHONPATH") and not is_run_from_here():
         child["PYTHONPATH"] = _safe_path(child["PYTHONPATH"])
     return child
 

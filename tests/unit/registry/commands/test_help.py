@@ -154,6 +154,18 @@ def test_command_line_starts_without_aiohttp_and_the_server() -> None:
     assert not {"aiohttp", "cluster", "uvloop", "pysyncobj"} & {*told.stdout.split()}
 
 
+@pytest.mark.slow
+def test_the_proxy_spends_no_memory_on_the_catalog_or_the_demo() -> None:
+    asked = (
+        "import sys, registry.commands.connect.proxy, registry.proxy.server;"
+        "print(*sys.modules)"
+    )
+    modules = subprocess.check_output([sys.executable, "-c", asked], text=True).split()
+
+    assert "registry.catalog.stores" not in modules
+    assert "registry.commands.get_started.dev" not in modules
+
+
 def test_a_command_imports_no_other_command() -> None:
     asked = (
         "import sys; from registry.commands.root import root;"

@@ -13,10 +13,10 @@ import msgspec
 from registry.commands.failures import CommandFailed
 from registry.commands.get_started.dev.cluster import (
     STOP_S,
-    module_command,
     without_settings,
 )
 from registry.commands.get_started.dev.demo.layout import Program
+from registry.commands.module_command import module_command
 
 # The first answer waits for the launcher's imports.
 ANSWER_TIMEOUT_S = 60.0
