@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
+from itertools import repeat
 from pathlib import Path
 
 import grpc
@@ -30,6 +31,7 @@ from tests.support.xds_client import OPTIONS
 
 pytestmark = pytest.mark.clients
 
+FLOOD_S = 15
 UPGRADE = "Connection: upgrade\r\nUpgrade: websocket\r\n"
 BODY = "Content-Length: 9\r\n"
 EMPTY = "Connection: close\r\nContent-Length: 0\r\n"
@@ -201,13 +203,13 @@ def test_flood_causes_no_election(site: XdsSite) -> None:
     )
     trust = grpc.ssl_channel_credentials(registry.ca_file.read_bytes())
     options = [*OPTIONS, ("grpc.ssl_target_name_override", registry.name)]
-    until_s = time.monotonic() + 15
+    until_s = time.monotonic() + FLOOD_S
 
     def flood(host: str) -> None:
-        messages = iter(lambda: sent if time.monotonic() < until_s else None, None)
         headers = [("authorization", f"Bearer {registry.token}")]
         with grpc.secure_channel(f"{host}:{registry.xds_port}", trust, options) as to:
-            to.stream_unary(METHOD)(messages, metadata=headers)
+            call = to.stream_unary(METHOD).future(repeat(sent), FLOOD_S, headers)
+            assert call.code().name in ("DEADLINE_EXCEEDED", "CANCELLED")
 
     hosts = [*registry.xds_hosts] * 40
     with ThreadPoolExecutor(len(hosts)) as pool:

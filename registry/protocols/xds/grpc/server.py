@@ -31,6 +31,8 @@ OPTIONS = {
     # Otherwise two replicas could share the port, and each would get half the clients.
     "grpc.so_reuseport": 0,
     "grpc.max_receive_message_length": MAX_REQUEST_BYTES,
+    # Otherwise gRPC buffers megabytes for each stream that sends faster than we read.
+    "grpc.http2.bdp_probe": 0,
     "grpc.server_handshake_timeout_ms": 10_000,
     "grpc.max_connection_idle_ms": 60_000,
     # After a restart all clients come at once. By default 1,000 of them may wait.
