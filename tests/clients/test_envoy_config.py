@@ -282,6 +282,23 @@ def test_replica_with_another_name_is_not_trusted(site: Site) -> None:
     wait_until(lambda: envoy.count("fail_verify_san"), "a refused certificate")
 
 
+def test_replicas_without_xds_are_explained(tmp_path: Path) -> None:
+    with process_cluster(tmp_path) as cluster:
+        result = CliRunner().invoke(envoy_config, ["--url", cluster["a"].url])
+
+    assert (result.exit_code, result.stdout) == (1, "")
+    assert "SERVICE_REGISTRY_XDS_BIND" in result.stderr
+
+
+def test_gateway_reports_its_calls(site: Site) -> None:
+    def reporters() -> list[str]:
+        site.get("/api")
+        callers = site.ask("GET", "/services/shop/callers")["callers"]
+        return [each["name"] for each in callers if each["traffic"]]
+
+    wait_until(lambda: reporters() == ["gateway"], "the gateway's figures")
+
+
 def test_grpc_passes(site: Site) -> None:
     site.add("rpc", Instance("rpc", {}, site.stack).ports["shop"], tags=["grpc"])
     wait_until(lambda: f"\nrpc::{LOOPBACK}" in site.gateway.admin("/clusters"), "rpc")
