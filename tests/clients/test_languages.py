@@ -26,6 +26,7 @@ PAGE = "docs/guides/languages.md"
 SPRING = "docs/guides/spring.md"
 PROXY = "SERVICE_REGISTRY_PROXY"
 SPRING_START_S = 180.0
+DOTNET_BUILD_S = 180.0
 DOTNET_SETTINGS = (
     "DOTNET_CLI_TELEMETRY_OPTOUT=1",
     "DOTNET_CLI_WORKLOAD_UPDATE_NOTIFY_DISABLE=true",
@@ -68,7 +69,8 @@ def dotnet(site: Site) -> Command:
     shutil.copy(SOURCES / "languages" / "caller.csproj", site.folder)
     (site.folder / "Caller.cs").write_text(block_with("csharp", PROXY, PAGE))
     options = ("--disable-build-servers", "--output", "built")
-    site.run(*command, "build", *options).assert_succeeds()
+    build = site.run(*command, "build", *options)
+    assert build.process.wait(DOTNET_BUILD_S) == 0, build.output
     return *command, "built/caller.dll"
 
 
