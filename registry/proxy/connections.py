@@ -9,7 +9,7 @@ import structlog
 from aiohttp import web
 from aiohttp.http_exceptions import LineTooLong
 
-from registry.http.connections.sockets import hang_up
+from registry.http.connections.sockets import hang_up, has_unread
 from registry.http.problems import PROBLEM_JSON, problem_document
 from registry.proxy.counters import ProxyCounters
 from registry.proxy.errors import ERROR_HEADER, ProxyError
@@ -33,6 +33,8 @@ class CallerConnections:
         self.counters = counters
         # For each, a test of whether it has a call in flight.
         self.open: dict[asyncio.Transport, Callable[[], bool]] = {}
+        # Refused ones, which stay open for a moment so that the refusal arrives.
+        self.refused: set[asyncio.Transport] = set()
 
     def admit(self, transport: asyncio.Transport, is_busy: Callable[[], bool]) -> None:
         """Add a connection; its owner removes it from ``open``. Raises ProxyError."""
@@ -44,7 +46,7 @@ class CallerConnections:
     def count_busy(self) -> int:
         """Return the calls in flight, with those whose answers are not sent yet."""
         return sum(
-            is_busy() or transport.get_write_buffer_size() > 0
+            is_busy() or transport.get_write_buffer_size() > 0 or has_unread(transport)
             for transport, is_busy in self.open.items()
         )
 
@@ -102,16 +104,35 @@ class _CallerProtocol(web.RequestHandler):
         try:
             self._connections.admit(own, lambda: self._request_in_progress)
         except ProxyError as error:
-            self._connections.counters.failed(error)
-            self.close()  # From now on, aiohttp ignores what it reads.
-            own.write(_unasked_answer(error))
-            hang_up(own, self._loop)
+            self._refuse(error)
         else:
             super().connection_made(transport)
+
+    def data_received(self, data: bytes) -> None:
+        super().data_received(data)
+        request = self._current_request
+        # aiohttp queues the error behind the request, which would wait for its body.
+        if request is not None and self._messages and not request.content.is_eof():
+            self._messages.clear()
+            if not request.writer.output_size:
+                self._refuse(ProxyError("bad_request", "the body has an invalid chunk"))
+            self.force_close()
+
+    def _refuse(self, error: ProxyError) -> None:
+        connections, own = self._connections, self._own
+        connections.counters.failed(error)
+        self.close()  # From now on, aiohttp ignores what it reads.
+        own.write(_unasked_answer(error))
+        if len(connections.refused) < connections.most:
+            connections.refused.add(own)
+            hang_up(own, self._loop)
+        else:  # The admitted calls need the remaining descriptors.
+            own.close()
 
     def connection_lost(self, exc: BaseException | None) -> None:
         self._timer.cancel()
         self._connections.open.pop(self._own, None)
+        self._connections.refused.discard(self._own)
         super().connection_lost(exc)
 
     def _close_if_silent(self) -> None:

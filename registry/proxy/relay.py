@@ -1,6 +1,7 @@
 """Sends a request to an instance of its service, and passes the answer back."""
 
 import asyncio
+import time
 from contextlib import closing
 from dataclasses import dataclass
 from http import HTTPStatus
@@ -16,7 +17,13 @@ from registry.proxy.counters import ProxyCounters
 from registry.proxy.errors import ProxyError
 from registry.proxy.heads import UPGRADE, answer_head, is_websocket, request_head
 from registry.proxy.services import Services
-from registry.proxy.upstream import Exchange, InstancePool, ask_for_body, body_timeout
+from registry.proxy.upstream import (
+    STALLED_S,
+    Exchange,
+    InstancePool,
+    ask_for_body,
+    body_timeout,
+)
 from registry.proxy.websockets import relay_websocket
 
 # A body up to this length is kept, so that it can be sent again.
@@ -144,7 +151,7 @@ class HttpRelay:
             await request.writer.write(head + UPGRADE + b"\r\n")
             await relay_websocket(request, exchange)
         except ClientPayloadError:
-            call.outcome = RESET
+            call.outcome = call.outcome if exchange.was_stalled else RESET
             detail = f"{call.service} at {call.instance.address}: the answer broke off"
             self.counters.failed(ProxyError(RESET, detail))
             _reset(request)
@@ -169,7 +176,9 @@ class HttpRelay:
         else:
             await writer.write(head + b"\r\n" + body.read_nowait())
         while piece := await body.readany():
+            began_s = time.monotonic()
             await writer.write(piece)
+            exchange.was_stalled |= time.monotonic() - began_s >= STALLED_S
         await writer.write_eof()
         if exchange.upload and answer.code < HTTPStatus.MULTIPLE_CHOICES:
             # The instance may have accepted the request before it has read all of it.

@@ -3,8 +3,8 @@
 import asyncio
 import socket
 import ssl
-from collections.abc import Mapping, Sequence
-from contextlib import AsyncExitStack
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -82,7 +82,7 @@ async def serve(
             protocol = connections.http_protocol(handle)
             log.info("Proxy is listening", url=_url("http", listener))
             server = await loop.create_server(protocol, sock=listener, backlog=BACKLOG)
-            at_end.callback(server.close)
+            at_end.push_async_callback(_stop_listening, server, listener, protocol)
         for port, name in settings.tcp_ports.items():
             accept = partial(tcp.accept, name)
             log.info(
@@ -94,6 +94,21 @@ async def serve(
         stop.clear()
         relay.is_stopping = status.is_stopping = True
         log.info("Proxy is stopping", calls=connections.count_busy())
+
+
+async def _stop_listening(
+    server: asyncio.Server,
+    listener: socket.socket,
+    protocol: Callable[[], asyncio.Protocol],
+) -> None:
+    """Serve the connections in the kernel's queue, too: closing would reset them."""
+    waiting: list[socket.socket] = []
+    with suppress(OSError):
+        while len(waiting) < 2 * BACKLOG:
+            waiting.append(listener.accept()[0])
+    server.close()
+    adopt = partial(asyncio.get_running_loop().connect_accepted_socket, protocol)
+    await asyncio.gather(*map(adopt, waiting), return_exceptions=True)
 
 
 def _url(scheme: str, listener: socket.socket) -> str:

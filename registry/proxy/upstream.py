@@ -6,12 +6,13 @@ follows redirects and repeats requests, and it cannot relay a WebSocket's bytes.
 
 import asyncio
 import errno
+import os
 import ssl
 import time
 from contextlib import suppress
 from functools import lru_cache, partial
 from http import HTTPStatus
-from typing import cast
+from typing import Any, cast
 
 import aiohttp
 from aiohttp import StreamReader, web
@@ -35,15 +36,37 @@ MAX_LINE_BYTES = 32 * 1024
 BUFFER_BYTES = 64 * 1024
 # Shorter than any usual server's, so that none closes a connection that we reuse.
 IDLE_S = 1.0
+# A server may close the connection of a caller that pauses for so long.
+STALLED_S = 2.0
 _MAX_CACHED = 1_024
 
 
 class InstanceProtocol(ResponseHandler):
     """aiohttp's protocol, except that each body ends as the instance has ended it."""
 
+    is_idle = awaits_head = False
+    _plain_socket: Any = None
+
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
-        detect_dead_peers(transport.get_extra_info("socket"))
+        own = transport.get_extra_info("socket")
+        detect_dead_peers(own)
+        if transport.get_extra_info("sslcontext") is None:
+            self._plain_socket = own
+        else:
+            # When the socket ends, uvloop drops what it has not decrypted yet.
+            cast(Any, transport).set_read_buffer_limits(high=1, low=0)
+
+    def data_received(self, data: bytes) -> None:
+        if self.is_idle and data:  # It would pass for the next request's answer.
+            self.close()
+            return
+        if self.awaits_head:
+            # The parser drops a whole answer if stray bytes follow in the same piece.
+            self.awaits_head = False
+            head, end, data = data.partition(b"\r\n\r\n")
+            super().data_received(head + end)
+        super().data_received(data)
 
     def pause_reading(self) -> None:
         # A paused parser would lose its unparsed bytes when TLS closes.
@@ -51,6 +74,13 @@ class InstanceProtocol(ResponseHandler):
         self._pause_transport_reading()
 
     def connection_lost(self, exc: BaseException | None) -> None:
+        if exc is not None and self._plain_socket is not None:
+            # An instance that refuses an upload closes, so a write may fail first.
+            with suppress(OSError):
+                while rest := os.read(self._plain_socket.fileno(), BUFFER_BYTES):
+                    self.data_received(rest)
+        if exc is not None and not isinstance(exc, BrokenPipeError):
+            self._parser = None  # It would take a reset for the end of an unsized body.
         body = self._payload
         super().connection_lost(exc)
         # After an invalid chunk, aiohttp would let the reader wait for ever.
@@ -117,6 +147,8 @@ class Exchange:
         self.protocol = cast(InstanceProtocol, connection.protocol)
         self.writer = StreamWriter(self.protocol, self._loop)
         self.upload: asyncio.Task[None] | None = None
+        # True if the caller has stopped reading the answer for STALLED_S.
+        self.was_stalled = False
         self._is_sent = False
         self._waits_for_caller = False
         self._timer = self._loop.call_later(limit_s, self._check_progress)
@@ -128,6 +160,9 @@ class Exchange:
 
         Without ``body``, the request's body is streamed.
         """
+        self.protocol.is_idle, self.protocol.awaits_head = False, True
+        if request.method == "HEAD":
+            self.protocol.force_close()  # Some servers send a body all the same.
         self.protocol.set_response_params(
             skip_payload=request.method == "HEAD",
             read_until_eof=True,
@@ -157,6 +192,8 @@ class Exchange:
                 RESET, f"invalid HTTP/1.1 in the answer: {cause}"
             ) from None
         except (aiohttp.ClientError, OSError):
+            if self._waits_for_caller and self._call.took_s >= STALLED_S:
+                raise body_timeout() from None
             raise ProxyError(RESET, "the connection broke before the answer") from None
         finally:
             self._timer.cancel()
@@ -170,6 +207,7 @@ class Exchange:
             self._is_sent = False
             self._loop.call_later(LINGER_S, transport.abort)
         if self._is_sent and self._call.status:
+            self.protocol.is_idle = True
             self._connection.release()
         else:
             self._connection.close()

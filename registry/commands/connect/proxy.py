@@ -137,6 +137,7 @@ def proxy(
     """
     # Imported here, as they bring aiohttp, which other commands do not need.
     from registry.client import AsyncRegistry
+    from registry.http.connections.aiohttp_private import check_aiohttp
     from registry.node.event_loop import new_event_loop
     from registry.proxy.server import ProxySettings
     from registry.telemetry import logs
@@ -145,6 +146,7 @@ def proxy(
     authorization_for(urls)
     named_authorities(urls)
     try:
+        check_aiohttp()
         registry = AsyncRegistry(urls, caller=caller)
         tls = None
         if instance_ca_file:

@@ -1,7 +1,7 @@
-"""The private names of other libraries that a replica uses.
+"""The private names of other libraries that a replica and the proxy use.
 
 Without aiohttp's, connections would not end in order, and a probe would read an answer
-of any length. So a replica refuses to start if one is missing.
+of any length. So both refuse to start if one is missing.
 """
 
 import asyncio
@@ -13,6 +13,7 @@ from typing import cast
 import aiohttp
 import uvloop
 from aiohttp import web
+from aiohttp.client_proto import ResponseHandler
 
 # The release in the lock file. The extra `server` allows only its minor release.
 TESTED_VERSION = "3.14.5"
@@ -33,10 +34,18 @@ OF_HANDLER = (
 )
 NEEDED: dict[type, tuple[str, ...]] = {
     web.RequestHandler: OF_HANDLER,
-    # The HTTP probe replaces it.
+    # The HTTP probe and the proxy replace it.
     aiohttp.TCPConnector: ("_factory",),
     # Large answers and streams use these.
     aiohttp.Payload: ("_size", "_value"),
+    # The proxy uses these.
+    web.BaseRequest: ("_message",),
+    ResponseHandler: (
+        "_parser",
+        "_pause_transport_reading",
+        "_payload",
+        "_reading_paused",
+    ),
 }
 
 

@@ -15,6 +15,7 @@ from registry.http.connections import aiohttp_private
 from registry.http.connections.aiohttp_private import NEEDED, TESTED_VERSION
 from registry.http.connections.connection import ApiProtocol
 from registry.node.node import RegistryNode
+from tests.support.command_line import run, unused_url
 
 
 def test_the_installed_aiohttp_has_all_names() -> None:
@@ -60,3 +61,18 @@ def test_the_list_has_every_name_in_use() -> None:
     own = set(ApiProtocol.__slots__)
 
     assert used & inherited - own == set(aiohttp_private.OF_HANDLER)
+
+
+def test_the_list_has_every_name_that_the_proxy_uses() -> None:
+    source = "".join(p.read_text() for p in (TOP / "registry/proxy").glob("*.py"))
+    used = set(re.findall(r"\.(_[a-z]\w*)", source))
+    foreign = {n for n in used for owner in NEEDED if aiohttp_private._has(owner, n)}
+    own = {"_timer"}
+
+    assert foreign - own <= {name for names in NEEDED.values() for name in names}
+
+
+def test_without_a_name_no_proxy_starts(monkeypatch) -> None:
+    monkeypatch.setitem(NEEDED, web.BaseRequest, ("_renamed",))
+    result = run(unused_url(), "proxy", "--listen", "0")
+    assert "lacks BaseRequest._renamed" in result.output

@@ -1,0 +1,200 @@
+"""Connections that end early or carry stray bytes, on the proxy's real event loop."""
+
+import asyncio
+import functools
+import socket
+import ssl
+import struct
+from contextlib import ExitStack
+from types import SimpleNamespace
+
+import pytest
+
+from bench.launchers.certificates import Authority
+from bench.launchers.ports import LOOPBACK
+from registry.http.connections.sockets import reset_at_close
+from registry.node.event_loop import new_event_loop
+from registry.proxy import connections, relay, upstream
+from tests.integration.registry.proxy.bed import (
+    END_OF_HEAD,
+    OK,
+    proxying,
+    raw_instance,
+    read_answer,
+    says,
+)
+from tests.support.services.calling import Service, reported
+
+pytestmark = pytest.mark.slow
+UNSIZED = b"HTTP/1.0 200 OK\r\n\r\n"
+CHUNKED = {"Transfer-Encoding": "chunked"}
+
+
+def on_uvloop(test):
+    @functools.wraps(test)
+    def run(**fixtures):
+        with asyncio.Runner(loop_factory=new_event_loop) as runner:
+            runner.run(asyncio.wait_for(test(**fixtures), 30))
+
+    return run
+
+
+@on_uvloop
+async def test_slow_caller_gets_the_end_of_an_https_answer(tmp_path):
+    authority = Authority(tmp_path)
+    issued = authority.issue("shop", dns=("localhost",))
+    own = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    own.load_cert_chain(issued.cert_file, issued.key_file)
+    tls = ssl.create_default_context(cafile=authority.ca_file)
+    pool, got = upstream.InstancePool(tls), asyncio.Queue()
+
+    async def talk(reader, writer):
+        await says(OK)(reader, writer)
+        await asyncio.sleep(0)
+        writer.transport.abort()
+        got.put_nowait(None)
+
+    async with raw_instance(talk, own) as shop:
+        at = SimpleNamespace(scheme="https", netloc=f"localhost:{shop.port}")
+        connection = await pool.connect(at, None)
+        protocol = connection.protocol
+        protocol.set_response_params()
+        protocol.pause_reading()
+        protocol.transport.write(END_OF_HEAD)
+        await got.get()
+        await asyncio.sleep(0.05)
+        protocol.resume_reading()
+        _, body = await protocol.read()
+        assert await body.read() == b"ok"
+        connection.close()
+        await pool.close()
+
+
+@on_uvloop
+async def test_refusal_arrives_although_the_upload_fails_first(monkeypatch):
+    def refuse_before_the_write(_):
+        with listener.accept()[0] as accepted:
+            accepted.sendall(OK.replace(b"200", b"413"))
+            accepted.setsockopt(
+                socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0)
+            )
+        monkeypatch.undo()
+
+    monkeypatch.setattr(upstream.Exchange, "_progressed", refuse_before_the_write)
+    with socket.create_server((LOOPBACK, 0)) as listener:
+        shop = Service(port=listener.getsockname()[1])
+        async with proxying(shop) as proxy:
+            answer = await proxy.ask("PUT /shop/", body=bytes(200_000))
+
+    assert (answer.status, answer.body) == (413, b"ok")
+    assert reported(proxy.registry, shop) == {"ok": 1}
+
+
+@pytest.mark.parametrize(
+    ("method", "first", "while_idle", "before_next"),
+    [
+        ("GET", OK + b"stray", b"", b""),
+        ("GET", OK, OK.replace(b"200", b"408"), b""),
+        ("HEAD", OK[:-2], b"", b"ok"),
+    ],
+)
+@on_uvloop
+async def test_stray_bytes_spoil_no_answer(method, first, while_idle, before_next):
+    writers = []
+
+    async def talk(reader, writer):
+        writers.append(writer)
+        await says(first if len(writers) == 1 else OK)(reader, writer)
+        await says(before_next + OK)(reader, writer)
+
+    async with raw_instance(talk) as shop, proxying(shop) as proxy:
+        async with proxy.connection(proxy.head(f"{method} /shop/")) as (reader, _):
+            await reader.readuntil(END_OF_HEAD)
+        if while_idle and not writers[0].is_closing():
+            writers[0].write(while_idle)
+        assert (await proxy.ask("POST /shop/")).status == 200
+    assert reported(proxy.registry, shop) == {"ok": 2}
+
+
+@pytest.mark.parametrize(("stalled_s", "outcome"), [(60, "error"), (0, "ok")])
+@on_uvloop
+async def test_reset_breaks_an_unsized_answer_and_counts_unless_the_caller_stalled(
+    monkeypatch, stalled_s, outcome
+):
+    monkeypatch.setattr(relay, "STALLED_S", stalled_s)
+    seen = asyncio.Event()
+
+    async def talk(reader, writer):
+        await says(UNSIZED + b"half")(reader, writer)
+        await seen.wait()
+        reset_at_close(writer.transport)
+
+    async with (
+        raw_instance(talk) as shop,
+        proxying(shop) as proxy,
+        proxy.connection(proxy.head("GET /shop/")) as (reader, _),
+    ):
+        await reader.readuntil(b"half\r\n")
+        seen.set()
+        assert await reader.read(1) == b""
+    assert reported(proxy.registry, shop) == {outcome: 1}
+
+
+@on_uvloop
+async def test_instance_may_close_a_stalled_upload(monkeypatch):
+    async with raw_instance(says(b"")) as shop, proxying(shop) as proxy:
+        for stalled_s, code in [(60, "reset"), (0, "body_timeout")]:
+            monkeypatch.setattr(upstream, "STALLED_S", stalled_s)
+            assert (await proxy.ask("PUT /shop/", CHUNKED)).error == code
+    assert reported(proxy.registry, shop) == {"error": 1}
+
+
+@on_uvloop
+async def test_invalid_chunk_of_a_caller_ends_the_call_at_once():
+    steps = asyncio.Queue()
+
+    async def talk(reader, _):
+        steps.put_nowait(await reader.readuntil(END_OF_HEAD))
+        steps.put_nowait(await reader.read())
+
+    async with (
+        raw_instance(talk) as shop,
+        proxying(shop) as proxy,
+        proxy.connection(proxy.head("PUT /shop/", CHUNKED)) as (reader, writer),
+    ):
+        await steps.get()
+        writer.write(b"not a chunk\r\n")
+        assert (await read_answer(reader)).error == "bad_request"
+        assert await steps.get() == b""
+    assert reported(proxy.registry, shop) == {}
+
+
+def queued(proxy, sockets):
+    """Send 30 requests without letting the loop run."""
+    callers = [socket.create_connection((LOOPBACK, proxy.port)) for _ in range(30)]
+    for caller in callers:
+        sockets.enter_context(caller).sendall(proxy.head("GET /shop/"))
+    return callers
+
+
+@on_uvloop
+async def test_stop_serves_the_connections_that_are_not_accepted_yet():
+    talk = says(UNSIZED)
+    async with raw_instance(talk) as shop, proxying(shop, grace_s=60) as proxy:
+        await proxy.ask("GET /shop/")
+        with ExitStack() as sockets:
+            callers = queued(proxy, sockets)
+            proxy.stop.set()
+            await proxy.task
+            assert {caller.recv(12) for caller in callers} == {b"HTTP/1.1 200"}
+
+
+@on_uvloop
+async def test_only_few_refused_connections_stay_open(monkeypatch):
+    lingering = []
+    monkeypatch.setattr(connections, "hang_up", lambda own, _: lingering.append(own))
+    async with proxying(max_connections=2) as proxy:
+        with ExitStack() as sockets:
+            last = queued(proxy, sockets)[-1]
+            assert await asyncio.to_thread(last.recv, 12) == b"HTTP/1.1 503"
+            assert len(lingering) == 2
