@@ -77,7 +77,9 @@ async def test_each_kind_of_call(
     monkeypatch.setattr(access_logs, "MAX_AGE_S", float("inf"))  # Our clock is a fake.
     monkeypatch.setattr("registry.protocols.xds.grpc.log_entries.PROMPT_MS", 60_000)
     monkeypatch.setattr(
-        access_logs, "call_in", lambda e: logged[e.request.path].append(call_in(e))
+        access_logs,
+        "call_in",
+        lambda e, now_s: logged[e.request.path].append(call_in(e, now_s)),
     )
 
     async def answer(

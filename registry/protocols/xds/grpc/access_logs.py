@@ -16,7 +16,12 @@ from registry.errors import BadRequest, BodyTimeout
 from registry.fields import ANY_NAME
 from registry.http.access.grants import Right
 from registry.names.addresses import NO_INSTANCE
-from registry.protocols.xds.grpc.log_entries import LoggedCall, call_in, ended_s
+from registry.protocols.xds.grpc.log_entries import (
+    LoggedCall,
+    call_in,
+    ended_s,
+    is_in_flight,
+)
 from registry.protocols.xds.grpc.log_sums import LogSums
 from registry.protocols.xds.grpc.stream import Access, Call, Shared, Wire
 from registry.protocols.xds.grpc.streams import OpenStreams
@@ -114,15 +119,17 @@ class LogStream:
             logs.pending_bytes -= size
 
     def _by_service(self, entries: list[Any]) -> dict[str, list[LoggedCall]]:
+        now_s = self._shared.context.clock.wall_ms() / 1_000
+        since_s = now_s - MAX_AGE_S
         # Entries are in the order of their ends, so the first one is the oldest.
-        since_s = self._shared.context.clock.wall_ms() / 1_000 - MAX_AGE_S
         if ended_s(entries[0]) < since_s:
-            fresh = [each for each in entries if ended_s(each) >= since_s]
-            self._drop(len(entries) - len(fresh), "old")
+            fresh = [e for e in entries if ended_s(e) >= since_s or is_in_flight(e)]
+            if old := len(entries) - len(fresh):
+                self._drop(old, "old")
             entries = fresh
         found = defaultdict(list)
-        for call in map(call_in, entries):
-            if call is None:
+        for entry in entries:
+            if (call := call_in(entry, now_s)) is None:
                 self._logs.entries["ignored"] += 1
             else:
                 found[call.service].append(call)

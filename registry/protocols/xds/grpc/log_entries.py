@@ -30,9 +30,8 @@ from registry.selection.results import FIRST_ERROR_STATUS, key_hash_of
 # The outcome of a call that still waits for its answer.
 HANGING = "hanging"
 PROMPT_MS = 1_000.0
-_IN_FLIGHT_MS = IN_FLIGHT_S * 1_000.0
 # By then, Envoy has surely logged a call as in flight.
-_COMPARED_MS = _IN_FLIGHT_MS + 1_000
+_COMPARED_MS = (IN_FLIGHT_S + 1) * 1_000.0
 _MAX_INSTANCE_CHARS = 1_024
 # All other flags are the trouble of Envoy or of its caller.
 _FAILURES = {
@@ -68,8 +67,16 @@ def ended_s(entry: Any) -> int:
     return int(common.start_time.seconds + common.duration.seconds + 2)
 
 
-def call_in(entry: Any) -> LoggedCall | None:
-    """Return the call in an ``HTTPAccessLogEntry``; None if it says nothing."""
+def is_in_flight(entry: Any) -> bool:
+    """Return whether the attempt has not ended, so that ``ended_s`` is its start."""
+    return bool(entry.common_properties.access_log_type == UpstreamPeriodic)
+
+
+def call_in(entry: Any, now_s: float) -> LoggedCall | None:
+    """Return the call in an ``HTTPAccessLogEntry``; None if it says nothing.
+
+    ``now_s`` is the Unix time.
+    """
     common = entry.common_properties
     kind = common.access_log_type
     if kind not in (UpstreamEnd, UpstreamPeriodic):
@@ -77,6 +84,11 @@ def call_in(entry: Any) -> LoggedCall | None:
     service, _, instance = common.custom_tags[LABEL].partition(" ")
     if not 0 < len(instance) <= _MAX_INSTANCE_CHARS:
         return None
+    if kind == UpstreamPeriodic:  # Envoy sends no duration of an attempt in flight.
+        age_s = now_s - common.start_time.seconds
+        if not 0.5 * IN_FLIGHT_S <= age_s < 1.5 * IN_FLIGHT_S:  # Only its first entry.
+            return None
+        common.duration.seconds = IN_FLIGHT_S
     status = _status(entry.response)
     outcome, waited_ms = _result(common, status)
     if not outcome:
@@ -85,8 +97,7 @@ def call_in(entry: Any) -> LoggedCall | None:
     is_retry = headers[ATTEMPT_HEADER] not in ("", "1")
     key_hash = key_hash_of(headers[KEY_HEADER]) if KEY_HEADER in headers else 0
     if kind == UpstreamPeriodic:
-        is_first_entry = _ms(common.duration) < 1.5 * _IN_FLIGHT_MS
-        if status or is_retry or not is_first_entry:
+        if status or is_retry:
             return None
         outcome = HANGING
     # As in the library, a call that has hung is compared again only if it fails.

@@ -38,6 +38,11 @@ def _entry(xds: Served, label: str, age_s: int = 0) -> Any:
     return entry(label, 500, start_time={"seconds": began_s})
 
 
+def _in_flight(status: int, began_s: int = 0) -> Any:
+    times = {"start_time": {"seconds": began_s}, "duration": None}
+    return entry(SHOP, status, access_log_type="UpstreamPeriodic", **times)
+
+
 async def _counted(xds: Served, **counts: int) -> None:
     name = "registry_xds_log_entries_total"
     lines = [f'{name}{{result="{result}"}} {n}.0' for result, n in counts.items()]
@@ -105,9 +110,11 @@ async def test_broken_or_huge_message_ends_its_stream() -> None:
 async def test_good_calls_are_summed_and_count_before_a_later_failure() -> None:
     context = Mock(**{"catalog.policies.in_force.return_value": Policy()})
     entries = [entry(SHOP, status, "ann") for status in (200, 404, 500)]
-    entries.append(entry(SHOP, 0, access_log_type="UpstreamPeriodic"))
+    entries.append(_in_flight(0))
     sums = LogSums(context, Pacer().lane("test"))
-    await sums.add(("gateway", "", "10.0.0.9"), "shop", list(map(call_in, entries)))
+    await sums.add(
+        ("gateway", "", "10.0.0.9"), "shop", [call_in(each, 30) for each in entries]
+    )
 
     good, bad, hanging = (each.args[0][0] for each in context.reports.report.mock_calls)
     key_hash = key_hash_of("ann")
@@ -116,15 +123,21 @@ async def test_good_calls_are_summed_and_count_before_a_later_failure() -> None:
     assert hanging.first_tries == [Tries(1, given_up=1)]
 
 
-def test_hanging_call_is_compared_once() -> None:
-    def in_flight(status: int, seconds: int) -> Any:
-        kind, took = "UpstreamPeriodic", {"seconds": seconds}
-        return call_in(entry(SHOP, status, access_log_type=kind, duration=took))
+async def test_calls_in_flight_are_not_too_old() -> None:
+    async with serving() as xds:
+        now_s = xds.cases.clock.wall_ms() // 1_000
+        sent = message([_in_flight(101, now_s - 600), _in_flight(0, now_s - 30)])
+        with capture_logs() as lines:
+            await xds.channel.stream_unary(METHOD)(iter([sent]))
+            await _counted(xds, taken=1, ignored=1, old=0)
+    assert lines == []
 
-    assert in_flight(0, 30).outcome == HANGING
-    assert in_flight(0, 60) is None
-    assert in_flight(200, 30) is None
-    assert call_in(entry(SHOP, 0, duration={"seconds": 300})).retry
+
+def test_hanging_call_is_compared_once() -> None:
+    assert call_in(_in_flight(0), 30).outcome == HANGING
+    assert call_in(_in_flight(0), 60) is None
+    assert call_in(_in_flight(200), 30) is None
+    assert call_in(entry(SHOP, 0, duration={"seconds": 300}), 0).retry
 
 
 @pytest.mark.parametrize(
@@ -150,5 +163,5 @@ def test_long_calls(
         time_to_first_upstream_rx_byte=answered,
         duration=ended,
     )
-    report = call_in(logged)
+    report = call_in(logged, 0)
     assert (report and (report.outcome, report.latency_ms)) == expected
