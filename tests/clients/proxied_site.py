@@ -86,10 +86,10 @@ class ProxiedSite:
         assert reply.status == 200, reply.body
         return reply.json
 
-    def add(self, name, *instances, host=LOOPBACK):
+    def add(self, name, *instances, host=LOOPBACK, **fields):
         """They have no check and no lease, so only calls can show their faults."""
         for one in instances:
-            body = registration(name, host, one.port, ttl_seconds=0)
+            body = registration(name, host, one.port, ttl_seconds=0, **fields)
             self.ask("/register", "POST", body | {"service_id": f"{name}-{one.port}"})
 
     def listed_ports(self, name):
@@ -100,7 +100,7 @@ class ProxiedSite:
         return {one["name"] for one in callers if one["traffic"]}
 
     @contextmanager
-    def proxy(self, way, *names, host=LOOPBACK):
+    def proxy(self, way, *names, host=LOOPBACK, workers=2):
         """Run a way's program. Yield a route for each name, once all of them work."""
         address = f"{host}:{reserved_port()}"
         settings = environment(
@@ -110,14 +110,14 @@ class ProxiedSite:
                 "SERVICE_REGISTRY_CA_FILE": os.environ["SSL_CERT_FILE"],
             }
         )
-        options = ["--listen", address, "--caller", way]
+        options = ["--listen", address, "--caller", way, "--zone", "near"]
         if way == "proxy":
             options += [f"--service={name}" for name in names if host != LOOPBACK]
             command = [sys.executable, "-m", "registry", "proxy", *options]
         else:
             if way == "gateway":
                 options += [f"--route={host}/{name}={name}/" for name in names]
-            command = self._envoy_command(options, settings)
+            command = self._envoy_command(options, settings, workers)
         origin = f"http://{address}"
         routes = [
             Route(origin, "/", {"Host": name})
@@ -136,14 +136,14 @@ class ProxiedSite:
             program.kill()
             sys.stderr.write(program.output)
 
-    def _envoy_command(self, options, settings):
+    def _envoy_command(self, options, settings, workers):
         command = (sys.executable, "-m", "registry", "envoy-config", *options)
         file = self._folder / "envoy.json"
         file.write_bytes(subprocess.check_output(command, env=settings, timeout=END_S))
         program = installed("envoy") / "envoy" / "_bin" / "envoy"
-        # Each worker balances and reports by itself, so one would be too easy.
-        workers = ("--concurrency", "2", "--disable-hot-restart")
-        return program, "-c", file, *workers, "--log-level", "warn"
+        # Each worker balances and reports by itself.
+        running = ("--concurrency", str(workers), "--disable-hot-restart")
+        return program, "-c", file, *running, "--log-level", "warn"
 
 
 def _wait_for_answer(program, route):

@@ -53,6 +53,12 @@ _ANOTHER_INSTANCE = extension(
     "envoy.retry_host_predicates.previous_hosts",
     "retry.host.previous_hosts.v3.PreviousHostsPredicate",
 )
+# Otherwise a retry stays in the caller's zone, even if its only instance is dead.
+_ANOTHER_ZONE = extension(
+    "envoy.retry_priorities.previous_priorities",
+    "retry.priority.previous_priorities.v3.PreviousPrioritiesConfig",
+    update_frequency=1,
+)
 
 
 def listener(name: str, service: str) -> Document:
@@ -104,7 +110,7 @@ def virtual_host(
     if client is Client.GRPC:
         retries = [([], _grpc_retries(policy.retry))]
     else:
-        retries = _envoy_retries(policy.retry)
+        retries = _envoy_retries(policy)
         # A policy has no time limit, and Envoy's 15 s would end streams.
         common["timeout"] = "0s"
     routes = [
@@ -180,27 +186,32 @@ def _grpc_retries(retry: Retry) -> Document:
     return {"retry_policy": {"retry_on": "unavailable", "num_retries": retries}}
 
 
-def _envoy_retries(retry: Retry) -> list[tuple[list[Document], Document]]:
+def _envoy_retries(policy: Policy) -> list[tuple[list[Document], Document]]:
     """Return pairs of conditions on a request and its retries; the first fit counts."""
-    full = _envoy_retry(retry.attempts, retry.on)
-    safe = _envoy_retry(retry.attempts, tuple(e for e in retry.on if e in _NOT_BEGUN))
+    retry = policy.retry
+    full = _envoy_retry(policy, retry.on)
+    safe = _envoy_retry(policy, tuple(e for e in retry.on if e in _NOT_BEGUN))
     if not retry.idempotent_only or full == safe:
         return [([], full)]
     return [([_IS_IDEMPOTENT], full), ([], safe)]
 
 
-def _envoy_retry(attempts: int, errors: tuple[str, ...]) -> Document:
+def _envoy_retry(policy: Policy, errors: tuple[str, ...]) -> Document:
+    attempts = policy.retry.attempts
     conditions = [_CONDITIONS[error] for error in errors if error in _CONDITIONS]
     statuses = [int(error) for error in errors if error.isdigit()]
     if statuses:
         conditions.append("retriable-status-codes")
     if attempts == 1 or not conditions:
         return {}
-    policy = {
+    retry = {
         "retry_on": ",".join(conditions),
         "num_retries": attempts - 1,
         "retriable_status_codes": statuses,
         "retry_host_predicate": [_ANOTHER_INSTANCE],
         "host_selection_retry_max_attempts": _MAX_DRAWS,
     }
-    return {"retry_policy": policy}
+    # A failover service is a priority, too, but gets no call while ours has instances.
+    if not policy.failover:
+        retry["retry_priority"] = _ANOTHER_ZONE
+    return {"retry_policy": retry}

@@ -129,6 +129,13 @@ async def test_routes_match_by_headers_and_splits_have_no_empty_share() -> None:
         assert (rest["match"]["headers"], rest["route"]) == ([], {"cluster": "shop"})
 
 
+async def test_envoy_retries_in_another_zone_but_not_at_a_failover_service() -> None:
+    async with running_bed() as bed:
+        assert "previous_priorities" in str(await routes(bed, Client.ENVOY))
+        bed.set_policy("shop", failover=["spare"])
+        assert "previous_priorities" not in str(await routes(bed, Client.ENVOY))
+
+
 async def test_a_request_that_may_have_had_an_effect_is_not_retried() -> None:
     async with running_bed() as bed:
         idempotent, other = await routes(bed, Client.ENVOY)
