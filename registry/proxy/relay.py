@@ -30,6 +30,8 @@ from registry.proxy.websockets import relay_websocket
 MAX_KEPT_BYTES = 64 * 1024
 # The time for all connections of one call.
 CONNECT_S = 10.0
+# A trial call passes if its body lasts so long: the next trial call waits for it.
+TRIAL_BODY_S = 0.5
 _WITHOUT_BODY = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
 
 
@@ -142,9 +144,13 @@ class HttpRelay:
         self.counters.answers[answer.code // 100] += 1
         head = answer_head(answer, request, target, call.instance)
         kind = answer.headers.get("Content-Type", "")
+        timer = None
         if is_upgraded or kind.startswith("text/event-stream"):
             # It may last for days, and its end at a deployment is no failure.
             attempts.report_now()
+        elif call.is_trial:
+            loop = asyncio.get_running_loop()
+            timer = loop.call_later(TRIAL_BODY_S, attempts.report_now)
         try:
             if not is_upgraded:
                 return await self._pass_body(request, exchange, head)
@@ -157,6 +163,9 @@ class HttpRelay:
             _reset(request)
         except ConnectionError:  # The caller has hung up.
             pass
+        finally:
+            if timer is not None:
+                timer.cancel()
         return _CLOSE
 
     async def _pass_body(

@@ -14,6 +14,8 @@ from registry.proxy.errors import ProxyError
 # How long the first call to a service waits for the registry.
 LOOK_UP_S = 2.5
 LOAD_AGAIN_S = 1.0
+# A proxy gets arbitrary names, and each new view restarts the stream of changes.
+MAX_EMPTY_VIEWS = 20
 
 log = structlog.get_logger()
 
@@ -23,6 +25,7 @@ class Services:
 
     def __init__(self, calls: Calls, offered: Sequence[str] = ()) -> None:
         self.calls = calls
+        calls.max_empty_views = MAX_EMPTY_VIEWS
         exact = {name: UrlName(name, is_exact=True) for name in offered}
         self._offered = {name.lower(): one for name, one in exact.items()} | exact
         # The offered services whose lists have not arrived yet, each with the reason.

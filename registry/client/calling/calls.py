@@ -50,9 +50,6 @@ SLOW_S = 2.0
 HANGS_S = 30.0
 # Each called service is watched. Beyond this number, the longest unused view is closed.
 MAX_VIEWS = 1_000
-# With so many empty views, an unknown name in a URL gets none. Each new view restarts
-# the stream of changes, and a proxy gets arbitrary names.
-MAX_EMPTY_VIEWS = 20
 # The names that are looked up at once. The retry budget lets so many change replicas.
 MAX_LOOKUPS = 12
 # How long a name without an instance is not looked up again: with a view, and without.
@@ -132,6 +129,8 @@ class Calls:
         self._beginning: dict[object, asyncio.Task[View]] = {}
         self._lookups = asyncio.Semaphore(MAX_LOOKUPS)
         self._kept: set[str] = set()
+        # With so many empty views, an unknown name in a URL gets none.
+        self.max_empty_views = MAX_VIEWS
         self._retries = ExpectedRetries()
         # The first tries in progress at services with several versions, each with its
         # key's hash, and when to look for hanging ones.
@@ -293,7 +292,7 @@ class Calls:
         if name in self._views or name.lower() in self._kept:
             return True
         empty = sum(not view.instances for view in self._views.values())
-        return empty < MAX_EMPTY_VIEWS and len(self._views) < MAX_VIEWS
+        return empty < self.max_empty_views and len(self._views) < MAX_VIEWS
 
     async def _has_instances(self, name: str) -> bool:
         """Look up the name without being recorded as its caller: it may be a typo."""

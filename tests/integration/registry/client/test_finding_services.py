@@ -91,12 +91,12 @@ async def test_followed_service_needs_no_registry_in_another_spelling(listed):
 
 @pytest.mark.slow
 async def test_unknown_names_get_few_views_and_are_noted_if_repeated(monkeypatch):
-    monkeypatch.setattr(calls, "MAX_EMPTY_VIEWS", 1)
     monkeypatch.setattr(calls, "UNKNOWN_AGAIN_S", 0.0)
     async with (
         scripted_registry() as replica,
         AsyncRegistry(replica.url, caller="web") as client,
     ):
+        client.calls.max_empty_views = 1
         client.calls.keep("offered")
         names = ["typo", "id1", "stopped", "id2", "stopped", "offered"]
         lists(replica, {})
@@ -112,9 +112,17 @@ async def test_unknown_names_get_few_views_and_are_noted_if_repeated(monkeypatch
         assert (await client.calls.find(UrlName("stopped", is_exact=False))).instances
 
 
-async def test_empty_service_with_a_failover_always_gets_a_view(monkeypatch):
-    monkeypatch.setattr(calls, "MAX_EMPTY_VIEWS", 0)
+@pytest.mark.slow
+async def test_program_follows_many_services_that_are_not_started_yet():
+    async with scripted_registry() as replica, AsyncRegistry(replica.url) as client:
+        lists(replica, {})
+        for number in range(25):
+            assert not (await find(client, f"shop{number}")).instances
+
+
+async def test_empty_service_with_a_failover_always_gets_a_view():
     async with bed() as at:
+        at.client.calls.max_empty_views = 0
         await at.start(1, "spare")
         await at.put(failover=["spare"])
 

@@ -1,10 +1,12 @@
 """Picks, retries, reports, refusals and the end of a proxy."""
 
 import asyncio
+from unittest.mock import Mock
 
 import pytest
 from aiohttp import web
 
+from registry.client.calling.trials import Permit
 from tests.integration.registry.proxy.bed import (
     END_OF_HEAD,
     OK,
@@ -15,6 +17,7 @@ from tests.integration.registry.proxy.bed import (
     says,
 )
 from tests.support.services.calling import publish, reported, service
+from tests.support.until import until
 
 pytestmark = pytest.mark.slow
 ANY_METHOD = {"retry": {"idempotent_only": False}}
@@ -184,3 +187,27 @@ async def test_stop_waits_for_an_upload_but_not_for_an_idle_connection():
 
     assert (answer.body, answer.headers[b"connection"]) == (b"ok", b"close")
     assert reported(proxy.registry, shop) == {"ok": 1}
+
+
+async def test_trial_call_is_reported_before_its_long_body_ends(monkeypatch):
+    async def talk(reader, writer):
+        await says(OK[:-1])(reader, writer)
+        await reader.read()
+
+    async with raw_instance(talk) as shop, proxying(shop) as proxy:
+        view, ended = await proxy.client.calls.view("shop"), Mock()
+        view.half_open = view.instances
+        permit = Permit(view.instances[0], "", "", 0, 0)
+        monkeypatch.setattr(proxy.client.calls._trials, "take", lambda *_: permit)
+        monkeypatch.setattr(proxy.client.calls._trials, "ended", ended)
+        async with proxy.connection(proxy.head("GET /shop/")):
+            await until(lambda: ended.called)
+    assert [call.args[2] for call in ended.mock_calls] == ["success"]
+
+
+async def test_only_few_unknown_names_are_followed():
+    async with proxying() as proxy:
+        del proxy.registry.headers["X-Registry-Policy"]
+        for number in range(22):
+            assert (await proxy.ask(f"GET /typo{number}/")).error == "no_instance"
+        assert len(proxy.client.calls.views) == 20
