@@ -31,6 +31,7 @@ def run(stage: Stage) -> Outcome:
     xds = {node_id: f"{LOOPBACK}:{reserved_port()}" for node_id in "abc"}
     shares: dict[str, list[float]] = {"without keys": [], "with keys": []}
     count = round(stage.size.seconds * MESSAGES_PER_S)
+    sent = {side: _messages(count, has_keys=side == "with keys") for side in shares}
     with (
         process_cluster(
             stage.folder, settings=lambda one: {"SERVICE_REGISTRY_XDS_BIND": xds[one]}
@@ -44,7 +45,7 @@ def run(stage: Stage) -> Outcome:
             assert ask(url, "/register", method="POST", body=body).status < 300
         for side, found in [*shares.items()] * stage.size.turns:
             taken, before_s = metric(url, TAKEN), cpu_s(pids)
-            channel.stream_unary(METHOD)(_messages(count, has_keys=side == "with keys"))
+            channel.stream_unary(METHOD)(_paced(sent[side]))
             used_s, calls = cpu_s(pids) - before_s, metric(url, TAKEN) - taken
             found.append(100 * used_s * CALLS_PER_S / calls)
             stage.tell(f"{side}: {found[-1]:.1f} % of a core")
@@ -55,16 +56,25 @@ def run(stage: Stage) -> Outcome:
     return Outcome(scenario=NAME, workload=WORKLOAD, samples=(), figures=figures)
 
 
-def _messages(count: int, *, has_keys: bool) -> Iterator[bytes]:
-    draw = random.Random(1)
-    for _ in range(count):
-        due_s = time.monotonic() + 1 / MESSAGES_PER_S
-        yield message(
+def _messages(count: int, *, has_keys: bool) -> list[bytes]:
+    """They are built before the turn, so they need a time that does not grow old."""
+    draw, later = random.Random(1), {"seconds": int(time.time()) + 600}
+    return [
+        message(
             entry(
                 f"shop {host(draw.randrange(INSTANCES))}:80",
                 draw.choice(STATUSES),
                 f"user-{draw.random()}" if has_keys else "",
+                start_time=later,
             )
             for _ in range(CALLS_PER_S // MESSAGES_PER_S)
         )
-        time.sleep(max(0, due_s - time.monotonic()))
+        for _ in range(count)
+    ]
+
+
+def _paced(messages: list[bytes]) -> Iterator[bytes]:
+    began_s = time.monotonic()
+    for number, sent in enumerate(messages, 1):
+        yield sent
+        time.sleep(max(0, began_s + number / MESSAGES_PER_S - time.monotonic()))

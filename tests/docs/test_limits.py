@@ -112,8 +112,8 @@ from registry.protocols.xds import (
     rest_requests,
     subsets,
 )
+from registry.protocols.xds.grpc import access_logs, stream
 from registry.protocols.xds.grpc import server as grpc_server
-from registry.protocols.xds.grpc import stream
 from registry.replication import write_queue
 from registry.routing.outcomes import attribution, pending
 from registry.routing.picks import leases
@@ -342,6 +342,10 @@ BOUNDS = {
     "former policies of a service": f"{former_policies.MAX_RECENT}",
     "gRPC connections": f"up to {open_files.MAX_FOR_XDS:,}",
     "gRPC streams": f"{STREAMS.streams:,}",
+    "streams of reports": "half the gRPC connections",
+    "message of reports": _size(access_logs.MAX_MESSAGE_BYTES),
+    "reports in progress": _size(STREAMS.log_bytes),
+    "age of a report": f"about {access_logs.MAX_AGE_S} s",
     "names of one type": f"{STREAMS.names:,}",
     "resources that all": f"{STREAMS.names_in_all:,}",
     "request in a stream": _size(grpc_server.MAX_REQUEST_BYTES),
