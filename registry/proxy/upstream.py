@@ -9,8 +9,9 @@ import errno
 import os
 import ssl
 import time
+from collections.abc import Iterator
 from contextlib import suppress
-from functools import lru_cache, partial
+from functools import lru_cache
 from http import HTTPStatus
 from typing import Any, cast
 
@@ -25,6 +26,7 @@ from registry.client.calling.calls import Call
 from registry.client.calling.outcomes import NOT_CONNECTED, RESET
 from registry.client.instance import Instance
 from registry.client.integrations.target import TIMEOUT
+from registry.http.connections.aiohttp_private import tls_protocol
 from registry.http.connections.sockets import LINGER_S, detect_dead_peers
 from registry.outbound import client_tls
 from registry.proxy.errors import ProxyError
@@ -75,10 +77,8 @@ class InstanceProtocol(ResponseHandler):
 
     def connection_lost(self, exc: BaseException | None) -> None:
         if exc is not None and self._plain_socket is not None:
-            # An instance that refuses an upload closes, so a write may fail first.
-            with suppress(OSError):
-                while rest := os.read(self._plain_socket.fileno(), BUFFER_BYTES):
-                    self.data_received(rest)
+            for rest in _unread(self._plain_socket):
+                self.data_received(rest)
         if exc is not None and not isinstance(exc, BrokenPipeError):
             self._parser = None  # It would take a reset for the end of an unsized body.
         body = self._payload
@@ -88,19 +88,68 @@ class InstanceProtocol(ResponseHandler):
             body.set_exception(aiohttp.ClientPayloadError())
 
 
+def _unread(own: Any) -> Iterator[bytes]:
+    """An instance that refuses an upload closes, so a write may fail before we read."""
+    with suppress(OSError):
+        while rest := os.read(own.fileno(), BUFFER_BYTES):
+            yield rest
+
+
+@lru_cache
+def _reading_to_the_end(loops_tls: Any) -> Any:
+    """Return a class for TLS that also decrypts what ``_unread`` finds."""
+
+    class Tls(loops_tls):  # type: ignore[misc]
+        def connection_made(self, transport: asyncio.BaseTransport) -> None:
+            self._socket = transport.get_extra_info("socket")
+            super().connection_made(transport)
+
+        def connection_lost(self, exc: BaseException | None) -> None:
+            for rest in _unread(self._socket) if exc else ():
+                self.get_buffer(len(rest))[: len(rest)] = rest
+                self.buffer_updated(len(rest))
+            super().connection_lost(exc)
+
+    return Tls
+
+
+class _Connector(aiohttp.TCPConnector):
+    async def _wrap_create_connection(self, *_: Any, **options: Any) -> Any:
+        loop, connect = asyncio.get_running_loop(), super()._wrap_create_connection
+        protocol = InstanceProtocol(loop)
+        context, name = options.pop("ssl"), options.pop("server_hostname")
+        if context is None:
+            return await connect(lambda: protocol, **options)
+        # As `start_tls` does it. A cancelled `connect` would not tell the protocol.
+        plain = (await connect(asyncio.Protocol, **options))[0]
+        handshake = loop.create_future()
+        try:
+            if plain.is_closing():
+                raise ConnectionResetError
+            tls_class = _reading_to_the_end(tls_protocol(loop))
+            tls = tls_class(loop, protocol, context, handshake, server_hostname=name)
+            plain.pause_reading()
+            plain.set_protocol(tls)
+            plain.resume_reading()
+            tls.connection_made(plain)
+            await handshake
+        except BaseException:
+            plain.abort()
+            raise
+        return protocol.transport, protocol
+
+
 class InstancePool:
     """Opens connections, and keeps idle ones. ``tls`` None: trust the system."""
 
     def __init__(self, tls: ssl.SSLContext | None) -> None:
         self._loop = asyncio.get_running_loop()
-        self._connector = aiohttp.TCPConnector(
+        self._connector = _Connector(
             limit=0,
             keepalive_timeout=IDLE_S,
             resolver=aiohttp.ThreadedResolver(),
             ssl=tls or client_tls.system_https(),
         )
-        protocol: type[ResponseHandler] = InstanceProtocol
-        self._connector._factory = partial(protocol, self._loop)
         self._key_of = lru_cache(_MAX_CACHED)(self._new_key)
 
     async def connect(self, instance: Instance, limit_s: float | None) -> Connection:
@@ -126,7 +175,8 @@ def connect_error(cause: BaseException) -> ProxyError:
     """Return the error for a connection to an instance that could not be made."""
     if getattr(cause, "errno", None) in (errno.EMFILE, errno.ENFILE):
         return ProxyError("too_many_connections", "the proxy has too many open files")
-    detail = f"no connection: {str(cause) or 'timed out'}"
+    unnamed = "closed at once" if isinstance(cause, ConnectionError) else "timed out"
+    detail = f"no connection: {str(cause) or unnamed}"
     if isinstance(cause, ssl.SSLCertVerificationError):
         detail += "; see --instance-ca-file"
     return ProxyError(NOT_CONNECTED, detail)

@@ -34,8 +34,8 @@ OF_HANDLER = (
 )
 NEEDED: dict[type, tuple[str, ...]] = {
     web.RequestHandler: OF_HANDLER,
-    # The HTTP probe and the proxy replace it.
-    aiohttp.TCPConnector: ("_factory",),
+    # The HTTP probe and the proxy replace these.
+    aiohttp.TCPConnector: ("_factory", "_wrap_create_connection"),
     # Large answers and streams use these.
     aiohttp.Payload: ("_size", "_value"),
     # The proxy uses these.

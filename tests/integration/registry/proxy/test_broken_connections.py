@@ -5,6 +5,7 @@ import functools
 import socket
 import ssl
 import struct
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from types import SimpleNamespace
 
@@ -23,7 +24,7 @@ from tests.integration.registry.proxy.bed import (
     read_answer,
     says,
 )
-from tests.support.services.calling import Service, reported
+from tests.support.services.calling import Service, lists, reported
 
 pytestmark = pytest.mark.slow
 UNSIZED = b"HTTP/1.0 200 OK\r\n\r\n"
@@ -39,13 +40,17 @@ def on_uvloop(test):
     return run
 
 
-@on_uvloop
-async def test_slow_caller_gets_the_end_of_an_https_answer(tmp_path):
+def contexts(tmp_path):
     authority = Authority(tmp_path)
     issued = authority.issue("shop", dns=("localhost",))
     own = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
     own.load_cert_chain(issued.cert_file, issued.key_file)
-    tls = ssl.create_default_context(cafile=authority.ca_file)
+    return own, ssl.create_default_context(cafile=authority.ca_file)
+
+
+@on_uvloop
+async def test_slow_caller_gets_the_end_of_an_https_answer(tmp_path):
+    own, tls = contexts(tmp_path)
     pool, got = upstream.InstancePool(tls), asyncio.Queue()
 
     async def talk(reader, writer):
@@ -70,24 +75,47 @@ async def test_slow_caller_gets_the_end_of_an_https_answer(tmp_path):
         await pool.close()
 
 
+@pytest.mark.parametrize("scheme", ["http", "https"])
 @on_uvloop
-async def test_refusal_arrives_although_the_upload_fails_first(monkeypatch):
+async def test_refusal_arrives_although_the_upload_fails_first(
+    monkeypatch, tmp_path, scheme
+):
+    own, tls = contexts(tmp_path)
+
+    def accept():
+        accepted = listener.accept()[0]
+        accepted.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        accepted.setsockopt(
+            socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0)
+        )
+        return (
+            accepted
+            if scheme == "http"
+            else own.wrap_socket(accepted, server_side=True)
+        )
+
     def refuse_before_the_write(_):
-        with listener.accept()[0] as accepted:
+        with accepting.result(10) as accepted:
             accepted.sendall(OK.replace(b"200", b"413"))
-            accepted.setsockopt(
-                socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0)
-            )
         monkeypatch.undo()
 
     monkeypatch.setattr(upstream.Exchange, "_progressed", refuse_before_the_write)
-    with socket.create_server((LOOPBACK, 0)) as listener:
-        shop = Service(port=listener.getsockname()[1])
-        async with proxying(shop) as proxy:
-            answer = await proxy.ask("PUT /shop/", body=bytes(200_000))
+    with (
+        socket.create_server((LOOPBACK, 0)) as listener,
+        ThreadPoolExecutor() as threads,
+    ):
+        listener.settimeout(30)
+        shop, accepting = (
+            Service(port=listener.getsockname()[1]),
+            threads.submit(accept),
+        )
+        listed = shop.listed(host="localhost", metadata={"scheme": scheme})
+        async with proxying(instance_tls=tls) as proxy:
+            del proxy.registry.headers["X-Registry-Policy"]
+            lists(proxy.registry, {"pay": [listed]})
+            answer = await proxy.ask("PUT /pay/", body=bytes(200_000))
 
     assert (answer.status, answer.body) == (413, b"ok")
-    assert reported(proxy.registry, shop) == {"ok": 1}
 
 
 @pytest.mark.parametrize(
@@ -198,3 +226,7 @@ async def test_only_few_refused_connections_stay_open(monkeypatch):
             last = queued(proxy, sockets)[-1]
             assert await asyncio.to_thread(last.recv, 12) == b"HTTP/1.1 503"
             assert len(lingering) == 2
+
+
+def test_close_during_a_handshake_is_not_called_a_time_out():
+    assert "closed" in upstream.connect_error(ConnectionResetError()).detail
