@@ -5,17 +5,15 @@ from urllib.parse import quote
 
 import msgspec
 
-from registry.names.addresses import canonical_host, host_port
+from registry.names.addresses import canonical_host, host_port, scheme_at
 
 MetadataValue = str | int | float | bool
 
-HTTPS_PORT = 443
 # What may stand in a URL as it is, as the % of a character that is quoted already.
 _URL_SIGNS = "/?#%:@!$&'()*+,;=[]~"
 _BARE_PERCENT = re.compile("%(?![0-9A-Fa-f]{2})")
 # What a caller fills in later, by ``format`` or ``%``.
 _PLACEHOLDER = re.compile(r"(\{\w*\}|(?<![^/=])%(?:\(\w+\))?[sd](?![^/?&]))")
-_TRUE, _FALSE = ("true", "yes", "1"), ("false", "no", "0")
 
 
 class Instance(msgspec.Struct, frozen=True, kw_only=True):
@@ -77,19 +75,7 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True):
         >>> Instance(service_id="x", host="pay", port=8443, metadata=mine).scheme
         'https'
         """
-        if self.metadata:
-            for name in ("scheme", "protocol"):
-                said = str(self.metadata.get(name, "")).strip().lower()
-                if said in ("http", "https"):
-                    return said
-            secure = str(self.metadata.get("secure", "")).strip().lower()
-            if secure in _TRUE or secure in _FALSE:
-                return "https" if secure in _TRUE else "http"
-        checked = self.health_endpoint[:8].lower()
-        if checked.startswith("http:"):
-            return "http"
-        is_https = checked == "https://" or self.port == HTTPS_PORT
-        return "https" if is_https else "http"
+        return scheme_at(self.port, self.metadata, self.health_endpoint)
 
     def url(self, path: str = "/", *, scheme: str = "") -> str:
         """Return the URL of a path on this instance; a query may follow the path.

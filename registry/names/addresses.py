@@ -2,6 +2,7 @@
 
 import ipaddress
 import re
+from collections.abc import Mapping
 from functools import lru_cache
 
 # Enough for all IPv6 hosts that are busy at one time.
@@ -9,8 +10,10 @@ MAX_REMEMBERED = 4_096
 # In a report, the instance of a call that found none. It is no valid id or address, so
 # it counts for no breaker, and replicas of every version accept it.
 NO_INSTANCE = "(none)"
+HTTPS_PORT = 443
 
 _PORT_DIGITS = 5
+_TRUE, _FALSE = ("true", "yes", "1"), ("false", "no", "0")
 
 # Every way to write 0.0.0.0 that the system's resolver accepts, such as 0 and 0x0, and
 # the signs that web servers print instead of it.
@@ -82,3 +85,20 @@ def split_host_port(text: str) -> tuple[str, int] | None:
     # Checked first, as int() also takes signs and spaces, and is slow on long text.
     is_port = port.isascii() and port.isdigit() and len(port) <= _PORT_DIGITS
     return (host, int(port)) if host and is_port else None
+
+
+def scheme_at(port: int, metadata: Mapping[str, object], health_endpoint: str) -> str:
+    """Return how to call an instance. ``Instance.scheme`` explains the rule."""
+    if metadata:
+        for name in ("scheme", "protocol"):
+            said = str(metadata.get(name, "")).strip().lower()
+            if said in ("http", "https"):
+                return said
+        secure = str(metadata.get("secure", "")).strip().lower()
+        if secure in _TRUE or secure in _FALSE:
+            return "https" if secure in _TRUE else "http"
+    checked = health_endpoint[:8].lower()
+    if checked.startswith("http:"):
+        return "http"
+    is_https = checked == "https://" or port == HTTPS_PORT
+    return "https" if is_https else "http"

@@ -6,9 +6,11 @@ import shlex
 import ssl
 import subprocess
 import sys
+import threading
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import ExitStack, chdir, closing
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import aiohttp
@@ -18,6 +20,7 @@ import pytest
 from click.testing import CliRunner, Result
 from grpc_health.v1 import health_pb2, health_pb2_grpc
 
+from bench.launchers.certificates import Authority
 from bench.launchers.cluster import process_cluster
 from bench.launchers.http import TIMEOUT_S
 from bench.launchers.ports import LOOPBACK, ReservedPorts
@@ -26,7 +29,7 @@ from registry.commands.connect.envoy.command import envoy_config
 from registry.commands.operate.certificate import certificate
 from registry.http.access import token_file
 from registry.http.access.grants import Right
-from tests.clients.xds_callers import Document, Envoy
+from tests.clients.xds_callers import FAILED, Document, Envoy
 from tests.clients.xds_site import Instance
 
 pytestmark = pytest.mark.clients
@@ -34,12 +37,14 @@ pytestmark = pytest.mark.clients
 ECHO = Path(__file__).parent / "programs" / "xds" / "echo.py"
 HOST = "shop.example.com"
 NAMED = ["shop", "admin", "late", "rpc", "split", "mortal", "secure"]
+HTTPS = {"scheme": "https"}
 ROUTES = (
     f"{HOST}/api=shop",
     f"{HOST}/api/admin=admin/",
     f"{HOST}/late=late",
     f"{HOST}/split=split",
     f"{HOST}/mortal=mortal",
+    f"{HOST}/secure=secure",
     "/grpc.health.v1.Health=rpc",
 )
 
@@ -62,7 +67,9 @@ class Site:
         self.add("hidden", self.two)
         routes = " ".join(f"--route {route}" for route in ROUTES)
         tls = "--certificate edge.pem edge.key --sds-file sds.json"
-        self.gateway = self.envoy("gateway", f"{routes} {tls}")
+        self.gateway = self.envoy(
+            "gateway", f"{routes} {tls} --instance-ca-file ca.pem"
+        )
         self.url = self.gateway.url.replace("http:", "https:")
         self.reach("/api", "one")
 
@@ -115,13 +122,17 @@ class Site:
         assert reply.is_success, reply.text
         return reply.json()
 
-    def echo(self, name: str) -> tuple[int, subprocess.Popen[bytes]]:
+    def echo(
+        self, name: str, *, is_https: bool = False
+    ) -> tuple[int, subprocess.Popen[bytes]]:
         port = self.ports.take()
         with (self.folder / f"{name}.out").open("w") as out:
             command = [sys.executable, str(ECHO), name, str(port)]
+            if is_https:
+                command += [f"{self.folder}/edge.pem", f"{self.folder}/edge.key"]
             process = self.stack.enter_context(subprocess.Popen(command, stdout=out))
         self.stack.callback(process.kill)
-        self._wait_for(f"http://{LOOPBACK}:{port}")
+        self._wait_for(f"{'https' if is_https else 'http'}://{LOOPBACK}:{port}")
         return port, process
 
     def add(self, name: str, port: int, **fields: object) -> None:
@@ -248,7 +259,6 @@ def test_service_may_register_later(site: Site) -> None:
 
 @pytest.mark.gate
 def test_command_finds_all_replicas_and_names_obstacles(site: Site) -> None:
-    site.add("secure", site.one, metadata={"scheme": "https"})
     result = site.command("--route /=unknown", "admin")
 
     assert all(f": {port}\n" in result.stdout for port in site.xds_ports.values())
@@ -257,7 +267,6 @@ def test_command_finds_all_replicas_and_names_obstacles(site: Site) -> None:
     for options, words in {
         "": "--discover '*'",
         "--route /=hidden": "--discover 'hidden'",
-        "--route /=secure": "https instances",
     }.items():
         result = site.command(options)
         assert (result.exit_code, result.stdout) == (1, "")
@@ -269,6 +278,80 @@ def test_without_routes_the_host_names_the_service(site: Site) -> None:
     envoy = site.envoy("sidecar", "--caller checkout", "all")
 
     wait_until(lambda: '"two"' in envoy.call({"Host": "hidden"}), "a call")
+
+
+def test_service_may_mix_http_and_https(site: Site) -> None:
+    site.add("secure", site.one)
+    site.reach("/secure", "one")
+    for name, host in (("by-ip", LOOPBACK), ("by-name", "localhost")):
+        site.add("secure", site.echo(name, is_https=True)[0], host=host, metadata=HTTPS)
+    site.reach("/secure", "one", "by-ip", "by-name")
+
+    # An Envoy that calls without TLS gets no labels by which it could blame them.
+    plain = site.ask("POST", "/v3/discovery:endpoints", {"resource_names": ["secure"]})
+    assert str(plain).count("filter_metadata") == 1
+
+
+@pytest.mark.parametrize("host", [LOOPBACK, "localhost"])
+def test_instance_needs_a_trusted_certificate_for_its_host(
+    site: Site, tmp_path: Path, host: str
+) -> None:
+    other = Authority(tmp_path).issue("other", dns=("other.invalid",))
+    tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    tls.load_cert_chain(other.cert_file, other.key_file)
+    server = site.stack.enter_context(HTTPServer((LOOPBACK, 0), BaseHTTPRequestHandler))
+    server.socket = tls.wrap_socket(server.socket, server_side=True)
+    threading.Thread(target=server.serve_forever).start()
+    site.stack.callback(server.shutdown)
+    ports = {"san": server.server_port, "error": site.echo("own", is_https=True)[0]}
+    for reason, port in ports.items():
+        site.add(f"{reason}-{host}", port, host=host, metadata=HTTPS)
+    envoy = site.envoy(host, f"--instance-ca-file {other.ca_file}", "all")
+    wait_until(lambda: '"two"' in envoy.call({"Host": "hidden"}), "a call")
+
+    for reason in ports:
+        assert envoy.call({"Host": f"{reason}-{host}"}) == FAILED
+        assert envoy.count(f"fail_verify_{reason}")
+
+
+def test_gateway_with_a_wide_token_follows_only_its_services(site: Site) -> None:
+    envoy = site.envoy("wide", "--caller wide --route /=admin", "all")
+    wait_until(lambda: '"two"' in envoy.call({}), "a call")
+
+    def names(field: str) -> list[str]:
+        return [
+            one["name"] for one in site.ask("GET", "/services/admin/callers")[field]
+        ]
+
+    wait_until(lambda: "wide" in names("callers"), "the caller")
+    assert "wide" not in names("fetch_everything")
+    assert "hidden" not in envoy.admin("/clusters")
+
+
+def test_envoy_refuses_calls_at_its_memory_limit(site: Site) -> None:
+    envoy = site.envoy("small", "--route /=admin --max-memory-mb 1")
+
+    wait_until(lambda: envoy.call({}) and "overloaded" in envoy.last_failure, "a 503")
+
+
+@pytest.mark.parametrize("name", ["canary", "least"])
+async def test_retry_finds_the_living_one_of_two(site: Site, name: str) -> None:
+    split = [{"subset": {"version": v}, "pct": p} for v, p in (("v1", 60), ("v2", 40))]
+    policy = {
+        "canary": {"routes": [{"split": split}]},
+        "least": {"balancing": {"policy": "least_connections"}},
+    }[name]
+    site.ask(
+        "PUT", f"/services/{name}/policy", policy | {"breaker": {"mode": "disabled"}}
+    )
+    site.add(name, site.one, version="v1")
+    site.add(name, site.ports.take(), version="v2")
+    envoy = site.envoy(name, f"--route /={name}", "all")
+    wait_until(lambda: '"one"' in envoy.call({}), "a call")
+
+    async with aiohttp.ClientSession(envoy.url) as session:
+        assert await burst(session, "/?pause=0.2", 80) == {200: 80}
+    assert envoy.count("upstream_rq_retry_success")
 
 
 def test_replica_with_another_name_is_not_trusted(site: Site) -> None:

@@ -37,6 +37,8 @@ ADS: Document = {"ads": {}, "resource_api_version": "V3"}
 _HTTP_OPTIONS = "upstreams.http.v3.HttpProtocolOptions"
 # How many instances are compared for a call. gRPC allows at most 10.
 _CHOICES = {"p2c": 2, "least_connections": 10}
+# With more, all draws of a retry may hit the dead one of two instances.
+_MAX_ENVOY_CHOICES = 6
 _LEAST_INTERVAL_MS = 1_000
 # A killed instance fails its whole share of the calls at once, and Envoy charges even
 # failed connections to the budget. A policy with a lower budget keeps Envoy's 3.
@@ -151,7 +153,7 @@ def _envoy_balancing(algorithm: str, balancing: Balancing) -> Document:
             "min_weight_percent": {"value": balancing.slow_start_min_pct},
         }
     if algorithm in _CHOICES:
-        options["choice_count"] = _CHOICES[algorithm]
+        options["choice_count"] = min(_CHOICES[algorithm], _MAX_ENVOY_CHOICES)
         return {
             "lb_policy": "LEAST_REQUEST",
             "least_request_lb_config": options,

@@ -19,18 +19,28 @@ from registry.model import Instance
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.xds.former_policies import FormerPolicies
 from registry.protocols.xds.log_config import endpoint_metadata, label_of
-from registry.protocols.xds.resources import Client, Document, Resource, ResourceType
+from registry.protocols.xds.resources import (
+    Caller,
+    Client,
+    Document,
+    Resource,
+    ResourceType,
+)
 from registry.protocols.xds.subsets import service_in, share_in_name, share_in_policy
+from registry.protocols.xds.tls import require_tls, tls_host
 from registry.selection.destinations import Callee, CallKind, Destination, Group, Rank
 from registry.selection.lookups import destinations_in
+from registry.selection.routes import Risk
 
 # The sum of a priority's weights if they must be scaled. It fits a signed integer.
 _WEIGHT_SUM = 10**9
 
 # IP address and port.
 _Address = tuple[bytes, int]
-# Zone, sub-zone, weight, and the instance's label.
-_Target = tuple[str, str, int, str]
+# An instance's label, and its host if it speaks https.
+_Identity = tuple[str, str]
+# Zone, sub-zone, weight and instance.
+_Target = tuple[str, str, int, _Identity]
 
 
 class Part(NamedTuple):
@@ -96,7 +106,12 @@ class Endpoints:
         return []
 
     async def document(
-        self, cluster: str, priorities: list[list[Part]], client: Client, strategy: str
+        self,
+        cluster: str,
+        priorities: list[list[Part]],
+        client: Client,
+        caller: Caller,
+        strategy: str,
     ) -> Document:
         """Return the endpoints of those instances whose addresses are known.
 
@@ -111,7 +126,7 @@ class Endpoints:
             targets = await self._targets(parts, taken)
             taken.update(targets)
             found = await self._localities(
-                targets, priority, client, is_hashed=is_hashed
+                targets, priority, client, caller, is_hashed=is_hashed
             )
             localities += found
             priority += bool(found)
@@ -146,7 +161,17 @@ class Endpoints:
                     if not priorities or is_drawn or not group.risk:
                         pcts[group] += 100 if is_ours else at.split.pcts[share]
             priorities += _by_zone(at, pcts)
+            if is_ours and pcts:
+                priorities += await self._behind_canary(at, *pcts)
         return priorities
+
+    async def _behind_canary(self, at: Destination, group: Group) -> list[list[Part]]:
+        """A retry cannot leave its cluster, so a single canary needs backups."""
+        if group.risk is Risk.CANARY and len(group.instances) == 1:
+            async for share in self._lane.paced(at.split.substitutes):
+                if (other := at.group(share)) and not other.risk:
+                    return _by_zone(at, {other: 100})
+        return []
 
     async def _first_group(self, at: Destination, share: int) -> Group | None:
         """Return the first of ``at.groups``, with a pause before each search."""
@@ -167,24 +192,24 @@ class Endpoints:
             is_scaled = len(parts) > 1 or total > _WEIGHT_SUM
             scale = _WEIGHT_SUM * part.pct / 100 / total if is_scaled else 1
             async for some in self._lane.slices(found.items()):
-                for address, (zone, weight, label) in some:
+                for address, (zone, weight, identity) in some:
                     # An instance may be in several shares.
                     _, sub_zone, so_far, _ = targets.get(address, ("", "", 0, ""))
                     # gRPC reconnects if a name changes, so it has no scaled weight.
                     sub_zone += part.label + ("" if weight == 1 else f"weight-{weight}")
                     scaled = round(weight * scale) or 1
-                    targets[address] = zone, sub_zone, so_far + scaled, label
+                    targets[address] = zone, sub_zone, so_far + scaled, identity
         return targets
 
     async def _resolve(
         self, part: Part, taken: set[_Address]
-    ) -> dict[_Address, tuple[str, int, str]]:
-        """Return zones, weights and labels, whatever the order of registrations."""
-        found: dict[_Address, tuple[str, int, str]] = {}
+    ) -> dict[_Address, tuple[str, int, _Identity]]:
+        """Return zones, weights and identities, whatever the order of registrations."""
+        found: dict[_Address, tuple[str, int, _Identity]] = {}
         async for some in self._lane.slices(part.instances):
             for each in (instance.registration for instance in some):
                 weight = (each.weight or 1) if part.is_weighted else 1
-                values = each.zone, weight, label_of(each)
+                values = each.zone, weight, (label_of(each), tls_host(each))
                 host = self._hosts.name_of(each.host, each.datacenter)
                 for ip in _of_one_family(self._hosts.of(host) or ()):
                     if (address := (ip, each.port)) not in taken:
@@ -196,6 +221,7 @@ class Endpoints:
         targets: dict[_Address, _Target],
         priority: int,
         client: Client,
+        caller: Caller,
         *,
         is_hashed: bool,
     ) -> list[Document]:
@@ -208,11 +234,14 @@ class Endpoints:
         await self._lane.pause()
         async for some in self._lane.slices(sorted(targets)):
             for address in some:
-                zone, sub_zone, weight, label = targets[address]
+                zone, sub_zone, weight, (label, host) = targets[address]
                 locality = ("", "") if is_ring else (zone, sub_zone if is_grpc else "")
                 endpoint = _endpoint(*address, weight)
-                if not is_grpc:
+                # A call that fails for want of TLS must not count against the instance.
+                if not is_grpc and (caller.wants_tls or not host):
                     endpoint["metadata"] = endpoint_metadata(label)
+                    if host:
+                        require_tls(endpoint, host)
                 by_locality[locality].append(endpoint)
                 weights[locality] += weight
         return [

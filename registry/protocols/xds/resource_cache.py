@@ -22,7 +22,7 @@ from registry.http.access.grants import EVERY
 from registry.names.remote_names import is_remote
 from registry.protocols.frontend import Context
 from registry.protocols.spellings import absent
-from registry.protocols.xds import clusters, routes
+from registry.protocols.xds import clusters, routes, tls
 from registry.protocols.xds.changes import Changes, OnChange
 from registry.protocols.xds.endpoints import Endpoints
 from registry.protocols.xds.resources import (
@@ -58,8 +58,9 @@ class Listing(NamedTuple):
 
 
 # The last part is the caller's zone for endpoints, its cluster for clusters, and its
-# listing for routes.
-_Key = tuple[ResourceType, str, Client, str | Listing]
+# listing for routes. The first two come with ``wants_tls``.
+_Detail = tuple[str, bool] | Listing | None
+_Key = tuple[ResourceType, str, Client, _Detail]
 
 
 @dataclass(frozen=True, slots=True)
@@ -177,12 +178,12 @@ class ResourceCache:
         """
         await self._changes.use()
         await self.lane.pause()
-        detail: dict[ResourceType, str | Listing] = {
+        detail: dict[ResourceType, _Detail] = {
             ResourceType.ROUTE: self.listing_for(client, caller),
-            ResourceType.ENDPOINTS: caller.zone,
-            ResourceType.CLUSTER: caller.rest_cluster,
+            ResourceType.ENDPOINTS: (caller.zone, caller.wants_tls),
+            ResourceType.CLUSTER: (caller.rest_cluster, caller.wants_tls),
         }
-        key = (kind, name, client, detail.get(kind, ""))
+        key = (kind, name, client, detail.get(kind))
         if self._entries.get(key) is None and not _can_exist(kind, name, client):
             return None
         asked = next(self._counter)
@@ -252,17 +253,16 @@ class ResourceCache:
                 return await self._build_all_routes(client, detail)
             is_stable = detail.has_stable_names
             return self._routes(service, policy, client, is_stable=is_stable)
-        is_http2 = client is Client.ENVOY and self._speaks_http2(service, policy)
+        views = filter(None, map(self._catalog.service, (service, *policy.failover)))
+        groups = [tuple(view.every()) for view in views if client is Client.ENVOY]
+        # While a service has no instance, those of its failover take the calls.
+        is_http2 = bool(groups) and clusters.speaks_http2(groups[0])
         document = clusters.cluster(
             name, policy, self._defaults, client, caller, is_http2=is_http2
         )
+        if caller.wants_tls:
+            document |= await tls.tls_options(self.lane.paced(chain(*groups)))
         return Resource.of(name, document)
-
-    def _speaks_http2(self, service: str, policy: Policy) -> bool:
-        """While a service has no instance, those of its failover take the calls."""
-        views = map(self._catalog.service, (service, *policy.failover))
-        view = next(filter(None, views), None)
-        return view is not None and clusters.speaks_http2(tuple(view.every()))
 
     async def _build_endpoints(
         self, name: str, client: Client, caller: Caller, *, is_first: bool
@@ -277,7 +277,7 @@ class ResourceCache:
         if is_first or not any(map(self._hosts.of, hosts)):
             await self._hosts.first_look_ups(hosts)
         document = await self._endpoints.document(
-            name, priorities, client, self._defaults.strategy
+            name, priorities, client, caller, self._defaults.strategy
         )
         is_empty = not document["endpoints"]
         if is_first and is_empty and any(self._hosts.of(h) is None for h in hosts):

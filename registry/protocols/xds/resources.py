@@ -22,6 +22,10 @@ ALL_ROUTES = "registry/all"
 STABLE_NAMES_KEY = "registry_stable_names"
 # In ``node.metadata``: wildcards and ALL_ROUTES also have other datacenters' services.
 REMOTE_SERVICES_KEY = "registry_remote_services"
+# In ``node.metadata``, over gRPC: Envoy has the secret that verifies https instances.
+INSTANCE_TLS_KEY = "registry_instance_tls"
+# The same: the services that its wildcard stands for, as Envoy cannot name clusters.
+SERVICES_KEY = "registry_services"
 VERSION_CHARS = 16
 # The end of a document whose last field is a list.
 END = b"]}"
@@ -65,6 +69,8 @@ class Caller:
     wants_stable_names: bool = False
     # Whether it has set REMOTE_SERVICES_KEY. It matters for the same.
     wants_remote_services: bool = False
+    # Whether it has set INSTANCE_TLS_KEY. It matters for clusters and endpoints.
+    wants_tls: bool = False
 
 
 ANY_CALLER = Caller()

@@ -2,10 +2,7 @@
 
 from urllib.parse import urlsplit
 
-import msgspec
-
 from registry.client.asking.addresses import path_of
-from registry.client.instance import Instance
 from registry.commands.asking.all_replicas import cluster_state
 from registry.commands.asking.replicas import ask
 from registry.commands.connect.envoy.settings import Replicas
@@ -69,15 +66,8 @@ def check_rights(urls: list[str], services: list[str]) -> None:
 
 
 def check_instances(urls: list[str], service: str) -> None:
-    """Raise CommandFailed if Envoy would call an https instance without TLS."""
-    answer = ask(urls, "GET", path_of("services", service), absent=404)
-    instances = msgspec.convert(answer.field("instances") or [], list[Instance])
-    if not instances:
-        note(
-            f"Warning: {service} has no healthy instance now, so its calls may get 503"
-        )
-    if any(instance.scheme == "https" for instance in instances):
-        raise CommandFailed(
-            f"{service} has https instances, but Envoy calls without TLS; see"
-            " docs/guides/envoy.md#tls"
-        )
+    """Warn of a service that may be misspelled."""
+    if not ask(urls, "GET", path_of("services", service), absent=404).field(
+        "instances"
+    ):
+        note(f"Warning: {service} has no healthy instance, so its calls may get 503")

@@ -16,19 +16,23 @@ from registry.protocols.xds.clusters import ADS, UNLIMITED, http_options
 from registry.protocols.xds.log_config import access_log, router_logs
 from registry.protocols.xds.resources import (
     ALL_ROUTES,
+    INSTANCE_TLS_KEY,
+    SERVICES_KEY,
     STABLE_NAMES_KEY,
     Document,
     extension,
     typed,
 )
+from registry.protocols.xds.tls import CA_SECRET, TLS
 
 # No service has a slash in its name.
 _REPLICAS = "registry/replicas"
 _SECRET = "certificate"
-_TLS = "transport_sockets.tls.v3"
 # As in Envoy's image.
 _SYSTEM_CA = {"filename": "/etc/ssl/certs/ca-certificates.crt"}
 _MAX_CONNECTIONS = 50_000
+# One regular expression lists the addresses of a service's https instances.
+_RUNTIME = {"re2.max_program_size.error_level": UNLIMITED}
 _BUFFER = {"per_connection_buffer_limit_bytes": 32_768}
 _WINDOWS = {
     "initial_stream_window_size": 65_536,
@@ -74,16 +78,16 @@ def bootstrap(settings: Settings) -> Document:
     """Return the whole file."""
     services = sorted({route.service for route in settings.routes})
     internal = [_internal_listener(service, settings) for service in services]
-    connections = extension(
-        "envoy.resource_monitors.global_downstream_max_connections",
-        "resource_monitors.downstream_connections.v3.DownstreamConnectionsConfig",
-        max_active_downstream_connections=_MAX_CONNECTIONS,
-    )
+    instance_ca = _trusting(settings.instance_ca_pem)
     document: Document = {
         "node": {
             "id": settings.caller,
             "cluster": settings.caller,
-            "metadata": {STABLE_NAMES_KEY: True},
+            "metadata": {
+                STABLE_NAMES_KEY: True,
+                INSTANCE_TLS_KEY: True,
+                SERVICES_KEY: services,
+            },
             "locality": {"zone": settings.zone},
         },
         "dynamic_resources": {
@@ -97,8 +101,10 @@ def bootstrap(settings: Settings) -> Document:
         "static_resources": {
             "listeners": [_public_listener(settings), *internal],
             "clusters": [_replicas(settings), *map(_internal_cluster, services)],
+            "secrets": [{"name": CA_SECRET, "validation_context": instance_ca}],
         },
-        "overload_manager": {"resource_monitors": [connections]},
+        "overload_manager": _overload_manager(settings.max_memory_mb),
+        "layered_runtime": {"layers": [{"name": "registry", "static_layer": _RUNTIME}]},
     }
     if internal:
         document["bootstrap_extensions"] = [
@@ -112,7 +118,31 @@ def bootstrap(settings: Settings) -> Document:
 def secrets(certificate: KeyPair) -> Document:
     """Return the SDS file. Envoy watches only the certificates in such a file."""
     files = _files(certificate)
-    return {"resources": [typed(f"{_TLS}.Secret", name=_SECRET, tls_certificate=files)]}
+    return {"resources": [typed(f"{TLS}.Secret", name=_SECRET, tls_certificate=files)]}
+
+
+def _overload_manager(max_memory_mb: int) -> Document:
+    connections = extension(
+        "envoy.resource_monitors.global_downstream_max_connections",
+        "resource_monitors.downstream_connections.v3.DownstreamConnectionsConfig",
+        max_active_downstream_connections=_MAX_CONNECTIONS,
+    )
+    heap = extension(
+        "envoy.resource_monitors.fixed_heap",
+        "resource_monitors.fixed_heap.v3.FixedHeapConfig",
+        max_heap_size_bytes=max_memory_mb * 1024**2,
+    )
+    actions = [
+        {
+            "name": f"envoy.overload_actions.{action}",
+            "triggers": [{"name": heap["name"], "threshold": {"value": fraction}}],
+        }
+        for action, fraction in (
+            ("shrink_heap", 0.9),
+            ("stop_accepting_requests", 0.95),
+        )
+    ]
+    return {"resource_monitors": [connections, heap], "actions": actions}
 
 
 def _public_listener(settings: Settings) -> Document:
@@ -127,7 +157,7 @@ def _public_listener(settings: Settings) -> Document:
             tls["tls_certificates"] = [_files(settings.certificate)]
         chain["transport_socket_connect_timeout"] = "10s"
         chain["transport_socket"] = extension(
-            "tls", f"{_TLS}.DownstreamTlsContext", common_tls_context=tls
+            "tls", f"{TLS}.DownstreamTlsContext", common_tls_context=tls
         )
     listener = {"name": "public", **_socket(settings.listen), "filter_chains": [chain]}
     return listener | _BUFFER if settings.routes else listener
@@ -235,11 +265,10 @@ def _replicas(settings: Settings) -> Document:
         ),
     }
     if names := settings.replicas.tls_names:
-        ca = {"inline_string": settings.ca_pem} if settings.ca_pem else _SYSTEM_CA
         tls: Document = {
             "alpn_protocols": ["h2"],
             "validation_context": {
-                "trusted_ca": ca,
+                **_trusting(settings.ca_pem),
                 "match_typed_subject_alt_names": list(map(_certified, names)),
             },
         }
@@ -247,9 +276,13 @@ def _replicas(settings: Settings) -> Document:
             tls["tls_certificates"] = [_files(settings.client_certificate)]
         context = {"auto_host_sni": True, "common_tls_context": tls}
         cluster["transport_socket"] = extension(
-            "tls", f"{_TLS}.UpstreamTlsContext", **context
+            "tls", f"{TLS}.UpstreamTlsContext", **context
         )
     return cluster
+
+
+def _trusting(ca_pem: str) -> Document:
+    return {"trusted_ca": {"inline_string": ca_pem} if ca_pem else _SYSTEM_CA}
 
 
 def _certified(host: str) -> Document:

@@ -69,12 +69,24 @@ _CERTIFICATE = re.compile("-+BEGIN CERTIFICATE-+[^-]+-+END CERTIFICATE-+")
     metavar="CERT KEY",
     help="Envoy's two files for replicas that require a certificate.",
 )
+@click.option(
+    "--instance-ca-file",
+    default="",
+    metavar="FILE",
+    help="The certificate authorities of https instances. Default: the system's.",
+)
+@click.option(
+    "--max-memory-mb",
+    type=click.IntRange(1, 2**20),
+    default=2048,
+    help="Envoy refuses new calls when its heap nears this size. Default: 2048.",
+)
 @target_options
 def envoy_config(
     *, route: tuple[str, ...], listen: str | None, caller: str | None, zone: str,
     certificate: tuple[str, str] | None, sds_file: str | None, trusted_proxies: int,
     admin_port: int | None, xds: str | None, client_certificate: tuple[str, str] | None,
-    url: str, output: str,
+    instance_ca_file: str, max_memory_mb: int, url: str, output: str,
 ) -> None:  # fmt: skip
     """Print a bootstrap file for Envoy, as JSON.
 
@@ -93,7 +105,12 @@ def envoy_config(
     if sds_file and not (certificate and sds_file.endswith(".json")):
         raise WrongSetting("--sds-file needs --certificate, and must end with .json")
     address = _listen(listen or ("0.0.0.0:8080" if routes else "127.0.0.1:8080"))
-    authorization, ca_pem = _login()
+    try:
+        authorization = _authorization()
+        ca_pem = _authorities(authorities.ca_file(), authorities.CA_SETTING)
+        instance_ca_pem = _authorities(instance_ca_file, "--instance-ca-file")
+    except ValueError as error:
+        raise WrongSetting(str(error)) from None
     if xds is None:
         replicas = asking.find_replicas(urls, has_certificate=bool(client_certificate))
         services = sorted({each.service for each in routes})
@@ -112,11 +129,13 @@ def envoy_config(
         admin_port=admin_port,
         routes=routes,
         trusted_proxies=trusted_proxies,
+        max_memory_mb=max_memory_mb,
         certificate=_key_pair(certificate),
         sds_file=sds_file and _absolute(sds_file),
         replicas=replicas,
         authorization=authorization,
         ca_pem=ca_pem,
+        instance_ca_pem=instance_ca_pem,
         client_certificate=_key_pair(client_certificate),
     )
     if sds_file and settings.certificate:
@@ -127,22 +146,23 @@ def envoy_config(
     print_json(bootstrap(settings))
 
 
-def _login() -> tuple[str, str]:
-    """Return the token's header and the authorities, without a key in their file."""
+def _authorization() -> str:
     from registry.http.access.logins import is_signed
 
-    try:
-        header, text = credentials.authorization().get("Authorization", ""), ""
-        if file := authorities.ca_file():
-            authorities.trusting_setting(file, authorities.CA_SETTING)
-            text = Path(file).read_text(errors="replace")
-    except ValueError as error:
-        raise WrongSetting(str(error)) from None
+    header = credentials.authorization().get("Authorization", "")
     if is_signed(header.removeprefix("Bearer ")):
         raise WrongSetting(
             "this token expires, and Envoy cannot renew it; use `registry token create`"
         )
-    return header, "\n".join(_CERTIFICATE.findall(text))
+    return header
+
+
+def _authorities(file: str, setting: str) -> str:
+    """Return only the certificates, as the file may also hold a key."""
+    if not file:
+        return ""
+    authorities.trusting_setting(file, setting)
+    return "\n".join(_CERTIFICATE.findall(Path(file).read_text(errors="replace")))
 
 
 def _address(option: str, text: str) -> Address:

@@ -49,12 +49,14 @@ class Settings:
     # Empty: all services, by their names as the Host.
     routes: list[Route]
     trusted_proxies: int
+    max_memory_mb: int
     certificate: KeyPair | None
     sds_file: str | None
     replicas: Replicas
     authorization: str = field(repr=False)
     # Empty: the system's authorities.
     ca_pem: str
+    instance_ca_pem: str
     client_certificate: KeyPair | None
 
 

@@ -2,8 +2,8 @@
 
 from collections.abc import Mapping
 
-from registry.client.instance import HTTPS_PORT, Instance
 from registry.copying.sync.kubernetes.objects import Port
+from registry.names.addresses import HTTPS_PORT, scheme_at
 
 # A pod that does not run as root listens at the second one.
 _POD_PORTS = (HTTPS_PORT, 8443)
@@ -22,8 +22,7 @@ def scheme_of(port: Port, pod_port: int, metadata: Mapping[str, str]) -> str:
         return ""
     # Callers read ``scheme`` first, so it must not contradict the user's other keys.
     other = HTTPS_PORT if scheme == "https" else 0
-    said = Instance(service_id="", host="", port=other, metadata=dict(metadata))
-    return scheme if said.scheme == scheme else ""
+    return scheme if scheme_at(other, metadata, "") == scheme else ""
 
 
 def _guess(port: Port, pod_port: int) -> str:

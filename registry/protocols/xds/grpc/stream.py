@@ -44,7 +44,9 @@ from registry.protocols.xds.resource_cache import Listing, ResourceCache
 from registry.protocols.xds.resources import (
     ALL_ROUTES,
     ANY_CALLER,
+    INSTANCE_TLS_KEY,
     REMOTE_SERVICES_KEY,
+    SERVICES_KEY,
     STABLE_NAMES_KEY,
     Client,
     Resource,
@@ -250,6 +252,7 @@ class Stream:
         self._access: Access | None = None
         self._client = Client.ENVOY
         self._caller = ANY_CALLER
+        self._only: frozenset[str] = frozenset()
         self._node_id = ""
         self._said: str | None = None
         # When the unanswered responses were sent, and their versions.
@@ -300,7 +303,8 @@ class Stream:
         if clusters is None and self._conversation.is_returning:
             return  # Its wildcard may still come.
         if clusters is not None and clusters.is_wildcard:
-            yield EVERYTHING
+            if not self._only:  # Otherwise its routes name what it calls.
+                yield EVERYTHING
             subscriptions.pop(
                 ResourceType.ENDPOINTS, None
             )  # It asks for those of each cluster.
@@ -441,7 +445,11 @@ class Stream:
             zone=node.locality.zone[:_SHOWN_CHARS],
             wants_stable_names=_is_set(node, STABLE_NAMES_KEY),
             wants_remote_services=_is_set(node, REMOTE_SERVICES_KEY),
+            wants_tls=_is_set(node, INSTANCE_TLS_KEY),
         )
+        if only := node.metadata.fields.get(SERVICES_KEY):
+            self._bound(len(only.list_value.values))
+            self._only = frozenset(name.string_value for name in only.list_value.values)
         self._node_id = node.id[:_SHOWN_CHARS]
         self._said = said_name(node.cluster or node.id)
 
@@ -498,7 +506,7 @@ class Stream:
         if subscription.needs_listing:
             subscription.needs_listing = False
             subscription.set_listed(
-                await shared.listed(kind, self._client, self._caller)
+                self._only or await shared.listed(kind, self._client, self._caller)
             )
         for name in subscription.take_stale():
             await shared.lane.pause()

@@ -1,11 +1,12 @@
-"""An instance behind Envoy: `echo.py NAME PORT`. It prints each POST's path."""
+"""An instance behind Envoy: `echo.py NAME PORT [CERT KEY]`. It prints POSTs' paths."""
 
 import asyncio
+import ssl
 import sys
 
 from aiohttp import web
 
-NAME, PORT = sys.argv[1:]
+NAME, PORT, *KEY_PAIR = sys.argv[1:]
 
 
 async def answer(request: web.Request) -> web.StreamResponse:
@@ -35,4 +36,9 @@ async def answer(request: web.Request) -> web.StreamResponse:
 
 app = web.Application(client_max_size=0)
 app.router.add_route("*", "/{path:.*}", answer)
-web.run_app(app, host="127.0.0.1", port=int(PORT))
+tls = None
+if KEY_PAIR:
+    tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    tls.minimum_version = ssl.TLSVersion.TLSv1_3
+    tls.load_cert_chain(*KEY_PAIR)
+web.run_app(app, host="127.0.0.1", port=int(PORT), ssl_context=tls)

@@ -1,0 +1,68 @@
+"""How Envoy calls https instances, if its node has set INSTANCE_TLS_KEY. Pure.
+
+Each endpoint chooses TLS by its metadata, so a service may mix both schemes. The
+certificate authorities are a secret in Envoy's own file.
+
+Envoy compares a certificate with an endpoint's host name, but not with its IP address.
+So the cluster lists the addresses of all its https instances, and accepts any of them.
+"""
+
+import re
+from collections.abc import AsyncIterable
+
+from registry.model import Instance, Registration
+from registry.names.addresses import canonical_host, scheme_at
+from registry.protocols.xds.resources import Document, extension
+
+TLS = "transport_sockets.tls.v3"
+CA_SECRET = "registry/instance-ca"
+
+_IP = re.compile(r"[0-9.]+|[0-9a-f]*:[0-9a-f:.]+")
+
+
+def tls_host(one: Registration) -> str:
+    """Return the host that an instance's certificate must have; empty without TLS."""
+    is_https = scheme_at(one.port, one.metadata, one.health_endpoint) == "https"
+    return canonical_host(one.host) if is_https else ""
+
+
+def require_tls(endpoint: Document, host: str) -> None:
+    """Let a labelled endpoint choose one of its cluster's ``tls_options``."""
+    endpoint["endpoint"]["hostname"] = host
+    match = {"tls": "ip" if _IP.fullmatch(host) else "name"}
+    endpoint["metadata"]["filter_metadata"]["envoy.transport_socket_match"] = match
+
+
+async def tls_options(instances: AsyncIterable[Instance]) -> Document:
+    """Return a cluster's fields. Each match costs Envoy a copy of the authorities."""
+    has_names, ips = False, set()
+    async for instance in instances:
+        if _IP.fullmatch(host := tls_host(instance.registration)):
+            ips.add(host)
+        elif host:
+            has_names = True
+    matches = []
+    if has_names:
+        matches.append(
+            _match("name", [], auto_host_sni=True, auto_sni_san_validation=True)
+        )
+    if ips:
+        # Encoding thousands of separate matchers would stall the loop.
+        regex = "|".join(sorted(ips)).replace(".", r"\.")
+        any_ip = {"san_type": "IP_ADDRESS", "matcher": {"safe_regex": {"regex": regex}}}
+        matches.append(_match("ip", [any_ip]))
+    return {"transport_socket_matches": matches}
+
+
+def _match(kind: str, names: list[Document], **fields: object) -> Document:
+    common = {
+        "tls_params": {"tls_maximum_protocol_version": "TLSv1_3"},
+        "combined_validation_context": {
+            "default_validation_context": {"match_typed_subject_alt_names": names},
+            "validation_context_sds_secret_config": {"name": CA_SECRET},
+        },
+    }
+    # A resumed session would skip the check of the name.
+    fields |= {"common_tls_context": common, "max_session_keys": 0}
+    socket = extension("tls", f"{TLS}.UpstreamTlsContext", **fields)
+    return {"name": kind, "match": {"tls": kind}, "transport_socket": socket}
