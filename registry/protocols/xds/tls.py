@@ -23,7 +23,7 @@ _IP = re.compile(r"[0-9.]+|[0-9a-f]*:[0-9a-f:.]+")
 def tls_host(one: Registration) -> str:
     """Return the host that an instance's certificate must have; empty without TLS."""
     is_https = scheme_at(one.port, one.metadata, one.health_endpoint) == "https"
-    return canonical_host(one.host) if is_https else ""
+    return canonical_host(one.host).removesuffix(".") if is_https else ""
 
 
 def require_tls(endpoint: Document, host: str) -> None:

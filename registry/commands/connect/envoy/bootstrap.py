@@ -33,6 +33,11 @@ _SYSTEM_CA = {"filename": "/etc/ssl/certs/ca-certificates.crt"}
 _MAX_CONNECTIONS = 50_000
 # One regular expression lists the addresses of a service's https instances.
 _RUNTIME = {"re2.max_program_size.error_level": UNLIMITED}
+_AT_HEAP_FRACTIONS = {
+    "shrink_heap": 0.9,
+    "disable_http_keepalive": 0.9,
+    "stop_accepting_requests": 0.95,
+}
 _BUFFER = {"per_connection_buffer_limit_bytes": 32_768}
 _WINDOWS = {
     "initial_stream_window_size": 65_536,
@@ -103,7 +108,7 @@ def bootstrap(settings: Settings) -> Document:
             "clusters": [_replicas(settings), *map(_internal_cluster, services)],
             "secrets": [{"name": CA_SECRET, "validation_context": instance_ca}],
         },
-        "overload_manager": _overload_manager(settings.max_memory_mb),
+        "overload_manager": _overload_manager(settings),
         "layered_runtime": {"layers": [{"name": "registry", "static_layer": _RUNTIME}]},
     }
     if internal:
@@ -121,7 +126,7 @@ def secrets(certificate: KeyPair) -> Document:
     return {"resources": [typed(f"{TLS}.Secret", name=_SECRET, tls_certificate=files)]}
 
 
-def _overload_manager(max_memory_mb: int) -> Document:
+def _overload_manager(settings: Settings) -> Document:
     connections = extension(
         "envoy.resource_monitors.global_downstream_max_connections",
         "resource_monitors.downstream_connections.v3.DownstreamConnectionsConfig",
@@ -130,17 +135,15 @@ def _overload_manager(max_memory_mb: int) -> Document:
     heap = extension(
         "envoy.resource_monitors.fixed_heap",
         "resource_monitors.fixed_heap.v3.FixedHeapConfig",
-        max_heap_size_bytes=max_memory_mb * 1024**2,
+        max_heap_size_bytes=settings.max_memory_mb * 1024**2,
     )
     actions = [
         {
             "name": f"envoy.overload_actions.{action}",
             "triggers": [{"name": heap["name"], "threshold": {"value": fraction}}],
         }
-        for action, fraction in (
-            ("shrink_heap", 0.9),
-            ("stop_accepting_requests", 0.95),
-        )
+        for action, fraction in _AT_HEAP_FRACTIONS.items()
+        if settings.routes  # Otherwise a large catalog alone could fill the heap.
     ]
     return {"resource_monitors": [connections, heap], "actions": actions}
 
@@ -240,7 +243,7 @@ def _internal_cluster(service: str) -> Document:
     options = http_options(
         common_http_protocol_options={
             "max_requests_per_connection": 200,
-            "idle_timeout": "60s",
+            "idle_timeout": "5s",  # Idle connections would prolong a lack of memory.
         },
         use_downstream_protocol_config={
             "http_protocol_options": {},
@@ -309,6 +312,8 @@ def _cluster(name: str, endpoints: list[Document]) -> Document:
 
 def _socket(address: Address) -> Document:
     where = {"address": address.host, "port_value": address.port}
+    if address.host == "::":
+        where["ipv4_compat"] = True
     return {"address": {"socket_address": where}}
 
 

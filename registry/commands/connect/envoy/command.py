@@ -79,7 +79,7 @@ _CERTIFICATE = re.compile("-+BEGIN CERTIFICATE-+[^-]+-+END CERTIFICATE-+")
     "--max-memory-mb",
     type=click.IntRange(1, 2**20),
     default=2048,
-    help="Envoy refuses new calls when its heap nears this size. Default: 2048.",
+    help="A gateway refuses calls when its heap nears this size. Default: 2048.",
 )
 @target_options
 def envoy_config(

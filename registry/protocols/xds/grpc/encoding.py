@@ -40,6 +40,7 @@ for _extension in (
     "load_balancing_policies.wrr_locality.v3.wrr_locality_pb2",
     "retry.host.previous_hosts.v3.previous_hosts_pb2",
     "retry.priority.previous_priorities.v3.previous_priorities_config_pb2",
+    "transport_sockets.tls.v3.tls_pb2",
     "upstreams.http.v3.http_protocol_options_pb2",
 ):
     importlib.import_module(f"envoy.extensions.{_extension}")

@@ -54,6 +54,10 @@ def test_wrong_option_is_named(options: str) -> None:
     assert options.split(maxsplit=1)[0] in result.stderr
 
 
+def test_ipv6_wildcard_takes_ipv4_too() -> None:
+    assert '"ipv4_compat": true' in run("--listen [::]:8080").stdout
+
+
 def test_token_of_a_service_account_is_refused() -> None:
     assert "cannot renew" in run("", token="eyJh.eyJz.c2ln").stderr
 
