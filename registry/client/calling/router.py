@@ -224,10 +224,9 @@ class Router:
         key = str(key or "")
         share = first.split.draw(key, self._random)
         is_zoned = bool(call.zone) and first.policy.balancing.zone is not ZoneUse.IGNORE
-        # Without a trial call, the calls would stay with a failover.
-        is_zoned &= any(
-            not group.instances[0].registration.datacenter for group in first.groups(0)
-        )
+        # If the zone has no instance, the calls leave it anyway, or use a failover.
+        nearest = ((g.near or g.instances)[0].registration for g in first.groups(0))
+        is_zoned &= any(one.zone == call.zone and not one.datacenter for one in nearest)
 
         def is_suitable(instance: Instance) -> bool:
             if is_zoned and instance.zone != call.zone:

@@ -115,6 +115,10 @@ async def test_a_quiet_client_lets_others_go_first_and_then_asks_just_in_time(
     assert client.sent.count(ASK) <= 2
 
 
+async def test_caller_in_a_zone_without_instances_makes_trial_calls() -> None:
+    assert await Client().ports(2, zone="c") == [1, 2]
+
+
 async def test_a_permit_waits_for_a_suitable_call_but_not_for_long() -> None:
     client = Client()
     await client.ports(1)
