@@ -13,7 +13,8 @@ from registry.http.connections.sockets import hang_up, has_unread
 from registry.http.problems import PROBLEM_JSON, problem_document
 from registry.proxy.counters import ProxyCounters
 from registry.proxy.errors import ERROR_HEADER, ProxyError
-from registry.proxy.upstream import BUFFER_BYTES, MAX_HEADERS, MAX_LINE_BYTES
+from registry.proxy.exchange import MAX_HEADERS, MAX_LINE_BYTES
+from registry.proxy.pool import BUFFER_BYTES
 
 # Longer than any usual client's, so that we close no connection that it reuses.
 IDLE_S = 3_600.0

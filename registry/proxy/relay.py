@@ -15,15 +15,10 @@ from registry.http.connections.sockets import reset_at_close
 from registry.proxy.addressing import Target
 from registry.proxy.counters import ProxyCounters
 from registry.proxy.errors import ProxyError
+from registry.proxy.exchange import STALLED_S, Exchange, ask_for_body, body_timeout
 from registry.proxy.heads import UPGRADE, answer_head, is_websocket, request_head
+from registry.proxy.pool import InstancePool
 from registry.proxy.services import Services
-from registry.proxy.upstream import (
-    STALLED_S,
-    Exchange,
-    InstancePool,
-    ask_for_body,
-    body_timeout,
-)
 from registry.proxy.websockets import relay_websocket
 
 # A body up to this length is kept, so that it can be sent again.
@@ -88,9 +83,8 @@ class HttpRelay:
         try:
             async with attempts:
                 while True:
-                    if (
-                        sent := await self._try(request, target, body, attempts)
-                    ) is not None:
+                    sent = await self._try(request, target, body, attempts)
+                    if sent is not None:
                         return sent
                     self.counters.retries += 1
         except NoInstance as error:

@@ -19,11 +19,11 @@ from registry.names.addresses import host_port, is_loopback
 from registry.proxy.addressing import OWN_PREFIX, target_of
 from registry.proxy.connections import CallerConnections
 from registry.proxy.counters import ProxyCounters
+from registry.proxy.pool import InstancePool
 from registry.proxy.relay import HttpRelay
 from registry.proxy.services import Services
 from registry.proxy.status import ProxyStatus
 from registry.proxy.tcp import TcpRelay
-from registry.proxy.upstream import InstancePool
 
 BACKLOG = 1_024
 

@@ -29,9 +29,9 @@ from registry.model import Status
 from registry.names.leader_tag import LEADER
 from registry.proxy.connections import CallerConnections
 from registry.proxy.errors import ProxyError
+from registry.proxy.pool import BUFFER_BYTES, connect_error
 from registry.proxy.relay import CONNECT_S, retry_or_raise
 from registry.proxy.services import Services
-from registry.proxy.upstream import BUFFER_BYTES, connect_error
 from registry.selection.routes import ordinary_split
 from registry.selection.subsets import has_tags
 

@@ -7,7 +7,8 @@ from typing import Any
 from aiohttp import StreamReader, web
 from aiohttp.abc import AbstractStreamWriter
 
-from registry.proxy.upstream import BUFFER_BYTES, Exchange
+from registry.proxy.exchange import Exchange
+from registry.proxy.pool import BUFFER_BYTES
 
 
 class _Unparsed:

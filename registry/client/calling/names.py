@@ -79,7 +79,7 @@ def url_name(host: str, *, keeps_case: bool = False, login: str = "") -> UrlName
 
 def check_name(name: str) -> None:
     """Raise InvalidRequest if no service can have this name."""
-    if not re.fullmatch(NAME_PATTERN + SUFFIX_PATTERN, name):
+    if not re.fullmatch(NAME_PATTERN + SUFFIX_PATTERN, name or ""):
         raise InvalidRequest.of("service_name", f"a service's name {NAME_RULE}")
 
 

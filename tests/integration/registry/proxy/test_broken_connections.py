@@ -15,7 +15,8 @@ from bench.launchers.certificates import Authority
 from bench.launchers.ports import LOOPBACK
 from registry.http.connections.sockets import reset_at_close
 from registry.node.event_loop import new_event_loop
-from registry.proxy import connections, relay, upstream
+from registry.proxy import connections, exchange, relay
+from registry.proxy.pool import InstancePool, connect_error
 from tests.integration.registry.proxy.bed import (
     END_OF_HEAD,
     OK,
@@ -51,7 +52,7 @@ def contexts(tmp_path):
 @on_uvloop
 async def test_slow_caller_gets_the_end_of_an_https_answer(tmp_path):
     own, tls = contexts(tmp_path)
-    pool, got = upstream.InstancePool(tls), asyncio.Queue()
+    pool, got = InstancePool(tls), asyncio.Queue()
 
     async def talk(reader, writer):
         await says(OK)(reader, writer)
@@ -99,7 +100,7 @@ async def test_refusal_arrives_although_the_upload_fails_first(
             accepted.sendall(OK.replace(b"200", b"413"))
         monkeypatch.undo()
 
-    monkeypatch.setattr(upstream.Exchange, "_progressed", refuse_before_the_write)
+    monkeypatch.setattr(exchange.Exchange, "_progressed", refuse_before_the_write)
     with (
         socket.create_server((LOOPBACK, 0)) as listener,
         ThreadPoolExecutor() as threads,
@@ -172,7 +173,7 @@ async def test_reset_breaks_an_unsized_answer_and_counts_unless_the_caller_stall
 async def test_instance_may_close_a_stalled_upload(monkeypatch):
     async with raw_instance(says(b"")) as shop, proxying(shop) as proxy:
         for stalled_s, code in [(60, "reset"), (0, "body_timeout")]:
-            monkeypatch.setattr(upstream, "STALLED_S", stalled_s)
+            monkeypatch.setattr(exchange, "STALLED_S", stalled_s)
             assert (await proxy.ask("PUT /shop/", CHUNKED)).error == code
     assert reported(proxy.registry, shop) == {"error": 1}
 
@@ -229,4 +230,4 @@ async def test_only_few_refused_connections_stay_open(monkeypatch):
 
 
 def test_close_during_a_handshake_is_not_called_a_time_out():
-    assert "closed" in upstream.connect_error(ConnectionResetError()).detail
+    assert "closed" in connect_error(ConnectionResetError()).detail

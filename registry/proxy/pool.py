@@ -1,45 +1,34 @@
-"""Connections to instances, and one try of a request on such a connection.
+"""Connections to instances.
 
-It uses aiohttp's pool, parser and writer, but no session: a session adds headers,
-follows redirects and repeats requests, and it cannot relay a WebSocket's bytes.
+aiohttp and uvloop can lose the last bytes of a connection that closes, such as the
+refusal of an upload. The classes here keep them.
 """
 
 import asyncio
 import errno
 import os
 import ssl
-import time
 from collections.abc import Iterator
 from contextlib import suppress
 from functools import lru_cache
-from http import HTTPStatus
 from typing import Any, cast
 
 import aiohttp
-from aiohttp import StreamReader, web
 from aiohttp.client_proto import ResponseHandler
 from aiohttp.connector import Connection
-from aiohttp.http import HttpProcessingError, RawResponseMessage, StreamWriter
 from yarl import URL
 
-from registry.client.calling.calls import Call
-from registry.client.calling.outcomes import NOT_CONNECTED, RESET
+from registry.client.calling.outcomes import NOT_CONNECTED
 from registry.client.instance import Instance
-from registry.client.integrations.target import TIMEOUT
 from registry.http.connections.aiohttp_private import tls_protocol
-from registry.http.connections.sockets import LINGER_S, detect_dead_peers
+from registry.http.connections.sockets import detect_dead_peers
 from registry.outbound import client_tls
 from registry.proxy.errors import ProxyError
-from registry.proxy.heads import CONTINUE
 
-MAX_HEADERS = 128
-MAX_LINE_BYTES = 32 * 1024
 # aiohttp stops reading a body when twice as much waits to be sent on.
 BUFFER_BYTES = 64 * 1024
 # Shorter than any usual server's, so that none closes a connection that we reuse.
 IDLE_S = 1.0
-# A server may close the connection of a caller that pauses for so long.
-STALLED_S = 2.0
 _MAX_CACHED = 1_024
 
 
@@ -180,124 +169,3 @@ def connect_error(cause: BaseException) -> ProxyError:
     if isinstance(cause, ssl.SSLCertVerificationError):
         detail += "; see --instance-ca-file"
     return ProxyError(NOT_CONNECTED, detail)
-
-
-class Exchange:
-    """One request and its answer. The answer may begin before an upload has ended."""
-
-    answer: RawResponseMessage
-    body: StreamReader
-
-    def __init__(self, connection: Connection, call: Call, limit_s: float) -> None:
-        """``limit_s``: how long the request may make no progress before its answer."""
-        self._connection = connection
-        self._call = call
-        self._limit_s = limit_s
-        self._loop = asyncio.get_running_loop()
-        self.protocol = cast(InstanceProtocol, connection.protocol)
-        self.writer = StreamWriter(self.protocol, self._loop)
-        self.upload: asyncio.Task[None] | None = None
-        # True if the caller has stopped reading the answer for STALLED_S.
-        self.was_stalled = False
-        self._is_sent = False
-        self._waits_for_caller = False
-        self._timer = self._loop.call_later(limit_s, self._check_progress)
-
-    async def send(
-        self, request: web.BaseRequest, head: bytes, body: bytes | None
-    ) -> None:
-        """Send the request, and wait for its answer's head. Raises ProxyError.
-
-        Without ``body``, the request's body is streamed.
-        """
-        self.protocol.is_idle, self.protocol.awaits_head = False, True
-        if request.method == "HEAD":
-            self.protocol.force_close()  # Some servers send a body all the same.
-        self.protocol.set_response_params(
-            skip_payload=request.method == "HEAD",
-            read_until_eof=True,
-            auto_decompress=False,
-            read_bufsize=BUFFER_BYTES,
-            max_line_size=MAX_LINE_BYTES,
-            max_field_size=MAX_LINE_BYTES,
-            max_headers=MAX_HEADERS,
-        )
-        try:
-            await self.writer.write(head + (body or b""), drain=False)
-            if body is None:
-                self.upload = self._loop.create_task(self._upload(request))
-            else:
-                self._is_sent = True
-            while True:
-                self.answer, self.body = await self.protocol.read()
-                status = self.answer.code
-                if status >= HTTPStatus.OK or status == HTTPStatus.SWITCHING_PROTOCOLS:
-                    return
-                if status == HTTPStatus.CONTINUE and body is None:
-                    await ask_for_body(request)
-        except HttpProcessingError as error:
-            # The rest of the message quotes the answer.
-            cause = error.message.partition(":")[0]
-            raise ProxyError(
-                RESET, f"invalid HTTP/1.1 in the answer: {cause}"
-            ) from None
-        except (aiohttp.ClientError, OSError):
-            if self._waits_for_caller and self._call.took_s >= STALLED_S:
-                raise body_timeout() from None
-            raise ProxyError(RESET, "the connection broke before the answer") from None
-        finally:
-            self._timer.cancel()
-
-    def close(self) -> None:
-        """Keep the connection for the next request if both messages are complete."""
-        if self.upload is not None:
-            self.upload.cancel()
-        transport = self._connection.transport
-        if transport is not None and transport.get_write_buffer_size():
-            self._is_sent = False
-            self._loop.call_later(LINGER_S, transport.abort)
-        if self._is_sent and self._call.status:
-            self.protocol.is_idle = True
-            self._connection.release()
-        else:
-            self._connection.close()
-
-    async def _upload(self, request: web.BaseRequest) -> None:
-        if request.content_length is None:
-            self.writer.enable_chunking()
-        with suppress(OSError):  # The reader of the answer notices that, too.
-            self._waits_for_caller = True
-            async for piece in request.content.iter_any():
-                self._progressed()
-                await self.writer.write(piece)
-                self._waits_for_caller = True
-            self._progressed()
-            await self.writer.write_eof()
-            self._is_sent = True
-
-    def _progressed(self) -> None:
-        """A long upload must not make its instance look slow."""
-        self._waits_for_caller = False
-        if not self._call.status:
-            self._call.began_s = time.monotonic()
-
-    def _check_progress(self) -> None:
-        if (left_s := self._limit_s - self._call.took_s) > 0:
-            self._timer = self._loop.call_later(left_s, self._check_progress)
-        elif self._waits_for_caller:
-            self.protocol.set_exception(body_timeout())
-        else:
-            detail = f"no answer within {self._limit_s:.3g} s; see --timeout"
-            self.protocol.set_exception(ProxyError(TIMEOUT, detail))
-
-
-async def ask_for_body(request: web.BaseRequest) -> None:
-    """Answer ``Expect: 100-continue``, if the caller has sent it."""
-    if "Expect" in request.headers and request.version >= (1, 1):
-        with suppress(ConnectionError):
-            await request.writer.write(CONTINUE)
-
-
-def body_timeout() -> ProxyError:
-    """Return the error for a caller that stops sending its body."""
-    return ProxyError("body_timeout", "the request's body has stopped arriving")
