@@ -133,13 +133,20 @@ def _result(common: Any, status: int) -> tuple[str, float]:
         flags = common.response_flags
         failure = next((f for name, f in _FAILURES.items() if getattr(flags, name)), "")
         if failure == "connect_error":
-            return failure, until_ms
+            return "" if _refused_too_early(common) else failure, until_ms
         breaks_promptly = _ms(common.duration) - until_ms < PROMPT_MS
         if not status or (failure and is_sent and breaks_promptly):
             outcome = failure
     if is_sent:
         return outcome, until_ms - sent_ms
     return outcome if status and until_ms < PROMPT_MS else "", until_ms
+
+
+def _refused_too_early(common: Any) -> bool:
+    """A new https endpoint may reach Envoy before its cluster lists the address."""
+    names = common.upstream_transport_failure_reason.partition("SANs are [")[2]
+    host = common.custom_tags[LABEL].partition(" ")[2].rpartition(":")[0].strip("[]")
+    return bool(names) and host in names.partition("]")[0].split(", ")
 
 
 def _ms(duration: Any) -> float:

@@ -71,6 +71,15 @@ async def test_only_fresh_and_permitted_entries_count() -> None:
     assert "secret" not in str(lines)
 
 
+@pytest.mark.parametrize(("ip", "counts"), [("10.0.0.1", False), ("10.0.0.11", True)])
+def test_refused_certificate_counts_only_if_it_is_wrong(ip: str, counts: bool) -> None:
+    reason = f"SAN matcher, certificate SANs are [x, fd00::9, {ip}]:TLS_error_end"
+    flags = {"upstream_connection_failure": True}
+    one = entry(SHOP, 0, response_flags=flags, upstream_transport_failure_reason=reason)
+
+    assert (call_in(one, 0) is not None) == counts
+
+
 async def test_stream_needs_a_token_and_ends_when_it_expires() -> None:
     gate = trusting()
     async with serving(gate=gate) as xds:
