@@ -6,6 +6,7 @@ import signal
 import socket
 import sys
 from collections.abc import Callable
+from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -135,6 +136,7 @@ def proxy(
       curl http://127.0.0.1:8180/shop/cart
       registry proxy --tcp '5432=db;tag=leader'
     """
+    _import_structlog_alone()
     # Imported here, as they bring aiohttp, which other commands do not need.
     from registry.client import AsyncRegistry
     from registry.http.connections.aiohttp_private import check_aiohttp
@@ -182,6 +184,16 @@ def proxy(
             runner.run(_serve(settings, registry, is_under_run=under_run is not None))
     finally:
         logs.flush(timeout_s=2.0)
+
+
+def _import_structlog_alone() -> None:
+    """structlog imports rich if it can. The log does not use it, and it takes 3 MB."""
+    if "rich" not in sys.modules:
+        sys.modules["rich"] = None  # type: ignore[assignment]
+        try:
+            import_module("structlog")
+        finally:
+            del sys.modules["rich"]
 
 
 async def _serve(

@@ -3,6 +3,7 @@
 import asyncio
 import json
 import socket
+import subprocess
 import sys
 import time
 
@@ -32,6 +33,15 @@ def test_wrong_options_are_named():
         ]:
             result = run(unused_url(), "proxy", "--listen", port, *options)
             assert (result.exit_code, words in result.output) == (code, True), options
+
+
+def test_proxy_spends_no_memory_on_rich():
+    command = [sys.executable, "-X", "importtime", "-m", "registry", "proxy"]
+    options = ["--url", unused_url(), "--listen", "wrong"]
+    ended = subprocess.run([*command, *options], capture_output=True, check=False)
+
+    assert b"structlog.dev" in ended.stderr
+    assert b"pygments" not in ended.stderr
 
 
 @pytest.mark.realtime

@@ -47,7 +47,8 @@ async def tcp_port(*instances, name="shop", listener=None, **given):
         # Connected before the proxy's next turn, so a refusal shows at the first read.
         own = socket.create_connection(address)
         reader, writer = await asyncio.open_connection(sock=own)
-        stack.callback(writer.transport.abort)
+        # This keeps the writer: newer Pythons close one that is collected.
+        stack.callback(lambda kept: kept.transport.abort(), writer)
         return reader, writer
 
     async with (
