@@ -15,11 +15,11 @@ from bench.launchers.certificates import Authority
 from bench.launchers.cluster import process_cluster
 from bench.launchers.http import ask, login_of, metric
 from bench.launchers.ports import LOOPBACK, reserved_port
+from bench.launchers.replica import ReplicaProcess
 from bench.load.meter import cpu_s
 from bench.runs.results import Outcome, figure
 from bench.scenarios.filling import host
 from bench.scenarios.stage import Stage
-from bench.launchers.replica import ReplicaProcess
 from registry.http.access import token_file
 from registry.http.access.grants import Right
 
@@ -78,7 +78,10 @@ def _replica(folder: Path) -> Iterator[tuple[ReplicaProcess, grpc.Channel]]:
         }
 
     trust = grpc.ssl_channel_credentials(tls.ca_file.read_bytes())
-    options = {"grpc.enable_http_proxy": 0, "grpc.ssl_target_name_override": "localhost"}
+    options = {
+        "grpc.enable_http_proxy": 0,
+        "grpc.ssl_target_name_override": "localhost",
+    }
     with (
         patch.dict(os.environ, SSL_CERT_FILE=str(tls.ca_file)),
         process_cluster(folder, settings=settings, start=False) as cluster,
@@ -91,7 +94,7 @@ def _replica(folder: Path) -> Iterator[tuple[ReplicaProcess, grpc.Channel]]:
 
 
 def _messages(count: int, *, has_keys: bool) -> list[bytes]:
-    draw, began_s = random.Random(1), int(time.time()) + 600
+    draw, began_s = random.Random(1), int(time.time())
     return [
         message(
             entry(

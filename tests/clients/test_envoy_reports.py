@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, suppress
 from dataclasses import replace
-from itertools import repeat
+from functools import cache
 from pathlib import Path
 
 import grpc
@@ -49,9 +49,10 @@ CALLS = {
     "/reset": ("web", "", "", [("reset", 0)] * 2),
     "/broken": ("web", "", f"200 OK\r\n{BODY}", [("reset", 200)]),
     "/websocket": ("web", UPGRADE, f"101 OK\r\n{UPGRADE}", [("success", 101)]),
-    "/stalled-upload": ("web", BODY, "", [None] * 2),
+    "/stalled-upload": ("web", BODY, "", [("suspect", 0)] * 2),
     "/hang-up": ("web", "", "", [("cancelled", 0)]),
-    "/hang-up-in-upload": ("web", BODY, "", [None]),
+    "/hang-up-in-upload": ("web", BODY, "", [("cancelled", 0)]),
+    "/hang-up-in-handshake": ("web", UPGRADE, "", [("cancelled", 0)]),
     "/refused": ("dead", "", "", [("connect_error", 0)] * 2),
     "/failover": ("away", "", f"200 OK\r\n{EMPTY}", [("success", 200)]),
     "/nobody": ("empty", "", "", [("error", 0)]),
@@ -74,12 +75,11 @@ async def test_each_kind_of_call(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     logged, arrived = defaultdict(list), set()
-    monkeypatch.setattr(access_logs, "MAX_AGE_S", float("inf"))  # Our clock is a fake.
     monkeypatch.setattr("registry.protocols.xds.grpc.log_entries.PROMPT_MS", 60_000)
     monkeypatch.setattr(
         access_logs,
         "call_in",
-        lambda e, now_s: logged[e.request.path].append(call_in(e, now_s)),
+        lambda e, *more: logged[e.request.path].append(call_in(e, *more)),
     )
 
     async def answer(
@@ -174,6 +174,22 @@ def test_failing_instances_leave_some_endpoints_and_come_back(site: XdsSite) -> 
 
 
 @pytest.mark.before_release
+def test_plain_upstream_log_opens_a_breaker(site: XdsSite) -> None:
+    site.add("good")
+    site.add("bad").status = 500
+    config = _reporting(site.registry)
+    (listener,) = config["static_resources"]["listeners"]
+    manager = listener["filter_chains"][0]["filters"][0]["typed_config"]
+    router = manager["http_filters"][-1]["typed_config"]
+    logger = router["upstream_log"][0]["typed_config"]
+    del manager["access_log"], router["upstream_log_options"]
+    del logger["additional_request_headers_to_log"]
+    del logger["common_config"]["custom_tags"]
+    envoy = site.envoy("envoy", config)
+    wait_until(lambda: envoy.call({}) and _cut_off(site) > 0, "a breaker")
+
+
+@pytest.mark.before_release
 def test_grpc_statuses_open_a_breaker(site: XdsSite) -> None:
     site.add("good", tags=["grpc"])
     site.add("bad", tags=["grpc"]).status = 503
@@ -197,12 +213,17 @@ def test_flood_causes_no_election(site: XdsSite) -> None:
     registry = site.registry
     labels = [f"web {LOOPBACK}:{site.add(name).ports['web']}" for name in "abc"]
     term = site.ask("GET", "/cluster")["term"]
-    # These entries stay fresh, and half of them are failures, which cost most.
-    later = {"seconds": int(time.time()) + 600}
-    sent = message(
-        entry(labels[n % 3], (200, 500)[n % 2], str(n), start_time=later)
-        for n in range(900)
-    )
+    # Most calls fail or are abandoned, which costs most.
+    entries = [
+        entry(labels[n % 3], (200, 500, 0)[n // 3 % 3], str(n)) for n in range(450)
+    ]
+
+    @cache
+    def sent_at(now_s: int) -> bytes:
+        for each in entries:
+            each.common_properties.start_time.seconds = now_s
+        return message(entries)
+
     trust = grpc.ssl_channel_credentials(registry.ca_file.read_bytes())
     options = [*OPTIONS, ("grpc.ssl_target_name_override", registry.name)]
     until_s = time.monotonic() + FLOOD_S
@@ -210,7 +231,8 @@ def test_flood_causes_no_election(site: XdsSite) -> None:
     def flood(host: str) -> None:
         headers = [("authorization", f"Bearer {registry.token}")]
         with grpc.secure_channel(f"{host}:{registry.xds_port}", trust, options) as to:
-            call = to.stream_unary(METHOD).future(repeat(sent), FLOOD_S, headers)
+            sent = iter(lambda: sent_at(int(time.time())), None)
+            call = to.stream_unary(METHOD).future(sent, FLOOD_S, headers)
             assert call.code().name in ("DEADLINE_EXCEEDED", "CANCELLED")
 
     hosts = [*registry.xds_hosts] * 40

@@ -96,16 +96,12 @@ def test_no_get_fails_when_the_last_instance_of_the_zone_is_killed(site, stack, 
     assert caller.failures == []
 
 
-# The logs of several workers arrive out of order, which can hide the first failures in
-# a row. Envoy ejects the instance at once, and the breaker opens after that ejection.
+# The logs of several workers arrive out of order, and at different replicas.
 @pytest.mark.realtime
 @pytest.mark.parametrize(
-    ("way", "workers", "breaker_s"),
-    [("proxy", 1, 3), ("gateway", 1, 3), ("gateway", 2, 15)],
+    ("way", "workers"), [("proxy", 1), ("gateway", 1), ("gateway", 8)]
 )
-def test_failing_instance_is_cut_off_and_returns(
-    site, stack, tell, way, workers, breaker_s
-):
+def test_failing_instance_is_cut_off_and_returns(site, stack, tell, way, workers):
     name = f"{way}-failing-{workers}"
     sick, *others = stack.enter_context(SmallServices(*[LOOPBACK] * 3))
     site.add(name, *others)
@@ -133,7 +129,7 @@ def test_failing_instance_is_cut_off_and_returns(
     )
     assert set(caller.failures) == {"500 b'ok'"}
     expect_within(3, cut_off_s, "cutting it off")
-    expect_within(breaker_s, unlisted_s, "opening its breaker")
+    expect_within(3, unlisted_s, "opening its breaker")
     expect_within(RETURN_S[way], back_s, "its return")
 
 

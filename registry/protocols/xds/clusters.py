@@ -39,6 +39,9 @@ _HTTP_OPTIONS = "upstreams.http.v3.HttpProtocolOptions"
 _CHOICES = {"p2c": 2, "least_connections": 10}
 # With more, all draws of a retry may hit the dead one of two instances.
 _MAX_ENVOY_CHOICES = 6
+# Each worker reports by itself, so older successes arrive among the first failures. If
+# Envoy ejected at the breaker's own number, the breaker would never see such a row.
+_REPORTED_ROWS = 3
 _LEAST_INTERVAL_MS = 1_000
 # A killed instance fails its whole share of the calls at once, and Envoy charges even
 # failed connections to the budget. A policy with a lower budget keeps Envoy's 3.
@@ -92,7 +95,7 @@ def cluster(
     document |= _envoy_balancing(algorithm, policy.balancing)
     if mode is not BreakerMode.DISABLED:
         document["outlier_detection"] = _envoy_outliers(
-            breaker, is_enforced=is_enforced
+            breaker, caller, is_enforced=is_enforced
         )
     document["circuit_breakers"] = _envoy_limits(policy.retry.budget_pct)
     if is_http2:
@@ -213,7 +216,9 @@ def _grpc_outliers(breaker: BreakerSettings) -> Document:
     }
 
 
-def _envoy_outliers(breaker: BreakerSettings, *, is_enforced: bool) -> Document:
+def _envoy_outliers(
+    breaker: BreakerSettings, caller: Caller, *, is_enforced: bool
+) -> Document:
     """What is not enforced still shows in Envoy's statistics."""
     enforced = 100 if is_enforced else 0
     # Envoy counts all of 5xx or none.
@@ -228,7 +233,7 @@ def _envoy_outliers(breaker: BreakerSettings, *, is_enforced: bool) -> Document:
         "always_eject_one_host": True,
         "failure_percentage_threshold": breaker.failure_rate_pct,
         "enforcing_failure_percentage": for_statuses,
-        "consecutive_5xx": errors,
+        "consecutive_5xx": errors * (_REPORTED_ROWS if caller.reports else 1),
         "enforcing_consecutive_5xx": for_statuses if errors else 0,
         "split_external_local_origin_errors": True,
         "consecutive_local_origin_failure": local_errors,

@@ -58,8 +58,8 @@ class Listing(NamedTuple):
 
 
 # The last part is the caller's zone for endpoints, its cluster for clusters, and its
-# listing for routes. The first two come with ``wants_tls``.
-_Detail = tuple[str, bool] | Listing | None
+# listing for routes. The first two come with the flags of its node.
+_Detail = tuple[str | bool, ...] | Listing | None
 _Key = tuple[ResourceType, str, Client, _Detail]
 
 
@@ -181,7 +181,11 @@ class ResourceCache:
         detail: dict[ResourceType, _Detail] = {
             ResourceType.ROUTE: self.listing_for(client, caller),
             ResourceType.ENDPOINTS: (caller.zone, caller.wants_tls),
-            ResourceType.CLUSTER: (caller.rest_cluster, caller.wants_tls),
+            ResourceType.CLUSTER: (
+                caller.rest_cluster,
+                caller.wants_tls,
+                caller.reports,
+            ),
         }
         key = (kind, name, client, detail.get(kind))
         if self._entries.get(key) is None and not _can_exist(kind, name, client):

@@ -26,6 +26,8 @@ REMOTE_SERVICES_KEY = "registry_remote_services"
 INSTANCE_TLS_KEY = "registry_instance_tls"
 # The same: the services that its wildcard stands for, as Envoy cannot name clusters.
 SERVICES_KEY = "registry_services"
+# The same: Envoy reports its calls.
+REPORTS_KEY = "registry_reports"
 VERSION_CHARS = 16
 # The end of a document whose last field is a list.
 END = b"]}"
@@ -71,6 +73,8 @@ class Caller:
     wants_remote_services: bool = False
     # Whether it has set INSTANCE_TLS_KEY. It matters for clusters and endpoints.
     wants_tls: bool = False
+    # Whether it has set REPORTS_KEY. It matters for clusters.
+    reports: bool = False
 
 
 ANY_CALLER = Caller()

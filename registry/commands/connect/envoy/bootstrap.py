@@ -17,6 +17,7 @@ from registry.protocols.xds.log_config import access_log, router_logs
 from registry.protocols.xds.resources import (
     ALL_ROUTES,
     INSTANCE_TLS_KEY,
+    REPORTS_KEY,
     SERVICES_KEY,
     STABLE_NAMES_KEY,
     Document,
@@ -91,6 +92,7 @@ def bootstrap(settings: Settings) -> Document:
             "metadata": {
                 STABLE_NAMES_KEY: True,
                 INSTANCE_TLS_KEY: True,
+                REPORTS_KEY: True,
                 SERVICES_KEY: services,
             },
             "locality": {"zone": settings.zone},

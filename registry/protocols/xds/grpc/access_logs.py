@@ -5,26 +5,31 @@ drops, and logs each reason once for a caller.
 """
 
 from collections import Counter, defaultdict
+from collections.abc import Sequence
+from math import inf
 from typing import Any
 
 import structlog
 from envoy.service.accesslog.v3.als_pb2 import StreamAccessLogsMessage
 from google.protobuf.message import DecodeError
 
+from registry.budgets.pacer import SLICE
 from registry.callers.lookups import PICK, said_name
 from registry.errors import BadRequest, BodyTimeout
 from registry.fields import ANY_NAME
 from registry.http.access.grants import Right
-from registry.names.addresses import NO_INSTANCE
+from registry.names.addresses import NO_INSTANCE, host_port
 from registry.protocols.xds.grpc.log_entries import (
     LoggedCall,
     call_in,
-    ended_s,
     is_in_flight,
+    logged_s,
 )
 from registry.protocols.xds.grpc.log_sums import LogSums
 from registry.protocols.xds.grpc.stream import Access, Call, Shared, Wire
 from registry.protocols.xds.grpc.streams import OpenStreams
+from registry.protocols.xds.subsets import service_in
+from registry.protocols.xds.tls import tls_host
 
 # Older calls waited in a buffer, and say nothing about their instances now.
 MAX_AGE_S = 10
@@ -34,7 +39,8 @@ SMALL_BYTES = 16 * 1024
 MAX_WARNINGS = 1_000
 _ADVICE = {
     "not_permitted": "give its token the right report for this service",
-    "old": f"they are over {MAX_AGE_S} s old; if this goes on, check Envoy's clock",
+    "old": f"they are over {MAX_AGE_S} s old, or Envoy's clock was set back",
+    "ignored": "they name no instance; copy the settings of `registry envoy-config`",
     "overload": "too many arrive at once; sample the calls with a runtime_filter",
 }
 
@@ -46,7 +52,7 @@ class AccessLogs(OpenStreams["LogStream"]):
         super().__init__(shared, max_streams)
         self.lane = shared.context.pacer.lane("access logs")
         self.sums = LogSums(shared.context, self.lane)
-        self.entries = Counter(dict.fromkeys(("taken", "ignored", *_ADVICE), 0))
+        self.entries = Counter(dict.fromkeys(("taken", *_ADVICE), 0))
         # The size of the messages that are being counted.
         self.pending_bytes = 0
         self._warned: set[tuple[str, str]] = set()
@@ -67,6 +73,27 @@ class AccessLogs(OpenStreams["LogStream"]):
             )
 
 
+class EnvoyClock:
+    """Tells an Envoy's time by the entry that arrived fastest, as clocks may differ."""
+
+    def __init__(self) -> None:
+        self._behind_s = self._late_since_s = inf
+
+    def now_s(self, own_s: float, entries: Sequence[Any]) -> float:
+        """Return Envoy's time, given ours and the entries that have just arrived."""
+        ended = next(
+            (e for e in reversed(entries[-SLICE:]) if not is_in_flight(e)), None
+        )
+        if ended is not None or self._behind_s == inf:
+            behind_s = own_s - logged_s(ended or entries[-1])
+            is_late = behind_s > self._behind_s + MAX_AGE_S / 2
+            self._late_since_s = min(self._late_since_s, own_s) if is_late else inf
+            # A backlog ends soon. If entries stay late, Envoy's clock was set back.
+            if behind_s < self._behind_s or own_s > self._late_since_s + MAX_AGE_S:
+                self._behind_s = behind_s
+        return own_s - self._behind_s
+
+
 class LogStream:
     def __init__(
         self, shared: Shared, logs: AccessLogs, call: Call, wire: Wire
@@ -79,6 +106,7 @@ class LogStream:
         # These come with the first message.
         self._access: Access | None = None
         self._said: str | None = None
+        self._clock = EnvoyClock()
 
     def check(self, now_s: float) -> None:
         limit_s = self._shared.bounds.first_request_s
@@ -106,34 +134,50 @@ class LogStream:
             self._access = Access.admitted(shared, self._call, node)
             self._said = said_name(node.cluster or node.id)
         self.check(shared.context.clock.now_s())
-        entries = parsed.http_logs.log_entry
+        if not (entries := parsed.http_logs.log_entry):
+            return
+        now_s = self._clock.now_s(shared.context.clock.now_s(), entries)
         if size > SMALL_BYTES and logs.pending_bytes + size > shared.bounds.log_bytes:
             self._drop(len(entries), "overload")
             return
         logs.pending_bytes += size
         try:
             async for some in logs.lane.slices(entries):
-                for service, calls in self._by_service(some).items():
+                for service, calls in self._by_service(some, now_s).items():
                     await self._report(service, calls, self._access)
         finally:
             logs.pending_bytes -= size
 
-    def _by_service(self, entries: list[Any]) -> dict[str, list[LoggedCall]]:
-        now_s = self._shared.context.clock.wall_ms() / 1_000
+    def _by_service(
+        self, entries: list[Any], now_s: float
+    ) -> dict[str, list[LoggedCall]]:
         since_s = now_s - MAX_AGE_S
         # Entries are in the order of their ends, so the first one is the oldest.
-        if ended_s(entries[0]) < since_s:
-            fresh = [e for e in entries if ended_s(e) >= since_s or is_in_flight(e)]
+        if logged_s(entries[0]) < since_s:
+            fresh = [e for e in entries if logged_s(e) >= since_s or is_in_flight(e)]
             if old := len(entries) - len(fresh):
                 self._drop(old, "old")
             entries = fresh
-        found = defaultdict(list)
+        found, find_label = defaultdict(list), self._find_label
         for entry in entries:
-            if (call := call_in(entry, now_s)) is None:
+            if (call := call_in(entry, now_s, find_label)) is None:
                 self._logs.entries["ignored"] += 1
             else:
                 found[call.service].append(call)
         return found
+
+    def _find_label(self, common: Any) -> str:
+        """Name an instance by its cluster and IP address, if it has that host."""
+        catalog, at = self._shared.context.catalog, common.upstream_remote_address
+        service = service_in(common.upstream_cluster)
+        address = at.socket_address.address, at.socket_address.port_value
+        for key in catalog.instances.keys_of(service, *address):
+            # An Envoy without TLS fails at a good https instance.
+            if (one := catalog.shown(key)) and not tls_host(one.registration):
+                return f"{service} {host_port(*address)}"
+        if catalog.counts(service)[0]:  # Otherwise it is a user's own cluster.
+            self._drop(0, "ignored", service_name=service)
+        return ""
 
     async def _report(
         self, service: str, calls: list[LoggedCall], access: Access

@@ -4,13 +4,17 @@ At the edge, strangers decide how fast a request is sent and its answer is read.
 instance that loses patience with them has not failed. So:
 
 1. The latency is the time from the end of the request to the head of the answer.
-2. While the request is incomplete, only a failed connection or a prompt answer counts.
-   The requests of WebSockets and gRPC streams are incomplete, too.
+2. While the request is incomplete, only a failed connection or a prompt answer can be a
+   failure. The requests of WebSockets and gRPC streams are incomplete, too.
 3. A broken answer is a failure only if it breaks promptly.
+4. Other bad ends are suspect. They count only when versions are compared, as slow
+   callers hit all versions alike.
 
 Entries have paths, queries and keys. Never log them.
 """
 
+from collections.abc import Callable
+from functools import lru_cache
 from typing import Any
 
 from envoy.data.accesslog.v3.accesslog_pb2 import UpstreamEnd, UpstreamPeriodic
@@ -27,12 +31,13 @@ from registry.protocols.xds.log_config import (
 )
 from registry.selection.results import FIRST_ERROR_STATUS, key_hash_of
 
-# The outcome of a call that still waits for its answer.
-HANGING = "hanging"
+# The outcome of a call that hangs, or whose caller may have made it fail.
+SUSPECT = "suspect"
 PROMPT_MS = 1_000.0
-# By then, Envoy has surely logged a call as in flight.
-_COMPARED_MS = (IN_FLIGHT_S + 1) * 1_000.0
-_MAX_INSTANCE_CHARS = 1_024
+_UPGRADED = 101
+_MAX_LABEL_CHARS = 1_024
+# Calls that share their names are faster to group and to keep.
+_parts = lru_cache(1_024)(str.partition)
 # All other flags are the trouble of Envoy or of its caller.
 _FAILURES = {
     "upstream_connection_failure": "connect_error",
@@ -61,48 +66,62 @@ class LoggedCall(Struct, gc=False):
     key_hash: int = 0
 
 
-def ended_s(entry: Any) -> int:
-    """Return the Unix time of the call's end by Envoy's clock, rounded up."""
+def logged_s(entry: Any) -> int:
+    """Return about when Envoy wrote the entry, or the first one of a call in flight."""
     common = entry.common_properties
-    return int(common.start_time.seconds + common.duration.seconds + 2)
+    took_s = IN_FLIGHT_S if is_in_flight(entry) else common.duration.seconds
+    return int(common.start_time.seconds + took_s)
 
 
 def is_in_flight(entry: Any) -> bool:
-    """Return whether the attempt has not ended, so that ``ended_s`` is its start."""
-    return bool(entry.common_properties.access_log_type == UpstreamPeriodic)
+    """Return whether the attempt has not ended."""
+    return not entry.common_properties.HasField("duration")
 
 
-def call_in(entry: Any, now_s: float) -> LoggedCall | None:
+def call_in(
+    entry: Any, now_s: float, find_label: Callable[[Any], str] = lambda _: ""
+) -> LoggedCall | None:
     """Return the call in an ``HTTPAccessLogEntry``; None if it says nothing.
 
-    ``now_s`` is the Unix time.
+    ``now_s`` is Envoy's time. ``find_label`` gets the properties that lack a label.
     """
     common = entry.common_properties
     kind = common.access_log_type
     if kind not in (UpstreamEnd, UpstreamPeriodic):
         return _without_instance(common)
-    service, _, instance = common.custom_tags[LABEL].partition(" ")
-    if not 0 < len(instance) <= _MAX_INSTANCE_CHARS:
+    label = common.custom_tags[LABEL]
+    if len(label) > _MAX_LABEL_CHARS:
         return None
-    if kind == UpstreamPeriodic:  # Envoy sends no duration of an attempt in flight.
-        age_s = now_s - common.start_time.seconds
-        if not 0.5 * IN_FLIGHT_S <= age_s < 1.5 * IN_FLIGHT_S:  # Only its first entry.
-            return None
+    service, _, instance = _parts(label or find_label(common), " ")
+    if not instance:
+        return None
+    if kind == UpstreamPeriodic:
+        if not label or abs(now_s - logged_s(entry)) >= IN_FLIGHT_S / 2:
+            return None  # Only its first entry counts.
         common.duration.seconds = IN_FLIGHT_S
-    status = _status(entry.response)
-    outcome, waited_ms = _result(common, status)
+    status, took_s = _status(entry.response), common.duration.seconds
+    if took_s or not status or common.HasField("response_flags"):
+        outcome, waited_ms = _result(common, status)
+    else:  # The same for the usual call. Reading fields is most of our work.
+        until_ns = common.time_to_first_upstream_rx_byte.nanos
+        waited_ns = until_ns - common.time_to_last_upstream_tx_byte.nanos
+        outcome, waited_ms = (
+            "success",
+            (waited_ns if waited_ns > 0 else abs(until_ns)) / 1e6,
+        )
     if not outcome:
         return None
     headers = entry.request.request_headers
     is_retry = headers[ATTEMPT_HEADER] not in ("", "1")
     key_hash = key_hash_of(headers[KEY_HEADER]) if KEY_HEADER in headers else 0
-    if kind == UpstreamPeriodic:
-        if status or is_retry:
+    if kind == UpstreamPeriodic and not status:
+        outcome = SUSPECT
+    elif took_s > IN_FLIGHT_S and label:  # It has counted in flight.
+        is_fine = outcome == "success" and status < FIRST_ERROR_STATUS
+        if is_fine and common.time_to_first_upstream_rx_byte.seconds < IN_FLIGHT_S:
             return None
-        outcome = HANGING
-    # As in the library, a call that has hung is compared again only if it fails.
-    if waited_ms > _COMPARED_MS and outcome in ("success", "cancelled"):
-        is_retry |= status < FIRST_ERROR_STATUS
+        # As in the library, a call that has hung is compared again only if it fails.
+        is_retry |= is_fine or (not status and outcome in ("cancelled", SUSPECT))
     return LoggedCall(service, instance, outcome, status, waited_ms, is_retry, key_hash)
 
 
@@ -137,9 +156,14 @@ def _result(common: Any, status: int) -> tuple[str, float]:
         breaks_promptly = _ms(common.duration) - until_ms < PROMPT_MS
         if not status or (failure and is_sent and breaks_promptly):
             outcome = failure
-    if is_sent:
+        elif failure and status != _UPGRADED and status < FIRST_ERROR_STATUS:
+            outcome = SUSPECT
+    if is_sent or not outcome:
         return outcome, until_ms - sent_ms
-    return outcome if status and until_ms < PROMPT_MS else "", until_ms
+    is_prompt = status > 0 and until_ms < PROMPT_MS
+    if is_prompt or status == _UPGRADED or outcome == "cancelled":
+        return outcome, until_ms
+    return outcome if 0 < status < FIRST_ERROR_STATUS else SUSPECT, 0.0
 
 
 def _refused_too_early(common: Any) -> bool:

@@ -1,7 +1,8 @@
-"""Turns logged calls into reports. Good calls are summed, which costs far less.
+"""Turns logged calls into reports. Most calls are summed, which costs far less.
 
-Any other call is reported at once, after the sum of its instance. So a breaker sees
-failures in a row only if there were some.
+A sum has no order, and waits for its round. So a failure is reported at once, after the
+sum of its instance, unless it is alone among many good calls, or the breaker has just
+got many others.
 """
 
 import asyncio
@@ -13,7 +14,7 @@ from msgspec.structs import asdict
 from registry.budgets.pacer import Lane
 from registry.names.addresses import NO_INSTANCE
 from registry.protocols.frontend import Context
-from registry.protocols.xds.grpc.log_entries import HANGING, LoggedCall
+from registry.protocols.xds.grpc.log_entries import SUSPECT, LoggedCall
 from registry.routing.outcomes.reports import Report
 from registry.selection.results import FIRST_ERROR_STATUS, meaning_of
 from registry.traffic.first_tries import Tries
@@ -21,45 +22,62 @@ from registry.traffic.first_tries import Tries
 ROUND_S = 2.0
 # A sum has at most so many latencies and calls.
 SAMPLE, MAX_CALLS = 16, 1_000
+# For one instance and round: after so many failures, the others are summed.
+MAX_SINGLES = 16
 _GOOD = ("ok", "client_error")
 
 # Its own name (None: it is no caller), its token's name, and its address.
 Envoy = tuple[str | None, str, str]
+# With a service and an instance.
+_Key = tuple[Envoy, str, str]
 
 
 class LogSums:
     def __init__(self, context: Context, lane: Lane) -> None:
         self._context = context
         self._lane = lane
-        self._good: dict[tuple[Envoy, str, str], list[LoggedCall]] = defaultdict(list)
+        self._kept: dict[_Key, list[LoggedCall]] = defaultdict(list)
+        self._singles: Counter[_Key] = Counter()
 
     async def add(self, envoy: Envoy, service: str, calls: list[LoggedCall]) -> None:
         """Take calls to one service, in the order of their ends."""
         settings = self._context.catalog.policies.in_force(service).breaker
-        meanings = {
-            status: meaning_of("success", status, 0, settings)
-            for status in {call.status for call in calls}
-        }
+        usual = meaning_of("success", 200, 0, settings)
         for call in calls:
-            key = envoy, service, call.instance
-            meaning = meanings[call.status] if call.outcome == "success" else ""
-            is_good = meaning in _GOOD and call.latency_ms <= settings.slow_ms
-            if is_good and not call.retry and len(kept := self._good[key]) < MAX_CALLS:
+            kept = self._kept[key := (envoy, service, call.instance)]
+            is_usual = call.status == 200 and call.outcome == "success"
+            meaning = (
+                usual
+                if is_usual
+                else meaning_of(call.outcome, call.status, 0, settings)
+            )
+            if meaning == "failed":
+                call.outcome = "error" if call.outcome == "success" else call.outcome
+                can_wait = self._singles[key] >= MAX_SINGLES or _ends_well(kept)
+            else:
+                can_wait = meaning in _GOOD and call.latency_ms <= settings.slow_ms
+            if can_wait and len(kept) < MAX_CALLS:
                 kept.append(call)
                 continue
             await self._lane.pause()
-            if good := self._good.pop(key, None):
-                self._report(envoy, _sum(good))
-            outcome = "error" if meaning == "failed" else call.outcome
-            self._report(envoy, _single(call, outcome))
+            self._singles[key] += meaning == "failed"
+            self._flush(key)
+            self._report(envoy, _single(call))
 
     async def run(self) -> None:
         """Report the sums, until cancelled."""
         while True:
             await asyncio.sleep(ROUND_S)
-            async for key in self._lane.paced(list(self._good)):
-                if good := self._good.pop(key, None):
-                    self._report(key[0], _sum(good))
+            self._singles.clear()
+            async for key in self._lane.paced(list(self._kept)):
+                self._flush(key)
+
+    def _flush(self, key: _Key) -> None:
+        calls, in_a_row = self._kept.pop(key, []), []
+        while calls and calls[-1].outcome != "success":
+            in_a_row.append(calls.pop())
+        for some in filter(None, (calls, in_a_row)):
+            self._report(key[0], _sum(some))
 
     def _report(self, envoy: Envoy, report: Report) -> None:
         context, (said, token, address) = self._context, envoy
@@ -67,33 +85,54 @@ class LogSums:
         context.reports.report([report], reporter=address, add_traffic=add)
 
 
+def _ends_well(calls: list[LoggedCall]) -> bool:
+    return [call.outcome for call in calls[-SAMPLE:]].count("success") == SAMPLE
+
+
 def _sum(calls: list[LoggedCall]) -> Report:
-    sample = random.sample(calls, SAMPLE) if len(calls) > SAMPLE else calls
+    timed = [call for call in calls if call.latency_ms]
+    sample = random.sample(timed, SAMPLE) if len(timed) > SAMPLE else timed
     by_key: dict[int, list[float]] = defaultdict(list)
     for call in sample:
         by_key[call.key_hash].append(call.latency_ms)
-    bad = Counter([c.key_hash for c in calls if c.status >= FIRST_ERROR_STATUS])
+    failed = [call for call in calls if call.outcome != "success"]
+    outcomes = Counter([call.outcome for call in failed])
+    errors = outcomes["error"] + outcomes["reset"]
+    first = [call for call in calls if not call.retry]
+    bad = Counter([call.key_hash for call in failed if not call.retry])
+    refused = Counter(
+        [
+            c.key_hash
+            for c in first
+            if c.status >= FIRST_ERROR_STATUS and c.outcome == "success"
+        ]
+    )
     return Report(
         service=calls[0].service,
         instance=calls[0].instance,
-        ok=len(calls),
+        ok=len(calls) - len(failed),
+        error=errors,
+        unanswered=errors
+        - sum(c.outcome == "error" and c.status >= 500 for c in failed),
+        timeout=outcomes["timeout"],
+        connect_error=outcomes["connect_error"],
         sample_ms=tuple(call.latency_ms for call in sample),
         first_tries=[
-            Tries(
-                n,
-                client_errors=bad.get(key, 0),
-                key_hash=key or None,
-                sample_ms=by_key[key],
-            )
-            for key, n in Counter([call.key_hash for call in calls]).items()
+            Tries(n, bad.get(key, 0), 0, refused.get(key, 0), key or None, by_key[key])
+            for key, n in Counter([call.key_hash for call in first]).items()
         ],
     )
 
 
-def _single(call: LoggedCall, outcome: str) -> Report:
+def _single(call: LoggedCall) -> Report:
     if call.instance == NO_INSTANCE:
         return Report(service=call.service, instance=NO_INSTANCE, error=1)
-    if outcome == HANGING:
-        first = Tries(1, given_up=1, key_hash=call.key_hash or None)
-        return Report(service=call.service, instance=call.instance, first_tries=[first])
-    return Report(**asdict(call) | {"outcome": outcome})
+    if call.outcome != SUSPECT:
+        return Report(**asdict(call))
+    first = Tries(1, given_up=1, key_hash=call.key_hash or None)
+    return Report(
+        service=call.service,
+        instance=call.instance,
+        ok=int(0 < call.status < FIRST_ERROR_STATUS),
+        first_tries=[] if call.retry else [first],
+    )

@@ -46,6 +46,7 @@ from registry.protocols.xds.resources import (
     ANY_CALLER,
     INSTANCE_TLS_KEY,
     REMOTE_SERVICES_KEY,
+    REPORTS_KEY,
     SERVICES_KEY,
     STABLE_NAMES_KEY,
     Client,
@@ -446,6 +447,7 @@ class Stream:
             wants_stable_names=_is_set(node, STABLE_NAMES_KEY),
             wants_remote_services=_is_set(node, REMOTE_SERVICES_KEY),
             wants_tls=_is_set(node, INSTANCE_TLS_KEY),
+            reports=_is_set(node, REPORTS_KEY),
         )
         if only := node.metadata.fields.get(SERVICES_KEY):
             self._bound(len(only.list_value.values))

@@ -13,9 +13,9 @@ from bench.launchers.issuer import CLUSTER, LIFE_S, trusting
 from registry.budgets.pacer import Pacer
 from registry.catalog.policies.policy import Policy
 from registry.http.access import token_file
-from registry.protocols.xds.grpc.access_logs import MAX_MESSAGE_BYTES
-from registry.protocols.xds.grpc.log_entries import HANGING, call_in
-from registry.protocols.xds.grpc.log_sums import LogSums
+from registry.protocols.xds.grpc.access_logs import MAX_MESSAGE_BYTES, EnvoyClock
+from registry.protocols.xds.grpc.log_entries import SUSPECT, call_in
+from registry.protocols.xds.grpc.log_sums import MAX_SINGLES, LogSums
 from registry.protocols.xds.resources import ResourceType
 from registry.selection.results import key_hash_of
 from registry.traffic.first_tries import Tries
@@ -142,10 +142,56 @@ async def test_calls_in_flight_are_not_too_old() -> None:
     assert lines == []
 
 
+async def test_envoys_clock_may_differ() -> None:
+    async with serving() as xds:
+        for age_s in (3_600, -3_600):
+            ended = _entry(xds, SHOP, age_s)
+            hanging = _in_flight(0, ended.common_properties.start_time.seconds - 30)
+            sent = [b"", message([hanging]), message([ended])]
+            await xds.channel.stream_unary(METHOD)(iter(sent))
+        await _counted(xds, taken=4, old=0)
+
+
+def test_backlog_is_old_but_a_clock_that_was_set_back_is_followed() -> None:
+    clock, times_s = EnvoyClock(), [(0, 500), (60, 501), (61, 561), (62, 9), (73, 20)]
+    assert [
+        clock.now_s(own_s, [entry(SHOP, start_time={"seconds": its_s})])
+        for own_s, its_s in times_s
+    ] == [500, 560, 561, 562, 20]
+
+
+async def test_entries_without_labels_count_by_address_or_cause_one_warning() -> None:
+    async with serving() as xds:
+        for name, host in (("shop", "10.20.30.40"), ("cafe", "10.0.0.1")):
+            body = {"name": name, "host": host, "port": 45_588}
+            await xds.api.request("POST", "/register", body=body)
+        clusters = ("own", "shop", "shop/0", "cafe", "cafe")
+        sent = message(entry("", upstream_cluster=name) for name in clusters)
+        with capture_logs() as lines:
+            await xds.channel.stream_unary(METHOD)(iter([sent]))
+            await _counted(xds, taken=2, ignored=3)
+    assert [each["service_name"] for each in lines] == ["cafe"]
+
+
+async def test_lone_and_endless_failures_are_summed_and_rows_stay_whole() -> None:
+    context = Mock(**{"catalog.policies.in_force.return_value": Policy()})
+    statuses = [200] * 20 + [500] + [200] * 20 + [500] * 100 + [0]
+    calls = [call_in(entry(SHOP, status), 0) for status in statuses]
+    await LogSums(context, Pacer().lane("test")).add(("gateway", "", ""), "shop", calls)
+
+    mixed, *row, _ = (each.args[0][0] for each in context.reports.report.mock_calls)
+    assert (mixed.ok, mixed.error, mixed.first_tries[0][:4]) == (40, 1, (41, 1, 0, 0))
+    assert (len(row), sum(each.server_errors for each in row)) == (MAX_SINGLES + 2, 100)
+
+
+def test_open_stream_counts_once_and_need_not_end() -> None:
+    assert call_in(_in_flight(101), 30).outcome == "success"
+    assert call_in(entry(SHOP, 101, duration={"seconds": 300}), 0) is None
+
+
 def test_hanging_call_is_compared_once() -> None:
-    assert call_in(_in_flight(0), 30).outcome == HANGING
+    assert call_in(_in_flight(0), 30).outcome == SUSPECT
     assert call_in(_in_flight(0), 60) is None
-    assert call_in(_in_flight(200), 30) is None
     assert call_in(entry(SHOP, 0, duration={"seconds": 300}), 0).retry
 
 
@@ -153,12 +199,22 @@ def test_hanging_call_is_compared_once() -> None:
     ("status", "flag", "times_s", "expected"),
     [
         (200, "", (20, 21, 22), ("success", 1_000)),
-        (500, "", (0, 20, 20), None),
-        (200, "upstream_remote_reset", (1, 2, 60), ("success", 1_000)),
+        (500, "", (0, 20, 20), (SUSPECT, 0)),
+        (200, "upstream_remote_reset", (1, 2, 60), (SUSPECT, 1_000)),
         (0, "upstream_request_timeout", (1, 0, 3), ("timeout", 2_000)),
         (0, "upstream_overflow", (1, 0, 3), None),
+        (101, "upstream_remote_reset", (0, 2, 9), ("success", 2_000)),
+        (200, "", (0, 2, 9), ("success", 0)),
     ],
-    ids=["slow upload", "stalled upload", "idle stream", "time-out", "overflow"],
+    ids=[
+        "slow upload",
+        "stalled upload",
+        "idle stream",
+        "time-out",
+        "overflow",
+        "slow handshake",
+        "two-way stream",
+    ],
 )
 def test_long_calls(
     status: int, flag: str, times_s: tuple[int, ...], expected: object
