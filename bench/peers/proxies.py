@@ -29,6 +29,7 @@ def ours(setting: Setting, login: Mapping[str, str]) -> Iterator[Server]:
     with ports(1) as (port,):
         listen = f"{LOOPBACK}:{port}"
         command = [*REGISTRY, "proxy", "--listen", listen, "--caller", "proxy"]
+        command.append("--by-host")  # All proxies get the same requests.
         with process("proxy", command, folder, setting.cores, login) as pid:
             yield Server(f"http://{listen}", (pid,))
 

@@ -1,7 +1,7 @@
 """Reads which service a request names, and refuses requests of foreign web pages.
 
-GET /shop/cart          Host: the proxy's own address
-GET /cart               Host: shop, or shop.localhost
+GET /shop/cart          with any Host, as a program may pass on its client's
+GET /cart               only with --by-host; Host: shop, or shop.localhost
 GET http://shop/cart    from a client that has ``http_proxy``
 """
 
@@ -15,8 +15,7 @@ from registry.client.calling.names import UrlName, url_name
 from registry.client.errors import InvalidRequest
 from registry.http.access.pages import is_by_browser, is_ip, is_localhost
 from registry.names.addresses import canonical_host, is_loopback, split_host_port
-from registry.proxy.errors import ProxyError
-from registry.proxy.services import Services
+from registry.proxy.errors import ProxyError, TokenRefused
 
 # The proxy's own routes. No service's name begins with a dash.
 OWN_PREFIX = "/-"
@@ -24,6 +23,7 @@ _PREFIXED = re.compile(r"/+([^/?]*)(.*)")
 _ABSOLUTE = re.compile(r"http://([^/?]*)(.*)", re.IGNORECASE)
 # No public site can have such a name.
 _PRIVATE_NAME = re.compile(r"[^.]*|.*\.(svc|local|internal)\.?")
+_ABOUT_THE_NAME = ("no_instance", "not_offered", "not_permitted")
 _MAX_NAME_CHARS = 1_024
 _MAX_CACHED = 1_024
 
@@ -44,9 +44,7 @@ class _Host(NamedTuple):
     is_address: bool
 
 
-def target_of(
-    request: web.BaseRequest, services: Services, *, is_local: bool
-) -> Target:
+def target_of(request: web.BaseRequest, *, is_local: bool, by_host: bool) -> Target:
     """Raises ProxyError. ``is_local``: the proxy listens only on loopback."""
     if request.method == "CONNECT":
         detail = "the proxy opens no tunnels: call http://PROXY/SERVICE/PATH"
@@ -54,17 +52,16 @@ def target_of(
     path = request._message.path  # `raw_path` may lack the host of an absolute URL.
     if path.startswith("/"):
         host = _host_in(request.headers.get("Host") or "localhost")
-        # Beyond loopback, callers may know the proxy by any name.
-        is_own = host.is_address or not (
-            is_local or _is_service(host, request, services)
-        )
+        is_own = host.is_address or not by_host
     elif absolute := _ABSOLUTE.fullmatch(path):
         host, path = _host_in(absolute[1]), absolute[2]
         is_own = is_loopback(host.name) and host.port == _own_port(request)
     else:
         raise ProxyError("bad_request", "the target must be a path or an http:// URL")
     if is_by_browser(request.headers):
-        _refuse_foreign_page(request, host, is_own=is_own)
+        if is_own:
+            _refuse_rebinding(request, host, is_local=is_local)
+        _refuse_foreign_page(request, host)
     if not is_own:
         name, prefix = host.name.removesuffix(".localhost"), ""
     elif (parts := _PREFIXED.fullmatch(path)) and parts[1]:
@@ -74,12 +71,13 @@ def target_of(
     return Target(_name_in(name), prefix, path if path[:1] == "/" else f"/{path}")
 
 
-def _is_service(host: _Host, request: web.BaseRequest, services: Services) -> bool:
-    """With the proxy's port, a name means its machine, even if a service has it too."""
-    if is_localhost(host.name):
-        return True
-    is_offered = services.offered_as(_name_in(host.name).name) is not None
-    return is_offered and host.port != _own_port(request)
+def with_advice(error: ProxyError, target: Target) -> ProxyError:
+    """Add advice to an error that a forgotten or mistyped name can cause."""
+    if error.code not in _ABOUT_THE_NAME or isinstance(error, TokenRefused):
+        return error
+    part = "path's first part" if target.prefix else "host"
+    advice = f"The {part} names the service; see `registry why {target.name.name}`"
+    return ProxyError(error.code, f"{error.detail}. {advice}")
 
 
 def _own_port(request: web.BaseRequest) -> int:
@@ -109,18 +107,28 @@ def _check_length(text: str) -> None:
         raise ProxyError("invalid_name", detail)
 
 
-def _refuse_foreign_page(
-    request: web.BaseRequest, host: _Host, *, is_own: bool
-) -> None:
-    """``registry/http/access/pages.py`` explains what browsers send."""
-    headers = request.headers
-    if is_own and not (host.is_address or _PRIVATE_NAME.fullmatch(host.name)):
+def _is_forwarded(request: web.BaseRequest) -> bool:
+    return "X-Forwarded-For" in request.headers or "Forwarded" in request.headers
+
+
+def _refuse_rebinding(request: web.BaseRequest, host: _Host, *, is_local: bool) -> None:
+    if is_local:
+        # A page at a rebound name can add headers, but its Host has the proxy's port.
+        is_safe = _is_forwarded(request) and host.port == 80 != _own_port(request)
+    else:
+        is_safe = _PRIVATE_NAME.fullmatch(host.name) is not None
+    if not (is_safe or host.is_address or is_localhost(host.name)):
         raise ProxyError(
             "sent_by_page",
             f"a foreign site could point the name {host.name} to this proxy. With"
-            " Origin or Accept-Language, call it by its IP address or short name",
+            " Origin or Accept-Language, set Host to the proxy's IP address and port",
         )
-    if "X-Forwarded-For" in headers or "Forwarded" in headers:
+
+
+def _refuse_foreign_page(request: web.BaseRequest, host: _Host) -> None:
+    """``registry/http/access/pages.py`` explains what browsers send."""
+    headers = request.headers
+    if _is_forwarded(request):
         return  # A server passes it on. A page would need a preflight, which we refuse.
     if site := headers.get("Sec-Fetch-Site"):
         is_foreign = site not in ("same-origin", "none")

@@ -4,7 +4,8 @@ from http import HTTPStatus
 
 from aiohttp import web
 
-from registry.errors import RegistryError
+from registry.client.errors import Refused
+from registry.errors import RegistryError, TokenRequired
 from registry.http.problems import problem_response
 from registry.wording.visible import visible
 
@@ -43,3 +44,12 @@ class ProxyError(RegistryError):
     def response(self) -> web.Response:
         """Return the problem document."""
         return problem_response(self, {ERROR_HEADER: self.code})
+
+
+class TokenRefused(ProxyError):
+    """The registry's 401. Its own advice would have the caller send a token."""
+
+    def __init__(self, refusal: Refused) -> None:
+        cause = "it has none" if refusal.code == TokenRequired.code else refusal.detail
+        detail = f"the proxy needs a valid token in its --token-file: {cause}"
+        super().__init__("not_permitted", detail)

@@ -16,9 +16,10 @@ from registry.client.calling.names import UrlName
 from registry.client.integrations.target import Options
 from registry.http.connections.sockets import detect_dead_peers
 from registry.names.addresses import host_port, is_loopback
-from registry.proxy.addressing import OWN_PREFIX, target_of
+from registry.proxy.addressing import OWN_PREFIX, target_of, with_advice
 from registry.proxy.connections import CallerConnections
 from registry.proxy.counters import ProxyCounters
+from registry.proxy.errors import ProxyError
 from registry.proxy.pool import InstancePool
 from registry.proxy.relay import HttpRelay
 from registry.proxy.services import Services
@@ -41,6 +42,7 @@ class ProxySettings:
     grace_s: float
     max_connections: int
     offered: Sequence[str] = ()
+    by_host: bool = False
     zone: str = ""
     instance_tls: ssl.SSLContext | None = None
     status_listener: socket.socket | None = None
@@ -65,10 +67,13 @@ async def serve(
     is_local = listener is not None and is_loopback(listener.getsockname()[0])
 
     async def handle(request: web.BaseRequest) -> web.StreamResponse:
-        target = target_of(request, services, is_local=is_local)
-        if target.prefix != OWN_PREFIX:
+        target = target_of(request, is_local=is_local, by_host=settings.by_host)
+        if target.prefix == OWN_PREFIX:
+            return status.answer(OWN_PREFIX + target.path)
+        try:
             return await relay.call(request, target)
-        return status.answer(OWN_PREFIX + target.path)
+        except ProxyError as error:
+            raise with_advice(error, target) from None
 
     async with AsyncExitStack() as at_end:
         if settings.status_listener:

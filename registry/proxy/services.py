@@ -9,7 +9,7 @@ from registry.client.calling.calls import Calls
 from registry.client.calling.names import UrlName
 from registry.client.errors import NoInstance, Refused, Unavailable
 from registry.client.watching.view import View
-from registry.proxy.errors import ProxyError
+from registry.proxy.errors import ProxyError, TokenRefused
 
 # How long the first call to a service waits for the registry.
 LOOK_UP_S = 2.5
@@ -38,13 +38,12 @@ class Services:
         self.missing[name] = "starting"
         self.calls.keep(name.name)
 
-    def offered_as(self, name: str) -> UrlName | None:
-        """Return the entry of ``offered`` that a name means."""
+    def _offered_as(self, name: str) -> UrlName | None:
         return self._offered.get(name) or self._offered.get(name.lower())
 
     async def view(self, name: UrlName) -> View:
         """Return the list of a service, if it is offered. Raises ProxyError."""
-        wanted = self.offered_as(name.name) if self._offered else name
+        wanted = self._offered_as(name.name) if self._offered else name
         if wanted is None:
             detail = f"this proxy does not offer {name.name}: add it with --service"
             raise ProxyError("not_offered", detail)
@@ -59,7 +58,9 @@ class Services:
         except NoInstance as error:
             raise ProxyError("no_instance", error.detail) from None
         except Refused as error:
-            if error.status in (401, 403):
+            if error.status == 401:
+                raise TokenRefused(error) from None
+            if error.status == 403:
                 detail = f"the proxy may not look up {name.name}: {error.detail}"
                 raise ProxyError("not_permitted", detail) from None
             code = "invalid_name" if error.field else "registry_unavailable"
@@ -67,14 +68,25 @@ class Services:
 
     async def load_offered(self) -> None:
         """Get the offered services' lists, so that no first call needs the registry."""
+        if not self.missing:
+            await self._check_registry()
         while self.missing:
             for name in list(self.missing):
                 await self._load(name)
             await asyncio.sleep(LOAD_AGAIN_S)
 
+    async def _check_registry(self) -> None:
+        try:
+            await self.calls.check_access(LOOK_UP_S)
+        except (Refused, Unavailable) as error:
+            cause = str(error)
+            if isinstance(error, Refused) and error.status == 401:
+                cause = TokenRefused(error).detail
+            log.warning("Proxy cannot use the registry", cause=cause)
+
     async def _load(self, name: UrlName) -> None:
         try:
-            await self.look_up(name)
+            view = await self.look_up(name)
         except ProxyError as error:
             if self.missing[name] != error.code:
                 log.warning(
@@ -83,5 +95,7 @@ class Services:
             self.missing[name] = error.code
         else:
             del self.missing[name]
+            if not (view.instances or view.standbys):
+                log.warning("Service has no healthy instance", service_name=name.name)
             if not self.missing:
                 log.info("Proxy is ready")

@@ -30,7 +30,7 @@ async def answer(reader, writer):
 async def call(host, port):
     reader, writer = await asyncio.open_connection(host, port)
     while True:
-        writer.write(b"GET / HTTP/1.1\\r\\nHost: shop\\r\\n\\r\\n")
+        writer.write(b"GET /shop/ HTTP/1.1\\r\\nHost: localhost\\r\\n\\r\\n")
         if b" 204 " in await reader.read(4096) and next(total) % 1000 == 0:
             print("a thousand calls", flush=True)
 async def main():

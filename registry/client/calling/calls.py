@@ -150,6 +150,16 @@ class Calls:
         check_name(name)
         return self._views.get(name) or await self._once(self._begin, name)
 
+    async def check_access(self, timeout_s: float) -> None:
+        """Raise Refused or Unavailable, unless a replica accepts this client."""
+        try:
+            await self._source.asker.look("/access", timeout_s=timeout_s)
+        except Refused as error:
+            if error.status != 404:
+                raise
+            # Either the URL is wrong, or it is a replica of 0.1.0.
+            await self._source.asker.look("/services", timeout_s=timeout_s)
+
     def keep(self, name: str) -> None:
         """Exempt a service from all bounds: once it is found, it stays followed."""
         self._kept.add(name.lower())

@@ -21,7 +21,7 @@ import msgspec
 from registry.client.asking.asker import Asker
 from registry.client.calling.outcomes import IGNORED, RESET, SUCCESS
 from registry.client.calling.picking import key_of
-from registry.client.errors import RegistryError
+from registry.client.errors import Refused, RegistryError
 from registry.client.instance import Instance
 from registry.names.addresses import NO_INSTANCE
 from registry.selection.results import Meaning
@@ -249,6 +249,7 @@ class Reporter:
     def __init__(self, asker: Asker) -> None:
         self._asker = asker
         self._tally = Tally()
+        self._has_warned = False
         # The parts of a report that wait. ``close`` may interrupt the task between two.
         self._unsent: list[list[Counts]] = []
         # Reentrant: the garbage collector may end an abandoned call at any moment.
@@ -324,6 +325,11 @@ class Reporter:
             await self._asker.report("/report", {"reports": counts})
         except RegistryError as error:
             _log.debug("A report of calls was not accepted: %s", error)
+            # If only a part is refused, the transport logs the replica's warning.
+            lacks_right = isinstance(error, Refused) and error.status == 403
+            if lacks_right and not self._has_warned:
+                self._has_warned = True
+                _log.warning("Breakers and canaries get no reports of calls: %s", error)
         except Exception:
             # A defect must not end this task, or no more calls would be reported.
             _log.exception("A report of calls failed unexpectedly")

@@ -1,16 +1,19 @@
 """Options that several commands share, and the types of their values."""
 
+import re
 from collections.abc import Callable
 from typing import Any, TypeVar
 
 import click
 
+from registry.catalog.limits import MAX_PORT
 from registry.commands.failures import WrongSetting
 from registry.names.labels import LABELS
 from registry.parsing import scalars
 from registry.parsing.check_settings import CHECK_KINDS, INTERVAL_S, TIMEOUT_S, check_of
 
 F = TypeVar("F", bound=Callable[..., object])
+LOOPBACK = "127.0.0.1"
 
 
 class _InSeconds:
@@ -146,3 +149,11 @@ def key_and_value(option: str, pair: str) -> tuple[str, str]:
 
 def parse_metadata(pairs: tuple[str, ...]) -> dict[str, str]:
     return dict(key_and_value("--metadata", pair) for pair in pairs)
+
+
+def listen_address(text: str, option: str) -> tuple[str, int]:
+    """A port alone is on loopback, and ``:PORT`` is on all addresses."""
+    host, colon, port = text.rpartition(":")
+    if not re.fullmatch("[0-9]{1,5}", port) or int(port) > MAX_PORT:
+        raise WrongSetting(f"{option} {text!r} must be PORT or HOST:PORT")
+    return host.strip("[]") if colon else LOOPBACK, int(port)

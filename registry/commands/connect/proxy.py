@@ -16,7 +16,7 @@ from registry.catalog import limits
 from registry.client.authorities import trusting_setting
 from registry.client.calling.names import UrlName, check_name, url_name
 from registry.client.errors import InvalidRequest
-from registry.commands.arguments.options import F, Seconds
+from registry.commands.arguments.options import LOOPBACK, F, Seconds, listen_address
 from registry.commands.asking.own_replica import named_authorities
 from registry.commands.asking.replicas import (
     authorization_for,
@@ -33,7 +33,6 @@ if TYPE_CHECKING:
     from registry.client import AsyncRegistry
     from registry.proxy.server import ProxySettings
 
-LOOPBACK = "127.0.0.1"
 # A caller's connection, the one to its instance, and an idle one.
 FILES_PER_CONNECTION = 3
 
@@ -80,6 +79,12 @@ def _setting(option: str, *names: str, **details: Any) -> Callable[[F], F]:
     multiple=True,
     metavar="NAME",
     help="Offer only this service, and follow it from the start; repeatable.",
+)
+@_setting(
+    "--by-host",
+    is_flag=True,
+    help="Let a Host header name the service, unless it is an IP address or localhost."
+    " Unsafe if your program passes on its clients' Host.",
 )
 @_setting(
     "--timeout",
@@ -155,13 +160,13 @@ def proxy(
             tls = trusting_setting(instance_ca_file, "--instance-ca-file")
     except ValueError as error:
         raise WrongSetting(str(error)) from None
-    host, port = _address(listen, "--listen")
+    host, port = listen_address(listen, "--listen")
     if not (offered or is_loopback(host)):
         raise WrongSetting(
             f"--listen {listen} lets other machines call with the proxy's rights:"
             " name each service that it offers with --service"
         )
-    status = _address(status_listen, "--status-listen") if status_listen else None
+    status = listen_address(status_listen, "--status-listen") if status_listen else None
     tcp_ports, listener = dict(map(_tcp_port, tcp)), None
     listen_source = click.get_current_context().get_parameter_source("listen")
     if under_run is not None:
@@ -227,15 +232,7 @@ def _tcp_port(text: str) -> tuple[socket.socket, UrlName]:
     except InvalidRequest:
         rule = "a port and a service's name, as in 5432=db or '5432=db;tag=leader'"
         raise WrongSetting(f"--tcp {text!r} must be {rule}") from None
-    return _bound(*_address(address, "--tcp")), name
-
-
-def _address(text: str, option: str) -> tuple[str, int]:
-    """A port alone is on loopback, and ``:PORT`` is on all addresses."""
-    host, colon, port = text.rpartition(":")
-    if not re.fullmatch("[0-9]{1,5}", port) or int(port) > limits.MAX_PORT:
-        raise WrongSetting(f"{option} {text!r} must be PORT or HOST:PORT")
-    return host.strip("[]") if colon else LOOPBACK, int(port)
+    return _bound(*listen_address(address, "--tcp")), name
 
 
 def _bound(host: str, port: int) -> socket.socket:

@@ -9,11 +9,13 @@ With ``--elect`` the program is guarded, and stands for election while it is reg
 """
 
 import asyncio
+import errno
 import logging
 import math
 import os
 import re
 import signal
+import socket
 from collections.abc import Sequence
 from contextlib import AsyncExitStack, ExitStack
 from pathlib import Path
@@ -25,6 +27,7 @@ from registry.catalog.limits import MAX_TTL_SECONDS, MIN_TTL_SECONDS
 from registry.client.asking.caller import CALLER_SETTING, NO_CALLER
 from registry.client.presence.switch import is_off, off_notice
 from registry.commands.arguments.options import (
+    LOOPBACK,
     LockTtl,
     Seconds,
     instance_fields,
@@ -90,7 +93,8 @@ ROLE_SIGNALS = ("HUP", "USR1", "USR2", "WINCH")
 @click.option(
     "--proxy",
     is_flag=True,
-    help=f"Run `registry proxy` for the program's calls. {PROXY_SETTING} has its URL.",
+    help=f"Run `registry proxy` for the program's calls. {PROXY_SETTING} has its URL."
+    f" Give its options as {PROXY_SETTING}_*, such as {PROXY_SETTING}_SERVICE=shop.",
 )
 @click.option(
     "--elect",
@@ -246,11 +250,13 @@ async def _serve(
     from registry.client import AsyncRegistry, RegistryError
 
     ended, received = program.ended, program.received
+    host = "" if is_wildcard(host) else host
+    if not is_off() and _is_taken(host, port):
+        tell(f"another program has port {port} already, and will be listed as {name}")
     if not program.start(environ):
         return await ended
     if is_off():
         return await ended
-    host = "" if is_wildcard(host) else host
     hosts = await _possible_hosts(host, urls)
     with waiting_for(f"{program.command[0]} to take connections at port {port}"):
         is_open = await _opens_port(hosts, port, ended)
@@ -304,6 +310,19 @@ def _cause(code: int) -> str:
         return f"signal {signal.Signals(-code).name}"
     except ValueError:  # Most real-time signals have no name.
         return f"signal {-code}"
+
+
+def _is_taken(host: str, port: int) -> bool:
+    """Test a local IPv4 port, without a connection or a wait for DNS."""
+    address = LOOPBACK if host in ("", "localhost") else host
+    try:
+        socket.inet_pton(socket.AF_INET, address)
+        with socket.socket() as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            probe.bind((address, port))
+    except OSError as error:
+        return error.errno == errno.EADDRINUSE
+    return False
 
 
 async def _opens_port(

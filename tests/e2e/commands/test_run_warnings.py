@@ -1,5 +1,6 @@
 """`registry run` shows the registry's warnings about what its user has chosen."""
 
+import socket
 import sys
 from contextlib import closing
 from pathlib import Path
@@ -23,7 +24,7 @@ sys.exit("never listed")
 """
 
 
-def test_a_check_causes_a_warning_only_about_a_given_ttl(tmp_path: Path) -> None:
+def test_run_warns_only_of_a_given_ttl_and_a_taken_port(tmp_path: Path) -> None:
     shell = Shell(tmp_path)
     with (
         process_cluster(tmp_path, size=1) as cluster,
@@ -33,5 +34,9 @@ def test_a_check_causes_a_warning_only_about_a_given_ttl(tmp_path: Path) -> None
         run = f"registry run --url {url} --name web --host {LOOPBACK} --port {port}"
         service = f"{sys.executable} -c '{ENDS_WHEN_LISTED}' {port} {url} 2>&1"
 
-        assert "warns" not in shell.run(f"{run} --check tcp -- {service}")
+        said = shell.run(f"{run} --check tcp -- {service}")
+        assert "warns" not in said
+        assert "another program" not in said
         assert "15 counts as" in shell.run(f"{run} --check tcp --ttl 15 -- {service}")
+        with socket.create_server((LOOPBACK, port)):
+            assert "another program has port" in shell.run(f"{run} -- true 2>&1")

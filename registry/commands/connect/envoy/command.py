@@ -1,13 +1,18 @@
 """The options of `registry envoy-config`."""
 
 import ipaddress
+import os
 import re
+import stat
+import sys
+from contextlib import suppress
 from pathlib import Path
 from typing import cast
 
 import click
 
 from registry.client import authorities, credentials
+from registry.commands.arguments.options import listen_address
 from registry.commands.asking.replicas import parse_urls, target_options
 from registry.commands.connect.envoy import asking
 from registry.commands.connect.envoy.settings import (
@@ -17,9 +22,10 @@ from registry.commands.connect.envoy.settings import (
     parse_routes,
 )
 from registry.commands.failures import WrongSetting
-from registry.commands.printing.output import json_text, print_json
+from registry.commands.printing.output import json_text, note, print_json
 from registry.config import parsers
 from registry.config.settings import Address
+from registry.names.addresses import host_port
 
 _CERTIFICATE = re.compile("-+BEGIN CERTIFICATE-+[^-]+-+END CERTIFICATE-+")
 
@@ -33,8 +39,8 @@ _CERTIFICATE = re.compile("-+BEGIN CERTIFICATE-+[^-]+-+END CERTIFICATE-+")
 )
 @click.option(
     "--listen",
-    metavar="IP:PORT",
-    help="Default: 127.0.0.1:8080, or 0.0.0.0:8080 with --route.",
+    metavar="[IP:]PORT",
+    help="A port alone is on loopback. Default: 8080, or 0.0.0.0:8080 with --route.",
 )
 @click.option("--caller", help="Its name on the map. Default: envoy, or gateway.")
 @click.option("--zone", default="", help="Envoy's zone, whose instances come first.")
@@ -95,6 +101,7 @@ def envoy_config(
 
     \b
     Examples:
+      umask 077
       registry envoy-config --caller checkout > envoy.json
       registry envoy-config --route shop.example.com/api=shop > envoy.json
     """
@@ -130,13 +137,13 @@ def envoy_config(
         routes=routes,
         trusted_proxies=trusted_proxies,
         max_memory_mb=max_memory_mb,
-        certificate=_key_pair(certificate),
+        certificate=_key_pair("--certificate", certificate),
         sds_file=sds_file and _absolute(sds_file),
         replicas=replicas,
         authorization=authorization,
         ca_pem=ca_pem,
         instance_ca_pem=instance_ca_pem,
-        client_certificate=_key_pair(client_certificate),
+        client_certificate=_key_pair("--client-certificate", client_certificate),
     )
     if sds_file and settings.certificate:
         try:
@@ -144,6 +151,10 @@ def envoy_config(
         except OSError as error:
             raise WrongSetting(f"--sds-file {sds_file}: {error.strerror}") from None
     print_json(bootstrap(settings))
+    with suppress(OSError):
+        mode = os.fstat(sys.stdout.fileno()).st_mode
+        if authorization and stat.S_ISREG(mode) and mode & stat.S_IROTH:
+            note("Warning: all users can read the token in this file; use chmod 600")
 
 
 def _authorization() -> str:
@@ -173,7 +184,8 @@ def _address(option: str, text: str) -> Address:
 
 
 def _listen(text: str) -> Address:
-    address = _address("--listen", text)
+    host, port = listen_address(text, "--listen")
+    address = _address("--listen", host_port(host or "0.0.0.0", port))
     try:
         ipaddress.ip_address(address.host)
     except ValueError:
@@ -181,8 +193,17 @@ def _listen(text: str) -> Address:
     return address
 
 
-def _key_pair(files: tuple[str, str] | None) -> KeyPair | None:
-    return KeyPair(*map(_absolute, files)) if files else None
+def _key_pair(option: str, files: tuple[str, str] | None) -> KeyPair | None:
+    """Only warn of wrong files, as Envoy may run on another machine."""
+    if not files:
+        return None
+    for file, kind in zip(files, ("CERTIFICATE", "PRIVATE KEY"), strict=True):
+        try:
+            if f"{kind}-----" not in Path(file).read_text(errors="replace"):
+                note(f"Warning: {option} takes CERT KEY; {file} has no {kind.lower()}")
+        except OSError as error:
+            note(f"Warning: {option} {file}: {error.strerror}")
+    return KeyPair(*map(_absolute, files))
 
 
 def _absolute(file: str) -> str:

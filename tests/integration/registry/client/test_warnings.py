@@ -1,10 +1,13 @@
 """People see what the registry finds odd in their requests, and see it once."""
 
 import sys
+from unittest.mock import AsyncMock
 
 import pytest
 
 from registry.client import AsyncRegistry
+from registry.client.calling.reporter import Reporter
+from registry.client.errors import refusal
 from tests.support.fakes.scripted_registry import scripted_registry
 from tests.support.programs import line, program
 from tests.support.until import until
@@ -33,6 +36,22 @@ async def test_each_new_warning_is_logged_once(
     ]
 
 
+async def test_log_says_once_that_the_token_may_not_report(
+    caplog: pytest.LogCaptureFixture,
+) -> None:
+    asker = AsyncMock()
+    asker.report.side_effect = refusal(403, b'{"detail": "it needs report"}')
+    reporter = Reporter(asker)
+    reporter.start()
+    for number in range(1_001):
+        reporter.count("shop", f"shop-{number}", "success")
+    await reporter.close()
+
+    (told,) = caplog.messages
+    assert asker.report.call_count > 1
+    assert "it needs report" in told
+
+
 async def test_log_says_once_that_answers_are_old(
     caplog: pytest.LogCaptureFixture,
 ) -> None:
@@ -56,5 +75,6 @@ async def test_commands_show_the_warnings_of_a_registration() -> None:
         port = replica.url.rpartition(":")[2]  # It takes connections already.
         options = ("run", "--name", "web", "--port", port, *to, "--", "sleep", "60")
         async with program(*registry, *options) as process:
+            assert "another program has port" in await line(process)
             assert (await line(process)).endswith(TEXT)
             await until(lambda: "POST /register" in replica.asked)

@@ -9,7 +9,6 @@ from aiohttp.test_utils import make_mocked_request
 from bench.launchers.browser import browsing
 from registry.proxy.addressing import target_of
 from registry.proxy.errors import ProxyError
-from registry.proxy.services import Services
 from tests.integration.registry.proxy.bed import proxying
 from tests.support.machine.chromium import shared_chromium  # noqa: F401
 from tests.support.services.calling import service
@@ -30,30 +29,46 @@ EACH_KIND_OF_REQUEST = """async at => {
 }"""
 
 
-def called(host, path, headers=None, *, is_local=False):
-    transport = Mock(get_extra_info={"sockname": ("10.0.0.1", 8180)}.get)
+def called(host, path, headers=None, *, is_local=False, by_host=False, port=8180):
+    transport = Mock(get_extra_info={"sockname": ("10.0.0.1", port)}.get)
     headers = {"Host": host, **(headers or {})}
     request = make_mocked_request("GET", path, headers, transport=transport)
     try:
-        target = target_of(request, Services(Mock(), ["shop"]), is_local=is_local)
+        target = target_of(request, is_local=is_local, by_host=by_host)
     except ProxyError as error:
         return error.code
     return " ".join([target.name.name, *target.name.tags, target.path])
 
 
-def test_path_names_the_service_only_at_the_proxys_own_address():
-    for host, path, on_loopback, beyond in [
+def test_host_header_names_the_service_only_on_request():
+    for host, path, by_host, by_default in [
         ("localhost:8180", "/Pay@west?a=/", "Pay@west /?a=/", "Pay@west /?a=/"),
         ("[::1]:9999", "//db;tag=leader//x", "db leader //x", "db leader //x"),
-        ("shop", "/pay/x", "shop /pay/x", "shop /pay/x"),
-        ("shop.localhost:8180", "/x", "shop /x", "shop /x"),
+        ("shop", "/pay/x", "shop /pay/x", "pay /x"),
+        ("shop.localhost:8180", "/x", "shop /x", "x /"),
         ("sidecar:8180", "/pay/x", "sidecar /pay/x", "pay /x"),
         ("shop:8180", "/pay/x", "shop /pay/x", "pay /x"),
         ("any", "http://localhost:8180/pay/x", "pay /x", "pay /x"),
         ("any", "http://localhost:22/pay", "localhost /pay", "localhost /pay"),
     ]:
-        assert called(host, path, is_local=True) == on_loopback
-        assert called(host, path) == beyond
+        for is_local in (True, False):
+            assert called(host, path, is_local=is_local, by_host=True) == by_host
+            assert called(host, path, is_local=is_local) == by_default
+
+
+def test_forwarded_request_of_a_browser_is_told_from_dns_rebinding():
+    forwarded = BROWSER | PASSED_ON
+    assert called("example.com", "/shop/", forwarded, is_local=True) == "shop /"
+    for host, headers, is_local, port in [
+        ("example.com:8180", forwarded, True, 8180),
+        ("example.com:9999", forwarded, True, 8180),
+        ("neighbour.local:8180", forwarded, True, 8180),
+        ("example.com", forwarded, True, 80),
+        ("example.com", forwarded, False, 8180),
+        ("example.com", {"Origin": "http://example.com"}, True, 8180),
+    ]:
+        code = called(host, "/shop/", headers, is_local=is_local, port=port)
+        assert code == "sent_by_page", host
 
 
 def test_programs_are_told_from_foreign_pages():
@@ -78,7 +93,7 @@ async def test_real_page_cannot_call_but_its_user_can():
     async with (
         service(html) as site,
         service(html) as shop,
-        proxying(shop) as proxy,
+        proxying(shop, by_host=True) as proxy,
         browsing() as page,
     ):
         await page.do(page.tab.goto(f"http://{site.address}/"))

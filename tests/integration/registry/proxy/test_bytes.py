@@ -86,7 +86,7 @@ async def test_random_messages_arrive_unchanged_on_kept_connections():
 
     async with (
         raw_instance(talk) as shop,
-        proxying(shop) as proxy,
+        proxying(shop, by_host=True) as proxy,
         proxy.connection() as (reader, writer),
     ):
         for _ in range(examples(600)):

@@ -125,6 +125,8 @@ async def test_own_errors_name_their_cause_and_differ_from_a_services():
             ("GET /shop;zone=1/", {}, "invalid_name", "tag=TAG"),
             ("GET /empty/", {}, "no_instance", "empty has no healthy instance"),
             ("GET /vault/", {}, "not_permitted", "it lacks discover"),
+            ("GET /vault/", {}, "not_permitted", "first part names the service"),
+            ("GET /empty/", {}, "no_instance", "`registry why empty`"),
             ("GET /ssh/", {}, "reset", "invalid HTTP"),
             ("GET /-/other", {}, "not_found", "/-/ready"),
             (f"CONNECT {shop.address}", {}, "method_not_allowed", "no tunnels"),
@@ -145,7 +147,10 @@ async def test_own_errors_name_their_cause_and_differ_from_a_services():
 
 
 async def test_only_listed_services_are_offered():
-    async with service() as shop, proxying(shop, offered=["shop"]) as proxy:
+    async with (
+        service() as shop,
+        proxying(shop, offered=["shop"], by_host=True) as proxy,
+    ):
         publish(proxy.registry, "vault", shop)
         assert (await proxy.ask("GET /SHOP/")).status == 200
         for line, host in [

@@ -12,6 +12,7 @@ from bench.launchers.ports import LOOPBACK
 from tests.integration.registry.proxy.bed import proxying, raw_instance, says
 from tests.support.pages import TOP
 from tests.support.services.calling import publish, service
+from tests.support.until import until
 
 pytestmark = pytest.mark.slow
 
@@ -79,6 +80,21 @@ async def test_refused_list_is_named_logged_once_and_read_again(monkeypatch):
 
     (line,) = [one for one in lines if one["event"] == "Proxy is not ready"]
     assert "it lacks discover" in line["cause"]
+    empty = {one["service_name"] for one in lines if "no healthy" in one["event"]}
+    assert empty == {"vault", "shop"}
+
+
+async def test_missing_token_is_logged_at_the_start_and_told_to_callers():
+    refusal = (401, {"code": "token_required", "detail": "send a token"})
+    advice = "the proxy needs a valid token in its --token-file: it has none"
+    with capture_logs() as lines:
+        async with proxying() as proxy:
+            for asked in ("GET /access", "GET /services/shop"):
+                proxy.registry.answers[asked] = refusal
+            await until(lambda: any(one.get("cause") == advice for one in lines))
+
+            assert (await proxy.ask("GET /-/ready")).status == 200
+            assert (await proxy.ask("GET /shop/")).detail == advice
 
 
 async def test_second_port_takes_no_calls_and_answers_when_full_or_stopping():
@@ -103,3 +119,10 @@ async def test_second_port_takes_no_calls_and_answers_when_full_or_stopping():
         assert await readiness(second, "ready\n") == 200
         proxy.stop.set()
         assert await readiness(second, "stopping\n") == 503
+
+
+async def test_replica_without_the_route_of_access_passes_the_check():
+    async with proxying() as proxy:
+        proxy.registry.answers["GET /access"] = (404, {"code": "not_found"})
+        proxy.registry.answers["GET /services"] = (200, {})
+        await proxy.client.calls.check_access(60)

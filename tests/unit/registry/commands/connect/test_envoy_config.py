@@ -1,6 +1,7 @@
 """`registry envoy-config` without a replica. tests/clients/ has the real Envoy."""
 
 import json
+from contextlib import redirect_stdout
 from pathlib import Path
 
 import pytest
@@ -41,7 +42,7 @@ def test_only_a_gateway_listens_beyond_loopback(options: str, host: str) -> None
         "--route a/..=shop",
         "--route a=shop;tag=leader",
         "--route a/b=shop --route A/b/=web",
-        "--listen 8080",
+        "--listen 0",
         "--listen localhost:8080",
         "--xds host",
         "--sds-file sds.json",
@@ -52,6 +53,33 @@ def test_wrong_option_is_named(options: str) -> None:
 
     assert (result.exit_code, result.stdout) == (2, "")
     assert options.split(maxsplit=1)[0] in result.stderr
+
+
+def test_port_alone_is_on_loopback() -> None:
+    assert run("--listen 81").stdout == run("--listen 127.0.0.1:81").stdout
+    assert run("--listen :81").stdout == run("--listen 0.0.0.0:81").stdout
+
+
+def test_wrong_certificate_causes_only_a_warning(tmp_path: Path) -> None:
+    tls = Authority(tmp_path).issue("gateway")
+    assert not run(f"--certificate {tls.cert_file} {tls.key_file}").stderr
+
+    result = run(f"--certificate {tls.key_file} missing.pem")
+    assert result.exit_code == 0
+    assert "has no certificate" in result.stderr
+    assert "missing.pem: No such file" in result.stderr
+
+
+def test_token_in_a_public_file_causes_a_warning(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+) -> None:
+    monkeypatch.setenv("SERVICE_REGISTRY_TOKEN", "secret")
+    file = tmp_path / "envoy.json"
+    for mode in (0o600, 0o644):
+        with file.open("w") as output, redirect_stdout(output):
+            file.chmod(mode)
+            envoy_config(["--xds", "replicas.invalid:1"], standalone_mode=False)
+        assert ("chmod 600" in capsys.readouterr().err) == (mode == 0o644)
 
 
 def test_ipv6_wildcard_takes_ipv4_too() -> None:
