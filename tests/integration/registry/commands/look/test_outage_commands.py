@@ -168,6 +168,7 @@ def test_callers_says_what_is_known_and_what_is_not(server: CannedServer) -> Non
     assert shown.stdout.splitlines()[-1].startswith("mail ")
     assert f"shop itself - watch {AT} 12 0.02% 8.2" in words
     assert "p95 8.2 ms, p99 33 s" in words
+    assert "look-ups and reported calls" in shown.stderr
     for part in (r"[red]\x1b", "mail down", "discover: 1", "spring", "resolvers"):
         assert part in words
     assert too_old.exit_code == 1
