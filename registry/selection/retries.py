@@ -1,4 +1,4 @@
-"""The order in which one try of a call goes through its destinations. Pure.
+"""Which calls are retried, and in which order a try takes its destinations. Pure.
 
 A retry goes to an instance that has not been tried. But it does not move on to a canary
 or a retired version while an instance of a lower ``Risk`` takes connections. Otherwise
@@ -7,10 +7,37 @@ trouble in the old version would send all calls to the canary.
 
 from collections.abc import Callable, Iterable, Iterator
 
+from msgspec.structs import replace
+
+from registry.catalog.policies.policy import DEFAULT, Retry
 from registry.selection.destinations import Destination, Group, Rank
 
 # The most addresses with expected retries, and the most retries for each address.
 MAX_ADDRESSES, MAX_EXPECTED = 10_000, 100
+# The tries of a request, unless the policy or the caller sets their number.
+MAX_ATTEMPTS = 3
+SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
+IDEMPOTENT_METHODS = (*SAFE_METHODS, "PUT", "DELETE", "TRACE")
+# After these the instance has not begun with the request, so any may be repeated.
+NOT_BEGUN = ("connect_error", "rejected")
+NO_ANSWER = ("connect_error", "reset")
+
+
+def sets_rules(retry: Retry | None) -> bool:
+    """Tell if a policy replaces the usual tries; a budget only limits them."""
+    usual = DEFAULT.retry
+    return retry is not None and replace(retry, budget_pct=usual.budget_pct) != usual
+
+
+def retried(rules: Retry | None, method: str) -> set[str]:
+    """Return the outcomes and statuses after which a request is sent again."""
+    if rules is None:
+        return set(NO_ANSWER) if method in SAFE_METHODS else {"connect_error"}
+    on = set(rules.on)
+    if rules.idempotent_only and method not in IDEMPOTENT_METHODS:
+        return on.intersection(NOT_BEGUN)
+    # In Envoy, each of these two covers every connection that fails or breaks.
+    return on.union(NO_ANSWER) if on & {"5xx", "reset"} else on
 
 
 def groups_to_try(

@@ -61,6 +61,7 @@ CALLS = {
 
 def _reporting(registry: Registry) -> Document:
     config = envoy_config("ads", registry)
+    config["node"]["metadata"] = {"registry_envoy_config": True}
     (service,) = config["dynamic_resources"]["ads_config"]["grpc_services"]
     (listener,) = config["static_resources"]["listeners"]
     manager = listener["filter_chains"][0]["filters"][0]["typed_config"]
@@ -113,6 +114,8 @@ async def test_each_kind_of_call(
             for name, at in (("web", port), ("dead", ports.take())):
                 body = {"name": name, "host": LOOPBACK, "port": at}
                 await xds.api.request("POST", "/register", body=body)
+                policy = {"retry": {"on": ["reset", "503"]}}
+                await xds.api.request("PUT", f"/services/{name}/policy", body=policy)
             for name, other in (("away", "web"), ("empty", "other")):
                 await xds.api.request(
                     "PUT", f"/services/{name}/policy", body={"failover": [other]}
@@ -182,7 +185,11 @@ def test_plain_upstream_log_opens_a_breaker(site: XdsSite) -> None:
     manager = listener["filter_chains"][0]["filters"][0]["typed_config"]
     router = manager["http_filters"][-1]["typed_config"]
     logger = router["upstream_log"][0]["typed_config"]
-    del manager["access_log"], router["upstream_log_options"]
+    del (
+        config["node"]["metadata"],
+        manager["access_log"],
+        router["upstream_log_options"],
+    )
     del logger["additional_request_headers_to_log"]
     del logger["common_config"]["custom_tags"]
     envoy = site.envoy("envoy", config)

@@ -65,9 +65,6 @@ def test_no_get_fails_when_an_instance_and_then_all_replicas_are_killed(
         caller.wait_for_calls(8)
         first.kill()
         caller.wait_for_calls(20)
-        # Envoy tries a call twice, which is too little for two dead instances.
-        site.ask(f"/deregister/{name}-{first.port}", "DELETE")
-        caller.wait_for_calls(8)
 
         for replica in site.cluster:
             replica.kill()
@@ -159,7 +156,7 @@ def test_failover_service_takes_the_calls_and_has_its_own_breakers(site, stack, 
     sick, sound, later = stack.enter_context(SmallServices(*[LOOPBACK] * 3))
     site.add(name, only)
     site.add(spare, sick, sound)
-    policy = {"failover": [spare], "retry": {"on": ["connect_error", "reset", "5xx"]}}
+    policy = {"failover": [spare], "retry": {"attempts": 4, "on": ["5xx"]}}
     site.ask(f"/services/{name}/policy", "PUT", policy)
     with site.proxy(way, name) as (route,), SteadyCaller(route) as caller:
         caller.wait_for_calls(20)
@@ -172,10 +169,7 @@ def test_failover_service_takes_the_calls_and_has_its_own_breakers(site, stack, 
 
         site.add(name, later)
         wait_for_a_call(later)
-    # Envoy fails over only while it has ejected the dead instance.
-    excused = "503 b'upstream connect error" if way == "gateway" else ()
-    assert not [one for one in caller.failures if not one.startswith(excused)]
-    assert len(caller.failures) <= 4
+    assert caller.failures == []
 
 
 def test_caller_on_another_machine_reaches_only_the_offered_services(

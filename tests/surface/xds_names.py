@@ -42,7 +42,6 @@ MODULES = (
     "extensions.load_balancing_policies.round_robin.v3.round_robin",
     "extensions.load_balancing_policies.wrr_locality.v3.wrr_locality",
     "extensions.retry.host.previous_hosts.v3.previous_hosts",
-    "extensions.retry.priority.previous_priorities.v3.previous_priorities_config",
     "extensions.upstreams.http.v3.http_protocol_options",
 )
 

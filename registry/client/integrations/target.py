@@ -16,28 +16,22 @@ from collections.abc import Mapping
 from contextlib import ExitStack
 from typing import Any, Self, TypedDict, cast
 
-from msgspec.structs import replace
-
-from registry.catalog.policies.policy import DEFAULT, Retry
 from registry.client.asking.queries import Words, tags_of
 from registry.client.calling.calls import Call, Calls, Choice
-from registry.client.calling.outcomes import NOT_CONNECTED, RESET
+from registry.client.calling.outcomes import NOT_CONNECTED
 from registry.client.calling.picking import Tags, Tried, check_policy
 from registry.client.errors import NoInstance
 from registry.client.watching.view import HAND_OVER_S, View
 from registry.selection.results import TOO_MANY_REQUESTS
+from registry.selection.retries import MAX_ATTEMPTS, retried, sets_rules
 
 SCHEME = "registry"
 # The user with its @, the name, and the rest.
 SERVICE_URL = re.compile(rf"{SCHEME}://([^/?#]*@)?([^/?#]*)(.*)", re.DOTALL | re.I)
 # The ``key`` of one request. Envoy and gRPC hash the same header.
 KEY_HEADER = "X-Registry-Key"
-# The tries of a request, unless the policy or the caller sets their number.
-MAX_ATTEMPTS = 3
 # Time limit of a connection if there are other instances to try.
 CONNECT_S = 3.0
-SAFE_METHODS = ("GET", "HEAD", "OPTIONS")
-IDEMPOTENT_METHODS = (*SAFE_METHODS, "PUT", "DELETE", "TRACE")
 TIMEOUT, REJECTED = "timeout", "rejected"
 
 _ZONE = re.compile(r"%[^]]*")
@@ -123,7 +117,7 @@ class Attempts:
         self._view = view
         self._hint = hint
         self._retry = view.retry
-        retry = view.retry if _sets_rules(view.retry) else None
+        retry = view.retry if sets_rules(view.retry) else None
         self._tried = Tried()
         choice: dict[str, Any] = {**options, "headers": headers, "exclude": self._tried}
         if key := headers.get(KEY_HEADER):
@@ -135,7 +129,7 @@ class Attempts:
             "attempts", retry.attempts if retry else MAX_ATTEMPTS
         )
         self._choice = cast("Choice", choice)
-        self._retried = _retried(retry, method.upper())
+        self._retried = retried(retry, method.upper())
         if has_stream:
             self._retried &= {NOT_CONNECTED}
         self._began_s = time.monotonic()
@@ -291,23 +285,6 @@ class Attempts:
             exclude=exclude,
             tags=self._tags,
         )
-
-
-def _sets_rules(retry: Retry | None) -> bool:
-    """Tell if a policy replaces the library's own tries; a budget only limits them."""
-    usual = DEFAULT.retry
-    return retry is not None and replace(retry, budget_pct=usual.budget_pct) != usual
-
-
-def _retried(retry: Retry | None, method: str) -> set[str]:
-    """Return the outcomes and statuses after which a request is sent again."""
-    if retry is None:
-        return {NOT_CONNECTED, RESET} if method in SAFE_METHODS else {NOT_CONNECTED}
-    on = set(retry.on)
-    if retry.idempotent_only and method not in IDEMPOTENT_METHODS:
-        return on & {NOT_CONNECTED, REJECTED}  # The instance has not begun with it.
-    # In Envoy, each of these two covers every connection that fails or breaks.
-    return on | {NOT_CONNECTED, RESET} if on & {"5xx", RESET} else on
 
 
 def _left(limit_s: float | None, spent_s: float) -> float | None:

@@ -7,11 +7,11 @@ A48 (least request), A50 (outlier detection) and A52 (lists of balancing policie
 from collections.abc import Sequence
 
 from registry.catalog.policies.policy import (
-    DEFAULT,
     Balancing,
     BreakerMode,
     BreakerSettings,
     Policy,
+    Retry,
     WindowType,
     ZoneUse,
 )
@@ -27,6 +27,7 @@ from registry.protocols.xds.resources import (
     typed,
 )
 from registry.protocols.xds.subsets import by_position, share_in_policy
+from registry.selection.retries import NO_ANSWER, sets_rules
 
 # As a tag, or as the value of ``protocol`` in the metadata.
 HTTP2_WORDS = frozenset(("grpc", "http2", "h2c"))
@@ -37,15 +38,15 @@ ADS: Document = {"ads": {}, "resource_api_version": "V3"}
 _HTTP_OPTIONS = "upstreams.http.v3.HttpProtocolOptions"
 # How many instances are compared for a call. gRPC allows at most 10.
 _CHOICES = {"p2c": 2, "least_connections": 10}
-# With more, all draws of a retry may hit the dead one of two instances.
-_MAX_ENVOY_CHOICES = 6
+# With more, all draws of a retry may hit the two dead ones of three instances.
+_MAX_ENVOY_CHOICES = 4
 # Each worker reports by itself, so older successes arrive among the first failures. If
 # Envoy ejected at the breaker's own number, the breaker would never see such a row.
 _REPORTED_ROWS = 3
 _LEAST_INTERVAL_MS = 1_000
 # A killed instance fails its whole share of the calls at once, and Envoy charges even
-# failed connections to the budget. A policy with a lower budget keeps Envoy's 3.
-_FREE_RETRIES = 100
+# failed connections to the budget. A policy that retries answers keeps Envoy's 3.
+_FREE_RETRIES = 1_000
 # Clients allow 1,024 unless they get a number. This one also fits a signed integer.
 UNLIMITED = 2**31 - 1
 
@@ -92,12 +93,12 @@ def cluster(
     position = by_position(name)
     if position != name and (not caller.rest_cluster or share_in_policy(name, policy)):
         document["alt_stat_name"] = position
-    document |= _envoy_balancing(algorithm, policy.balancing)
+    document |= _envoy_balancing(algorithm, policy.balancing, caller)
     if mode is not BreakerMode.DISABLED:
         document["outlier_detection"] = _envoy_outliers(
             breaker, caller, is_enforced=is_enforced
         )
-    document["circuit_breakers"] = _envoy_limits(policy.retry.budget_pct)
+    document["circuit_breakers"] = _envoy_limits(policy.retry, caller)
     if is_http2:
         document |= http_options(explicit_http_config={"http2_protocol_options": {}})
     return document
@@ -122,9 +123,10 @@ def _source(caller: Caller) -> Document:
     return {"api_config_source": source, "resource_api_version": "V3"}
 
 
-def _envoy_limits(retry_budget_pct: int) -> Document:
-    budget: Document = {"budget_percent": {"value": retry_budget_pct}}
-    if retry_budget_pct >= DEFAULT.retry.budget_pct:
+def _envoy_limits(retry: Retry, caller: Caller) -> Document:
+    budget: Document = {"budget_percent": {"value": retry.budget_pct}}
+    retries_answers = sets_rules(retry) and set(retry.on) - set(NO_ANSWER)
+    if caller.has_opted_in and not retries_answers:
         budget["min_retry_concurrency"] = _FREE_RETRIES
     limits = {
         "max_connections": UNLIMITED,
@@ -137,12 +139,15 @@ def _envoy_limits(retry_budget_pct: int) -> Document:
     return {"thresholds": [{"priority": p, **limits} for p in ("DEFAULT", "HIGH")]}
 
 
-def _envoy_balancing(algorithm: str, balancing: Balancing) -> Document:
+def _envoy_balancing(algorithm: str, balancing: Balancing, caller: Caller) -> Document:
     # Envoy panics below its threshold and never with 0; a policy says "at most".
     threshold = {"value": min(100, balancing.panic_pct + 1)}
     config: Document = {"healthy_panic_threshold": threshold}
-    # Otherwise an ejection can take a second to reach Envoy's workers.
-    config["update_merge_window"] = "0s"
+    choices = _CHOICES.get(algorithm, 0)
+    if caller.has_opted_in:
+        choices = min(choices, _MAX_ENVOY_CHOICES)
+        # Otherwise an ejection can take a second to reach Envoy's workers.
+        config["update_merge_window"] = "0s"
     if balancing.zone is ZoneUse.IGNORE:
         config["zone_aware_lb_config"] = {"routing_enabled": {"value": 0}}
     common = {"common_lb_config": config}
@@ -155,8 +160,8 @@ def _envoy_balancing(algorithm: str, balancing: Balancing) -> Document:
             "slow_start_window": duration(balancing.slow_start_ms),
             "min_weight_percent": {"value": balancing.slow_start_min_pct},
         }
-    if algorithm in _CHOICES:
-        options["choice_count"] = min(_CHOICES[algorithm], _MAX_ENVOY_CHOICES)
+    if choices:
+        options["choice_count"] = choices
         return {
             "lb_policy": "LEAST_REQUEST",
             "least_request_lb_config": options,
@@ -233,7 +238,7 @@ def _envoy_outliers(
         "always_eject_one_host": True,
         "failure_percentage_threshold": breaker.failure_rate_pct,
         "enforcing_failure_percentage": for_statuses,
-        "consecutive_5xx": errors * (_REPORTED_ROWS if caller.reports else 1),
+        "consecutive_5xx": errors * (_REPORTED_ROWS if caller.has_opted_in else 1),
         "enforcing_consecutive_5xx": for_statuses if errors else 0,
         "split_external_local_origin_errors": True,
         "consecutive_local_origin_failure": local_errors,

@@ -30,7 +30,7 @@ from registry.protocols.xds.subsets import service_in, share_in_name, share_in_p
 from registry.protocols.xds.tls import require_tls, tls_host
 from registry.selection.destinations import Callee, CallKind, Destination, Group, Rank
 from registry.selection.lookups import destinations_in
-from registry.selection.routes import Risk
+from registry.selection.retries import sets_rules
 
 # The sum of a priority's weights if they must be scaled. It fits a signed integer.
 _WEIGHT_SUM = 10**9
@@ -83,7 +83,7 @@ class Endpoints:
         self._hosts = hosts
         self._lane = lane
 
-    async def priorities(self, cluster: str, zone: str) -> list[list[Part]]:
+    async def priorities(self, cluster: str, caller: Caller) -> list[list[Part]]:
         """Return the instances for a caller in a zone, the preferred ones first.
 
         The caller may still have former routes. So if the policy has no instance for
@@ -100,8 +100,8 @@ class Endpoints:
             # The client has chosen the route, so the call has the route's headers.
             chosen = replace(policy, routes=(replace(route, match={}),))
             service = Callee(name, self._catalog.service(name), chosen)
-            call = CallKind(_HasPort(), zone, route.match)
-            if priorities := await self._of_share(service, call, share):
+            call = CallKind(_HasPort(), caller.zone, route.match)
+            if priorities := await self._of_share(service, call, share, caller):
                 return priorities
         return []
 
@@ -141,7 +141,7 @@ class Endpoints:
         return document
 
     async def _of_share(
-        self, service: Callee, call: CallKind, own: int
+        self, service: Callee, call: CallKind, own: int, caller: Caller
     ) -> list[list[Part]]:
         """A client uses backups after a few failures, so they add no unproven group."""
         priorities: list[list[Part]] = []
@@ -160,16 +160,27 @@ class Endpoints:
                     is_drawn = is_ours and group.share == own
                     if not priorities or is_drawn or not group.risk:
                         pcts[group] += 100 if is_ours else at.split.pcts[share]
+            needs_backup = caller.has_opted_in and is_ours and pcts and not priorities
             priorities += _by_zone(at, pcts)
-            if is_ours and pcts:
-                priorities += await self._behind_canary(at, *pcts)
+            if needs_backup:
+                priorities += await self._backup(service, at, *pcts)
         return priorities
 
-    async def _behind_canary(self, at: Destination, group: Group) -> list[list[Part]]:
-        """A retry cannot leave its cluster, so a single canary needs backups."""
-        if group.risk is Risk.CANARY and len(group.instances) == 1:
-            async for share in self._lane.paced(at.split.substitutes):
-                if (other := at.group(share)) and not other.risk:
+    async def _backup(
+        self, service: Callee, at: Destination, group: Group
+    ) -> list[list[Part]]:
+        """A retry cannot leave its cluster, so a small share needs a backup.
+
+        A policy's own rules could send every 503 there, so they get no canary. Nor do
+        two proven instances, as ejecting one would spill calls to the backup.
+        """
+        takes_canary = not sets_rules(service.policy.retry)
+        if len(group.instances) <= (2 if group.risk else 1):
+            async for share in self._lane.paced(
+                sorted(at.split.in_use, key=at.split.risk)
+            ):
+                other = at.group(share)
+                if other and other is not group and (takes_canary or not other.risk):
                     return _by_zone(at, {other: 100})
         return []
 
@@ -238,7 +249,7 @@ class Endpoints:
                 locality = ("", "") if is_ring else (zone, sub_zone if is_grpc else "")
                 endpoint = _endpoint(*address, weight)
                 # A call that fails for want of TLS must not count against the instance.
-                if not is_grpc and (caller.wants_tls or not host):
+                if not is_grpc and (caller.has_opted_in or not host):
                     endpoint["metadata"] = endpoint_metadata(label)
                     if host:
                         require_tls(endpoint, host)

@@ -12,7 +12,6 @@ from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from hashlib import sha256
 from itertools import chain, count
-from typing import NamedTuple
 
 from registry.budgets.cache import Cache
 from registry.catalog.instances.name_claims import PORT
@@ -32,6 +31,7 @@ from registry.protocols.xds.resources import (
     VERSION_CHARS,
     Caller,
     Client,
+    Listing,
     Resource,
     ResourceType,
     encoded,
@@ -50,16 +50,9 @@ _ENTRY_BYTES = 600
 _PIECE_VIRTUAL_HOSTS = 20
 
 
-class Listing(NamedTuple):
-    """What of a client decides its routes and wildcards."""
-
-    has_stable_names: bool
-    has_remote_services: bool
-
-
 # The last part is the caller's zone for endpoints, its cluster for clusters, and its
-# listing for routes. The first two come with the flags of its node.
-_Detail = tuple[str | bool, ...] | Listing | None
+# listing for routes. The first two come with ``has_opted_in``.
+_Detail = tuple[str, bool] | Listing | None
 _Key = tuple[ResourceType, str, Client, _Detail]
 
 
@@ -133,7 +126,7 @@ class ResourceCache:
     def listing_for(self, client: Client, caller: Caller) -> Listing:
         """Return a value that is equal for clients with the same wildcards."""
         is_stable = self.has_stable_names(client, caller)
-        return Listing(is_stable, caller.wants_remote_services)
+        return Listing(is_stable, caller.wants_remote_services, caller.has_opted_in)
 
     async def names(
         self, kind: ResourceType, client: Client, caller: Caller = ANY_CALLER
@@ -165,7 +158,7 @@ class ResourceCache:
         if (former := self.former.in_force_at(service, index)) is None:
             return None
         return self._routes(
-            service, former.policy, Client.GRPC, is_stable=former.had_stable_names
+            service, former.policy, Client.GRPC, Listing(former.had_stable_names)
         )
 
     async def get(
@@ -180,12 +173,8 @@ class ResourceCache:
         await self.lane.pause()
         detail: dict[ResourceType, _Detail] = {
             ResourceType.ROUTE: self.listing_for(client, caller),
-            ResourceType.ENDPOINTS: (caller.zone, caller.wants_tls),
-            ResourceType.CLUSTER: (
-                caller.rest_cluster,
-                caller.wants_tls,
-                caller.reports,
-            ),
+            ResourceType.ENDPOINTS: (caller.zone, caller.has_opted_in),
+            ResourceType.CLUSTER: (caller.rest_cluster, caller.has_opted_in),
         }
         key = (kind, name, client, detail.get(kind))
         if self._entries.get(key) is None and not _can_exist(kind, name, client):
@@ -255,8 +244,7 @@ class ResourceCache:
         if isinstance(detail, Listing):
             if service == EVERY:
                 return await self._build_all_routes(client, detail)
-            is_stable = detail.has_stable_names
-            return self._routes(service, policy, client, is_stable=is_stable)
+            return self._routes(service, policy, client, detail)
         views = filter(None, map(self._catalog.service, (service, *policy.failover)))
         groups = [tuple(view.every()) for view in views if client is Client.ENVOY]
         # While a service has no instance, those of its failover take the calls.
@@ -264,14 +252,14 @@ class ResourceCache:
         document = clusters.cluster(
             name, policy, self._defaults, client, caller, is_http2=is_http2
         )
-        if caller.wants_tls:
+        if caller.has_opted_in:
             document |= await tls.tls_options(self.lane.paced(chain(*groups)))
         return Resource.of(name, document)
 
     async def _build_endpoints(
         self, name: str, client: Client, caller: Caller, *, is_first: bool
     ) -> Resource | None:
-        priorities = await self._endpoints.priorities(name, caller.zone)
+        priorities = await self._endpoints.priorities(name, caller)
         hosts = [
             self._hosts.name_of(each.registration.host, each.registration.datacenter)
             async for part in self.lane.paced(chain.from_iterable(priorities))
@@ -296,7 +284,7 @@ class ResourceCache:
         digest = sha256(pieces[0])
         taken: set[str] = set()
         routed: set[str] = set()
-        strategy, is_stable = self._defaults.strategy, listing.has_stable_names
+        strategy = self._defaults.strategy
         # Envoy ignores the case of a Host. In this order, a name in lower case wins.
         services = self._services(listing)[::-1]
         async for part in self.lane.slices(services, _PIECE_VIRTUAL_HOSTS):
@@ -308,7 +296,7 @@ class ResourceCache:
                     holder = self._changes.holder_of(service)
                     policy = self._catalog.policies.in_force(holder)
                     host = routes.virtual_host(
-                        holder, domains, policy, strategy, client, is_stable=is_stable
+                        holder, domains, policy, strategy, client, listing
                     )
                     some.append(host)
             if some:
@@ -319,10 +307,10 @@ class ResourceCache:
         return Resource(ALL_ROUTES, version, (*pieces, END), frozenset(routed))
 
     def _routes(
-        self, service: str, policy: Policy, client: Client, *, is_stable: bool
+        self, service: str, policy: Policy, client: Client, listing: Listing
     ) -> Resource:
         host = routes.virtual_host(
-            service, ["*"], policy, self._defaults.strategy, client, is_stable=is_stable
+            service, ["*"], policy, self._defaults.strategy, client, listing
         )
         resource = Resource.of(service, routes.route_configuration(service, [host]))
         # A wildcard has one of our services only while it exists.

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from enum import Enum, StrEnum
 from hashlib import sha256
 from itertools import chain
-from typing import Any
+from typing import Any, NamedTuple
 
 import orjson
 
@@ -22,12 +22,12 @@ ALL_ROUTES = "registry/all"
 STABLE_NAMES_KEY = "registry_stable_names"
 # In ``node.metadata``: wildcards and ALL_ROUTES also have other datacenters' services.
 REMOTE_SERVICES_KEY = "registry_remote_services"
-# In ``node.metadata``, over gRPC: Envoy has the secret that verifies https instances.
-INSTANCE_TLS_KEY = "registry_instance_tls"
-# The same: the services that its wildcard stands for, as Envoy cannot name clusters.
+# In ``node.metadata``, over gRPC: Envoy's file is from ``registry envoy-config``. It
+# reports, verifies https instances, and retries as the library does. All other clients
+# must keep the routes and clusters of 0.4.0.
+OPT_IN_KEY = "registry_envoy_config"
+# Also there: the services that its wildcard stands for, as Envoy cannot name clusters.
 SERVICES_KEY = "registry_services"
-# The same: Envoy reports its calls.
-REPORTS_KEY = "registry_reports"
 VERSION_CHARS = 16
 # The end of a document whose last field is a list.
 END = b"]}"
@@ -71,13 +71,19 @@ class Caller:
     wants_stable_names: bool = False
     # Whether it has set REMOTE_SERVICES_KEY. It matters for the same.
     wants_remote_services: bool = False
-    # Whether it has set INSTANCE_TLS_KEY. It matters for clusters and endpoints.
-    wants_tls: bool = False
-    # Whether it has set REPORTS_KEY. It matters for clusters.
-    reports: bool = False
+    # Whether it has set OPT_IN_KEY. It matters for all but listeners.
+    has_opted_in: bool = False
 
 
 ANY_CALLER = Caller()
+
+
+class Listing(NamedTuple):
+    """What of a client decides its routes and wildcards."""
+
+    has_stable_names: bool
+    has_remote_services: bool = False
+    has_opted_in: bool = False
 
 
 @dataclass(frozen=True, slots=True)

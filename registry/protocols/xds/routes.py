@@ -3,17 +3,32 @@
 gRPC gets only what it knows: gRFC A28 (matches, splits), A42 (hashing), A44 (retries).
 """
 
-from registry.catalog.policies.policy import Policy, Retry, Route, attribute_name
+from registry.catalog.policies.policy import (
+    DEFAULT,
+    Policy,
+    Retry,
+    Route,
+    attribute_name,
+)
 from registry.protocols.xds.clusters import ADS
 from registry.protocols.xds.log_config import KEY_HEADER, ROUTE_PREFIX
 from registry.protocols.xds.resources import (
     Client,
     Document,
+    Listing,
     ResourceType,
     extension,
     typed,
 )
 from registry.protocols.xds.subsets import usable_routes
+from registry.selection.retries import (
+    IDEMPOTENT_METHODS,
+    MAX_ATTEMPTS,
+    NOT_BEGUN,
+    SAFE_METHODS,
+    retried,
+    sets_rules,
+)
 
 # For a Host that is no service. Envoy's own 404 would look like a service's answer.
 UNKNOWN_HOST: Document = {
@@ -37,27 +52,19 @@ _MAX_GRPC_ATTEMPTS = 5
 # Envoy draws until a retry has another instance. A dead one has the fewest open calls,
 # so with ``least_connections`` it wins nearly every draw.
 _MAX_DRAWS = 1_000
-_IS_IDEMPOTENT = {
-    "name": ":method",
-    "string_match": {"safe_regex": {"regex": "GET|HEAD|OPTIONS|PUT|DELETE|TRACE"}},
-}
+# Envoy changes the priority after two tries, so it tries a zone's only instance twice.
+_ATTEMPTS = MAX_ATTEMPTS + 1
+# A hashed call never changes it. Its own tries must get the dead instance ejected.
+_HASHED_ATTEMPTS = MAX_ATTEMPTS + DEFAULT.breaker.consecutive_connect_errors
 _CONDITIONS = {
     "connect_error": "connect-failure",
     "rejected": "refused-stream",
     "reset": "reset",
     "5xx": "5xx",
 }
-# After these the instance has not begun with the request, so any may be repeated.
-_NOT_BEGUN = ("connect_error", "rejected")
 _ANOTHER_INSTANCE = extension(
     "envoy.retry_host_predicates.previous_hosts",
     "retry.host.previous_hosts.v3.PreviousHostsPredicate",
-)
-# Otherwise a retry stays in the caller's zone, even if its only instance is dead.
-_ANOTHER_ZONE = extension(
-    "envoy.retry_priorities.previous_priorities",
-    "retry.priority.previous_priorities.v3.PreviousPrioritiesConfig",
-    update_frequency=1,
 )
 
 
@@ -93,10 +100,10 @@ def virtual_host(
     policy: Policy,
     strategy: str,
     client: Client,
-    *,
-    is_stable: bool,
+    listing: Listing,
 ) -> Document:
     """Return the routes of a service. ``strategy`` is the registry's default policy."""
+    is_stable, _, has_opted_in = listing
     targets = [
         (_headers(route), _target(route, clusters))
         for route, clusters in usable_routes(service, policy, is_stable=is_stable)
@@ -105,12 +112,13 @@ def virtual_host(
         targets.append(([], {"cluster": service}))
     common: Document = {}
     retries: list[tuple[list[Document], Document]]
-    if (policy.balancing.policy or strategy) == "consistent_hash":
+    is_hashed = (policy.balancing.policy or strategy) == "consistent_hash"
+    if is_hashed:
         common["hash_policy"] = [{"header": {"header_name": KEY_HEADER}}]
     if client is Client.GRPC:
         retries = [([], _grpc_retries(policy.retry))]
     else:
-        retries = _envoy_retries(policy)
+        retries = _envoy_retries(policy, is_hashed=is_hashed, has_opted_in=has_opted_in)
         # A policy has no time limit, and Envoy's 15 s would end streams.
         common["timeout"] = "0s"
     routes = [
@@ -122,7 +130,7 @@ def virtual_host(
         for methods, retry in retries
     ]
     host: Document = {"name": service, "domains": domains, "routes": routes}
-    if client is Client.ENVOY:  # For its reports.
+    if has_opted_in:  # For its reports.
         host["include_request_attempt_count"] = True
         for route in host["routes"]:
             route["name"] = ROUTE_PREFIX + service
@@ -186,18 +194,40 @@ def _grpc_retries(retry: Retry) -> Document:
     return {"retry_policy": {"retry_on": "unavailable", "num_retries": retries}}
 
 
-def _envoy_retries(policy: Policy) -> list[tuple[list[Document], Document]]:
+def _envoy_retries(
+    policy: Policy, *, is_hashed: bool, has_opted_in: bool
+) -> list[tuple[list[Document], Document]]:
     """Return pairs of conditions on a request and its retries; the first fit counts."""
     retry = policy.retry
-    full = _envoy_retry(policy, retry.on)
-    safe = _envoy_retry(policy, tuple(e for e in retry.on if e in _NOT_BEGUN))
+    attempts, errors, methods = (
+        retry.attempts,
+        list(retry.on),
+        "|".join(IDEMPOTENT_METHODS),
+    )
+    if has_opted_in and not sets_rules(retry):
+        attempts = _HASHED_ATTEMPTS if is_hashed else _ATTEMPTS
+        errors, methods = sorted(retried(None, "GET")), "|".join(SAFE_METHODS)
+    search = _wider_search(policy, attempts) if has_opted_in else {}
+    full = _envoy_retry(attempts, errors, search)
+    safe = _envoy_retry(attempts, [e for e in errors if e in NOT_BEGUN], search)
     if not retry.idempotent_only or full == safe:
         return [([], full)]
-    return [([_IS_IDEMPOTENT], full), ([], safe)]
+    match = {"name": ":method", "string_match": {"safe_regex": {"regex": methods}}}
+    return [([match], full), ([], safe)]
 
 
-def _envoy_retry(policy: Policy, errors: tuple[str, ...]) -> Document:
-    attempts = policy.retry.attempts
+def _wider_search(policy: Policy, attempts: int) -> Document:
+    """Return the settings that let a retry reach the next zone, version or service."""
+    priority = extension(
+        "envoy.retry_priorities.previous_priorities",
+        "retry.priority.previous_priorities.v3.PreviousPrioritiesConfig",
+        # An only retry may leave the zone, but must not skip ours for a failover.
+        update_frequency=1 if attempts == 2 and not policy.failover else 2,
+    )
+    return {"host_selection_retry_max_attempts": _MAX_DRAWS, "retry_priority": priority}
+
+
+def _envoy_retry(attempts: int, errors: list[str], search: Document) -> Document:
     conditions = [_CONDITIONS[error] for error in errors if error in _CONDITIONS]
     statuses = [int(error) for error in errors if error.isdigit()]
     if statuses:
@@ -209,9 +239,6 @@ def _envoy_retry(policy: Policy, errors: tuple[str, ...]) -> Document:
         "num_retries": attempts - 1,
         "retriable_status_codes": statuses,
         "retry_host_predicate": [_ANOTHER_INSTANCE],
-        "host_selection_retry_max_attempts": _MAX_DRAWS,
+        "host_selection_retry_max_attempts": 3,
     }
-    # A failover service is a priority, too, but gets no call while ours has instances.
-    if not policy.failover:
-        retry["retry_priority"] = _ANOTHER_ZONE
-    return {"retry_policy": retry}
+    return {"retry_policy": retry | search}

@@ -1,4 +1,4 @@
-"""How Envoy calls https instances, if its node has set INSTANCE_TLS_KEY. Pure.
+"""How Envoy calls https instances, if its node has set OPT_IN_KEY. Pure.
 
 Each endpoint chooses TLS by its metadata, so a service may mix both schemes. The
 certificate authorities are a secret in Envoy's own file.

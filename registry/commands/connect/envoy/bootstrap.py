@@ -16,8 +16,7 @@ from registry.protocols.xds.clusters import ADS, UNLIMITED, http_options
 from registry.protocols.xds.log_config import access_log, router_logs
 from registry.protocols.xds.resources import (
     ALL_ROUTES,
-    INSTANCE_TLS_KEY,
-    REPORTS_KEY,
+    OPT_IN_KEY,
     SERVICES_KEY,
     STABLE_NAMES_KEY,
     Document,
@@ -91,8 +90,7 @@ def bootstrap(settings: Settings) -> Document:
             "cluster": settings.caller,
             "metadata": {
                 STABLE_NAMES_KEY: True,
-                INSTANCE_TLS_KEY: True,
-                REPORTS_KEY: True,
+                OPT_IN_KEY: True,
                 SERVICES_KEY: services,
             },
             "locality": {"zone": settings.zone},

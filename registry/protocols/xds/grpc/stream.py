@@ -40,16 +40,16 @@ from registry.protocols.xds.grpc.encoding import Encoded, Encoder, response_byte
 from registry.protocols.xds.grpc.subscription import Subscription
 from registry.protocols.xds.grpc.transitions import Transitions
 from registry.protocols.xds.rejections import Rejections
-from registry.protocols.xds.resource_cache import Listing, ResourceCache
+from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import (
     ALL_ROUTES,
     ANY_CALLER,
-    INSTANCE_TLS_KEY,
+    OPT_IN_KEY,
     REMOTE_SERVICES_KEY,
-    REPORTS_KEY,
     SERVICES_KEY,
     STABLE_NAMES_KEY,
     Client,
+    Listing,
     Resource,
     ResourceType,
 )
@@ -446,8 +446,7 @@ class Stream:
             zone=node.locality.zone[:_SHOWN_CHARS],
             wants_stable_names=_is_set(node, STABLE_NAMES_KEY),
             wants_remote_services=_is_set(node, REMOTE_SERVICES_KEY),
-            wants_tls=_is_set(node, INSTANCE_TLS_KEY),
-            reports=_is_set(node, REPORTS_KEY),
+            has_opted_in=_is_set(node, OPT_IN_KEY),
         )
         if only := node.metadata.fields.get(SERVICES_KEY):
             self._bound(len(only.list_value.values))

@@ -210,12 +210,11 @@ async def test_our_release_divides_the_calls_of_a_failover(by_link: bool) -> Non
         west = await Link(xds.api).report(failover=["*"] if by_link else [])
         await west.put(THERE, 91, version="v1")
         await west.put(THERE, 93, version="v3")
-        await west.put(THERE, 94, version="v3")
         shares = (({"version": "v2"}, 95), ({"version": "v3"}, 5), ({}, 0))
         routes = [{"split": [{"subset": one, "pct": pct} for one, pct in shares]}]
         await set_policy(xds, routes=routes, failover=[] if by_link else ["shop@west"])
         # No policy has the last cluster.
-        expected = {"shop/0.0": [91], "shop/0.1": [93, 94], "shop/7.1/v4,v2,v3,*": [91]}
+        expected = {"shop/0.0": [91], "shop/0.1": [93], "shop/7.1/v4,v2,v3,*": [91]}
         stream = xds.stream()
         await stream.ask(ResourceType.ENDPOINTS, *expected)
         assert ports_of(await stream.take()) == expected

@@ -165,11 +165,7 @@ async def test_an_empty_share_of_a_split_gets_the_instances_of_another() -> None
         bed.add("shop", 3)
         assert await bed.ports("shop/0.1") == [[1]]
         bed.add("shop", 2, version="v2")
-        # A single canary has a backup for retries, but is no backup itself.
-        assert await bed.ports("shop/0.1") == [[2], [1]]
-        assert await bed.ports("shop/0.0") == [[1]]
-        bed.add("shop", 4, version="v2")
-        assert await bed.ports("shop/0.1") == [[2, 4]]
+        assert await bed.ports("shop/0.1") == [[2]]
 
 
 async def test_host_names_become_addresses_and_are_followed() -> None:

@@ -48,10 +48,7 @@ async def test_clients_get_no_limit_of_open_calls() -> None:
     for each in envoy:
         for limit in ("max_connections", "max_pending_requests", "max_requests"):
             assert each[limit] == 2**31 - 1
-        assert each["retry_budget"] == {
-            "budget_percent": {"value": 20},
-            "min_retry_concurrency": 100,
-        }
+        assert each["retry_budget"] == {"budget_percent": {"value": 20}}
 
 
 async def test_breaker_settings_become_outlier_detection() -> None:
@@ -127,13 +124,6 @@ async def test_routes_match_by_headers_and_splits_have_no_empty_share() -> None:
             {"name": "shop/1.2/*,*,*", "weight": 99_500},
         ]
         assert (rest["match"]["headers"], rest["route"]) == ([], {"cluster": "shop"})
-
-
-async def test_envoy_retries_in_another_zone_but_not_at_a_failover_service() -> None:
-    async with running_bed() as bed:
-        assert "previous_priorities" in str(await routes(bed, Client.ENVOY))
-        bed.set_policy("shop", failover=["spare"])
-        assert "previous_priorities" not in str(await routes(bed, Client.ENVOY))
 
 
 async def test_a_request_that_may_have_had_an_effect_is_not_retried() -> None:
