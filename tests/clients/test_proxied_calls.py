@@ -41,7 +41,7 @@ def site(_shared):
 
 
 @pytest.fixture
-def stack():
+def stack(tmp_path):  # The folder must outlast the programs that log to it.
     with ExitStack() as stack:
         yield stack
 
