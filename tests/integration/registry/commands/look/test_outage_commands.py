@@ -14,6 +14,7 @@ from registry.commands.arguments.known_names import (
     service_names,
 )
 from registry.commands.diagnose.why import answer_lines
+from registry.wire.outages import NOTES
 from tests.support.command_line import run
 from tests.support.fakes.canned_server import CannedServer, canned_server
 from tests.support.why_answers import NOTHING_FOUND, why_answer
@@ -63,7 +64,7 @@ ANSWERS = {
         "traffic": TRAFFIC | {"p99_ms": 32_600},
         "fetch_everything": [SHOP | {"name": "spring"}],
         "calls": [{"service_name": "mail", "state": "down"}],
-        "notes": ["DNS comes through resolvers."],
+        "notes": [NOTES[0], "DNS comes through resolvers."],
     },
     "GET /services/chekout/callers": {"callers": [], "nearest": "checkout"},
     "POST /services/checkout/dismiss": {"state": "dismissed"},
