@@ -33,6 +33,8 @@ CASES = {
 TRIALS = [*product(CASES, ("round_robin", "least_connections", "consistent_hash"))]
 # A hashed call leaves its instances only by ejections, and Envoy ejects at most half.
 TRIALS.remove(("canaries", "consistent_hash"))
+# Strangers can cause ejections, so these must not lead to a canary.
+TRIALS.remove(("proven", "consistent_hash"))
 
 
 @pytest.fixture(scope="module")

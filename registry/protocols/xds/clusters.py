@@ -60,6 +60,16 @@ def speaks_http2(instances: Sequence[Instance]) -> bool:
     )
 
 
+def may_retry_at_canary(policy: Policy, strategy: str) -> bool:
+    """Return True if a canary may back up the only proven instance.
+
+    A policy's own rules could send every 503 there. Hashed calls would need ejections.
+    """
+    is_split = any(0 < one.pct < 100 for route in policy.routes for one in route.split)
+    is_hashed = (policy.balancing.policy or strategy) == "consistent_hash"
+    return is_split and not is_hashed and not sets_rules(policy.retry)
+
+
 def cluster(
     name: str,
     policy: Policy,
@@ -98,6 +108,12 @@ def cluster(
         document["outlier_detection"] = _envoy_outliers(
             breaker, caller, is_enforced=is_enforced
         )
+        if caller.has_opted_in and may_retry_at_canary(policy, defaults.strategy):
+            # Otherwise a stranger's stalled uploads could move all calls to the canary.
+            document["outlier_detection"] |= {
+                "enforcing_consecutive_local_origin_failure": 0,
+                "enforcing_failure_percentage_local_origin": 0,
+            }
     document["circuit_breakers"] = _envoy_limits(policy.retry, caller)
     if is_http2:
         document |= http_options(explicit_http_config={"http2_protocol_options": {}})

@@ -17,6 +17,7 @@ from registry.budgets.pacer import Lane
 from registry.catalog.views import Catalog
 from registry.model import Instance
 from registry.protocols.host_addresses import HostAddresses
+from registry.protocols.xds.clusters import may_retry_at_canary
 from registry.protocols.xds.former_policies import FormerPolicies
 from registry.protocols.xds.log_config import endpoint_metadata, label_of
 from registry.protocols.xds.resources import (
@@ -30,7 +31,6 @@ from registry.protocols.xds.subsets import service_in, share_in_name, share_in_p
 from registry.protocols.xds.tls import require_tls, tls_host
 from registry.selection.destinations import Callee, CallKind, Destination, Group, Rank
 from registry.selection.lookups import destinations_in
-from registry.selection.retries import sets_rules
 
 # The sum of a priority's weights if they must be scaled. It fits a signed integer.
 _WEIGHT_SUM = 10**9
@@ -76,8 +76,15 @@ class Endpoints:
     """Builds endpoints in two steps. Between them, a caller may wait for addresses."""
 
     def __init__(
-        self, catalog: Catalog, hosts: HostAddresses, former: FormerPolicies, lane: Lane
+        self,
+        catalog: Catalog,
+        hosts: HostAddresses,
+        former: FormerPolicies,
+        lane: Lane,
+        strategy: str,
     ) -> None:
+        """``strategy`` is the registry's default policy."""
+        self._strategy = strategy
         self._catalog = catalog
         self._former = former
         self._hosts = hosts
@@ -111,14 +118,10 @@ class Endpoints:
         priorities: list[list[Part]],
         client: Client,
         caller: Caller,
-        strategy: str,
     ) -> Document:
-        """Return the endpoints of those instances whose addresses are known.
-
-        ``strategy`` is the registry's default policy.
-        """
+        """Return the endpoints of those instances whose addresses are known."""
         balancing = self._catalog.policies.in_force(service_in(cluster)).balancing
-        is_hashed = (balancing.policy or strategy) == "consistent_hash"
+        is_hashed = (balancing.policy or self._strategy) == "consistent_hash"
         localities: list[Document] = []
         taken: set[_Address] = set()
         priority = 0
@@ -171,10 +174,9 @@ class Endpoints:
     ) -> list[list[Part]]:
         """A retry cannot leave its cluster, so a small share needs a backup.
 
-        A policy's own rules could send every 503 there, so they get no canary. Nor do
-        two proven instances, as ejecting one would spill calls to the backup.
+        Two proven instances get none, as ejecting one would spill calls to it.
         """
-        takes_canary = not sets_rules(service.policy.retry)
+        takes_canary = may_retry_at_canary(service.policy, self._strategy)
         if len(group.instances) <= (2 if group.risk else 1):
             async for share in self._lane.paced(
                 sorted(at.split.in_use, key=at.split.risk)

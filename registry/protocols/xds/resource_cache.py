@@ -79,7 +79,11 @@ class ResourceCache:
         self._changes = Changes(context, self._notify)
         self.former = self._changes.former
         self._endpoints = Endpoints(
-            context.catalog, context.hosts, self.former, self.lane
+            context.catalog,
+            context.hosts,
+            self.former,
+            self.lane,
+            self._defaults.strategy,
         )
         self._entries: Cache[_Key, _CachedResource] = Cache(
             max_bytes, overhead=_ENTRY_BYTES, keeps_newest=True
@@ -268,9 +272,7 @@ class ResourceCache:
         # Later a new host must not delay the news that another one has failed.
         if is_first or not any(map(self._hosts.of, hosts)):
             await self._hosts.first_look_ups(hosts)
-        document = await self._endpoints.document(
-            name, priorities, client, caller, self._defaults.strategy
-        )
+        document = await self._endpoints.document(name, priorities, client, caller)
         is_empty = not document["endpoints"]
         if is_first and is_empty and any(self._hosts.of(h) is None for h in hosts):
             return None  # The client keeps what it has from another replica.

@@ -81,5 +81,13 @@ async def test_only_instance_of_a_share_has_a_backup() -> None:
         assert (await ports(0), await ports(1)) == ([1], [2, 1])
         release(5)
         assert (await ports(0), await ports(1)) == ([1, 2], [2, 1])
+        outliers = (await get(bed, ResourceType.CLUSTER, "shop/0.0"))[
+            "outlier_detection"
+        ]
+        assert outliers["enforcing_consecutive_local_origin_failure"] == 0
+        assert outliers["enforcing_failure_percentage_local_origin"] == 0
+        release(5, balancing={"policy": "consistent_hash"})
+        assert await ports(0) == [1]
+        release(5)
         bed.add("shop", 3, version="v1")
         assert await ports(0) == [1, 3]
