@@ -105,10 +105,8 @@ def call_in(
     else:  # The same for the usual call. Reading fields is most of our work.
         until_ns = common.time_to_first_upstream_rx_byte.nanos
         waited_ns = until_ns - common.time_to_last_upstream_tx_byte.nanos
-        outcome, waited_ms = (
-            "success",
-            (waited_ns if waited_ns > 0 else abs(until_ns)) / 1e6,
-        )
+        outcome = "success"
+        waited_ms = (waited_ns if waited_ns > 0 else abs(until_ns)) / 1e6
     if not outcome:
         return None
     headers = entry.request.request_headers
