@@ -229,6 +229,11 @@ TARGETS: Rows = {
         "*, one connection / envoy",
     ),
     "the proxy's peak memory with bodies of 1 GiB": ("proxy", "peak memory *"),
+    "a replica's core for 10,000 logged calls a second: without keys; with keys": (
+        "access-logs",
+        "without keys: *",
+        "with keys: *",
+    ),
     # Health and syncs
     "p99 of reads with 10,000 checks / without": ("checked", "*, with over without"),
     "share of a core for 10,000 checks every 30 s": ("checked", "*: CPU of the leader"),
