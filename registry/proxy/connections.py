@@ -4,13 +4,12 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from typing import cast
 
-import orjson
 import structlog
 from aiohttp import web
 from aiohttp.http_exceptions import LineTooLong
 
 from registry.http.connections.sockets import hang_up, has_unread
-from registry.http.problems import PROBLEM_JSON, problem_document
+from registry.http.problems import PROBLEM_JSON
 from registry.proxy.counters import ProxyCounters
 from registry.proxy.errors import ERROR_HEADER, ProxyError
 from registry.proxy.exchange import MAX_HEADERS, MAX_LINE_BYTES
@@ -166,9 +165,10 @@ class _CallerProtocol(web.RequestHandler):
 
 
 def _unasked_answer(error: ProxyError) -> bytes:
-    body = orjson.dumps(problem_document(error))
+    answer = error.response()
+    body = cast(bytes, answer.body)
     return (
-        f"HTTP/1.1 {error.status} {error.title}\r\n{ERROR_HEADER}: {error.code}\r\n"
+        f"HTTP/1.1 {answer.status} {answer.reason}\r\n{ERROR_HEADER}: {error.code}\r\n"
         f"Content-Type: {PROBLEM_JSON}\r\nContent-Length: {len(body)}\r\n"
         "Connection: close\r\n\r\n"
     ).encode() + body

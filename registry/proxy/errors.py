@@ -32,18 +32,20 @@ STATUSES = {
 _MAX_DETAIL_CHARS = 1_000
 
 
-class ProxyError(RegistryError):
+class ProxyError(Exception):
     """A call that the proxy answers itself. ``code`` is one of ``STATUSES``."""
 
     def __init__(self, code: str, detail: str) -> None:
-        super().__init__(visible(detail[:_MAX_DETAIL_CHARS]))
-        self.code, self.status = code, STATUSES[code]
-        self.title = HTTPStatus(self.status).phrase
-        self.retry_safe = self.status == 503 or code == "connect_error"
+        self.code, self.detail = code, visible(detail[:_MAX_DETAIL_CHARS])
+        super().__init__(self.detail)
 
     def response(self) -> web.Response:
         """Return the problem document."""
-        return problem_response(self, {ERROR_HEADER: self.code})
+        error = RegistryError(self.detail)
+        error.code, error.status = self.code, STATUSES[self.code]
+        error.title = HTTPStatus(error.status).phrase
+        error.retry_safe = error.status == 503 or self.code == "connect_error"
+        return problem_response(error, {ERROR_HEADER: self.code})
 
 
 class TokenRefused(ProxyError):
