@@ -99,6 +99,10 @@ def test_every_protocol_follows_the_unlisting(clients):
     old = clients.start(1, "v1")
     clients.start(2, "v2")
     clients.see(1, 2)
+    wait_until(
+        lambda: clients.ask("/services/shop/traffic")["callers_without_policies_count"],
+        "the record of these callers",
+    )
     assert "v2 --abort --unlist" in clients.run("canary shop v2 --abort").stderr
     index = clients.ask(CONSUL).headers["X-Consul-Index"]
 
