@@ -14,6 +14,7 @@ from dataclasses import dataclass
 import pytest
 
 from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.http import ask
 from bench.launchers.replica import TOP
 from bench.launchers.waiting import wait_until
 from registry.client import BlockingView, Registry
@@ -75,7 +76,7 @@ class Reader(Background):
 
 
 @pytest.fixture(scope="module")
-def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
+def shared_scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
     """Set it up once."""
     with process_cluster(tmp_path_factory.mktemp("survives")) as replicas:
         ports = {r.node_id: int(r.url.rpartition(":")[2]) for r in replicas}
@@ -96,6 +97,24 @@ def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
                     yield Scene(replicas, relays, service, service_id, view)
                 finally:
                     service.kill()
+
+
+@pytest.fixture
+def scene(shared_scene: Scene) -> Scene:
+    """Begin with a fresh lease.
+
+    The relays run in this process, which can stall for over a TTL between two tests.
+    """
+    url = shared_scene.replicas.leader().url
+
+    def heartbeats() -> set[str]:
+        instances = ask(url, "/services/billing")["instances"]
+        return {one["last_heartbeat"] for one in instances}
+
+    before = heartbeats()
+    wait_until(lambda: heartbeats() - before, "a new heartbeat")
+    shared_scene.wait_listed(lambda _: None, "the last test")
+    return shared_scene
 
 
 def test_service_stays_listed_when_replicas_are_killed_or_restarted(
