@@ -100,7 +100,7 @@ class ProxiedSite:
         return {one["name"] for one in callers if one["traffic"]}
 
     @contextmanager
-    def proxy(self, way, *names, host=LOOPBACK, workers=2):
+    def proxy(self, way, *names, host=LOOPBACK, workers=2, more=()):
         """Run a way's program. Yield a route for each name, once all of them work."""
         address = f"{host}:{reserved_port()}"
         settings = environment(
@@ -110,7 +110,7 @@ class ProxiedSite:
                 "SERVICE_REGISTRY_CA_FILE": os.environ["SSL_CERT_FILE"],
             }
         )
-        options = ["--listen", address, "--caller", way, "--zone", "near"]
+        options = ["--listen", address, "--caller", way, "--zone", "near", *more]
         if way == "proxy":
             options += [f"--service={name}" for name in names if host != LOOPBACK]
             command = [sys.executable, "-m", "registry", "proxy", *options]

@@ -1,6 +1,7 @@
 """Retries, breakers and canaries work through `registry proxy` and through Envoy."""
 
 import math
+import shutil
 import time
 from contextlib import ExitStack
 from itertools import pairwise
@@ -8,12 +9,14 @@ from itertools import pairwise
 import pytest
 
 from bench.launchers.deadlines import expect_within
-from bench.launchers.ports import LOOPBACK
+from bench.launchers.http import ask
+from bench.launchers.ports import LOOPBACK, reserved_port
 from bench.launchers.replica import ReplicaProcess
 from bench.launchers.waiting import wait_until
 from tests.clients.proxied_releases import KINDS, WITHOUT_FAILURES, PlainPlatform
-from tests.clients.proxied_site import SteadyCaller, proxied_site
+from tests.clients.proxied_site import Route, SteadyCaller, proxied_site
 from tests.clients.running import on_path
+from tests.support.command_line import run
 from tests.support.machine.lan import lan
 from tests.support.processes.releasing import expect_verdicts
 from tests.support.services.small import SmallServices
@@ -170,6 +173,44 @@ def test_failover_service_takes_the_calls_and_has_its_own_breakers(site, stack, 
         site.add(name, later)
         wait_for_a_call(later)
     assert caller.failures == []
+
+
+def test_tcp_port_reaches_the_failover_service(site, stack):
+    name, port = "proxy-tcp", reserved_port()
+    only = stack.enter_context(SmallServiceProcess())
+    (spare,) = stack.enter_context(SmallServices(LOOPBACK))
+    site.add(name, only)
+    site.add(f"{name}-spare", spare)
+    site.ask(f"/services/{name}/policy", "PUT", {"failover": [f"{name}-spare"]})
+    route = Route(f"http://{LOOPBACK}:{port}", "/", {})
+    with site.proxy("proxy", name, more=[f"--tcp={port}={name}"]):
+        assert (route.failure(), spare.probes) == ("", 0)
+        only.kill()
+        assert [route.failure() for _ in range(10)] == [""] * 10
+    assert spare.probes == 10
+
+
+@pytest.mark.parametrize("way", WAYS)
+def test_calls_and_reports_go_on_after_a_restore(stack, tmp_path, way):
+    site, name = stack.enter_context(proxied_site(tmp_path)), f"{way}-restored"
+    first, backup = site.cluster["a"], tmp_path / "backup"
+    *saved, later = stack.enter_context(SmallServices(*[LOOPBACK] * 3))
+    site.add(name, *saved)
+    backup.write_bytes(ask(first.url, "/snapshot", headers=first.headers).body)
+    with site.proxy(way, name) as (route,), SteadyCaller(route) as caller:
+        for replica in site.cluster:
+            replica.kill()
+            shutil.rmtree(replica.settings["SERVICE_REGISTRY_DATA_DIR"])
+        data = first.settings["SERVICE_REGISTRY_DATA_DIR"]
+        done = run(first.url, "snapshot", "restore", str(backup), "--data-dir", data)
+        assert done.exit_code == 0, done.output
+        site.cluster.start()
+
+        site.add(name, later)
+        wait_for_a_call(later)
+        assert caller.failures == []
+        later.status = 500
+        wait_until(lambda: later.port not in site.listed_ports(name), "its breaker")
 
 
 def test_caller_on_another_machine_reaches_only_the_offered_services(

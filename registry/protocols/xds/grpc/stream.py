@@ -151,7 +151,7 @@ class Shared:
 
 
 class Access:
-    """Who the client of one stream is, and which services it may use.
+    """The identity of one stream's client, and the services that it may use.
 
     Each refusal is a line of the audit log.
     """
