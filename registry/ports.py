@@ -1,8 +1,10 @@
 """What the use cases need from outside; ``registry/node`` provides it."""
 
-from collections.abc import AsyncIterator, Sequence
-from dataclasses import dataclass, field
+from collections.abc import AsyncIterator, Awaitable, Sequence
+from dataclasses import dataclass
 from typing import Protocol
+
+import msgspec
 
 from cluster.state_machine import LEFT_OUT as LEFT_OUT
 from cluster.state_machine import Applied as Applied
@@ -115,8 +117,7 @@ class Clock(Protocol):
         """Milliseconds since the epoch, UTC; for people only, nothing decides by it."""
 
 
-@dataclass(frozen=True, slots=True)
-class ProbeTarget:
+class ProbeTarget(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """One probe to be made: everything is resolved, nothing is looked up elsewhere."""
 
     kind: str
@@ -135,8 +136,7 @@ class ProbeTarget:
     alternative: "ProbeTarget | None" = None
 
 
-@dataclass(frozen=True, slots=True)
-class ProbeResult:
+class ProbeResult(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """What one probe came to; ``cause`` is short, for people, and never empty."""
 
     passed: bool
@@ -150,14 +150,20 @@ class ProbeResult:
     # How the body of a failed answer began, if it may be kept. Never logged.
     body: str = ""
     # The HTTP status for which it failed, as ``cause`` has it; else 0.
-    wrong_status: int = field(default=0, compare=False)
+    wrong_status: int = 0
+    # How long the probe took in a worker, without the way there and back; else 0.
+    took_s: float = 0.0
 
 
 class Prober(Protocol):
     """Makes probes of every kind."""
 
-    async def probe(self, target: ProbeTarget) -> ProbeResult:
-        """Probe once. Ends within the target's time-out, and never raises."""
+    def probe(self, target: ProbeTarget) -> Awaitable[ProbeResult]:
+        """Probe once. It ends soon after the target's time-out, and never raises.
+
+        A probe in another process returns a plain future, which needs no task here.
+        Cancelling it drops the probe.
+        """
 
 
 class TaskObserver(Protocol):

@@ -5,7 +5,6 @@ Each object belongs to one leadership.
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
-from functools import partial
 
 from registry.catalog.causes import cause_texts
 from registry.catalog.causes.cause_kinds import FOUND_UNHEALTHY, kind_of
@@ -44,6 +43,8 @@ class CheckRenewals:
     def __init__(self, context: ReplicaContext, renewer: HeartbeatBatcher) -> None:
         self._context = context
         self._renewer = renewer
+        # The checks of each renewal that is not committed yet.
+        self._batches: dict[asyncio.Future[Renewed], list[RunningCheck]] = {}
 
     def passed(self, checked: RunningCheck) -> None:
         """Take a proof of life. It goes into the log if the last one there is old."""
@@ -64,10 +65,16 @@ class CheckRenewals:
     def _put(self, checked: RunningCheck) -> None:
         checked.has_passed_since = False
         renewal = self._renewer.renew_checked(checked.service_id)
-        renewal.add_done_callback(partial(self._ended, checked))
+        if renewal not in self._batches:
+            self._batches[renewal] = []
+            renewal.add_done_callback(self._ended)
+        self._batches[renewal].append(checked)
 
-    def _ended(self, checked: RunningCheck, renewal: "asyncio.Future[Renewed]") -> None:
-        if renewal.cancelled() or renewal.exception() is not None:
+    def _ended(self, renewal: "asyncio.Future[Renewed]") -> None:
+        batch = self._batches.pop(renewal)
+        if not renewal.cancelled() and renewal.exception() is None:
+            return
+        for checked in batch:
             checked.renew_after_s = 0.0  # The next proof of life must go into the log.
             checked.has_passed_since = True
 

@@ -5,13 +5,14 @@
     it fails, but this process stood    the registry's own failure: the answer may have
     still until after the time-out      been there while the process could not read it
 
-The leader's scheduler and the replicas that are asked for an opinion probe through one.
+Each process that probes wraps its prober in one.
 """
 
 import asyncio
-from dataclasses import replace
+from collections.abc import Coroutine
 
 import structlog
+from msgspec.structs import replace
 
 from registry.catalog.limits import MAX_CAUSE_LENGTH
 from registry.ports import Clock, Prober, ProbeResult, ProbeTarget
@@ -39,11 +40,11 @@ class GuardedProber:
         self._clock = clock
         self._logged_s = -LOGGED_EACH_S
 
-    async def probe(self, target: ProbeTarget) -> ProbeResult:
+    def probe(self, target: ProbeTarget) -> Coroutine[None, None, ProbeResult]:
         """Probe a target once, and its alternative at the same time."""
         if target.alternative is not None:
-            return await self._probe_either(target, target.alternative)
-        return await self._probe_one(target)
+            return self._probe_either(target, target.alternative)
+        return self._probe_one(target)
 
     async def _probe_either(self, own: ProbeTarget, other: ProbeTarget) -> ProbeResult:
         """Return the better result. A failure names both causes, the other's first."""

@@ -21,12 +21,12 @@ Heartbeats outrank a lenient check: see ``lenient_checks``.
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import replace
 from functools import partial
 from heapq import heapify, heappop
 from itertools import islice
 
 import structlog
+from msgspec.structs import replace
 
 from registry.catalog.causes import cause_texts
 from registry.catalog.causes.cause_kinds import (
@@ -342,7 +342,9 @@ class Leadership:
             return
         plan, now_s = checked.plan, self._clock.now_s()
         self._context.observer.observe_check(
-            kind=plan.kind, passed=result.passed, latency_s=now_s - started_s
+            kind=plan.kind,
+            passed=result.passed,
+            latency_s=result.took_s or now_s - started_s,
         )
         if result.passed:
             self.lenient.passed(checked)

@@ -11,8 +11,10 @@ has its own routes and its own limits on networks.
 
 import asyncio
 from collections.abc import Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from itertools import chain
+
+from msgspec.structs import replace
 
 from registry.catalog.commands import InstanceKey
 from registry.catalog.machine import Listener

@@ -4,9 +4,10 @@ What the registration asks for comes first, then the registry's settings.
 """
 
 from base64 import b64encode
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
 import msgspec
+from msgspec.structs import replace
 
 from registry.model import Check, NamedCheck, OtherProbe, Registration
 from registry.ports import ProbeTarget

@@ -2,10 +2,13 @@
 
     enter --> bucket --due--> lane --room--> in flight --> Owner.probed --> enter
 
-Checks wait in buckets of 5 ms. So entering, moving and dropping one costs the same
-however many there are, and few probes begin at once: with buckets of 20 ms the p99 of
-reads was 1.7 times that of a replica without checks. (Rejected: a heap of checks, in
-which moved ones would stay until their time comes.)
+Checks wait in buckets, so entering, moving and dropping one costs the same however many
+there are. (Rejected: a heap of checks, in which moved ones would stay until their time
+comes.)
+
+Waking up costs more than a probe, so checks begin in groups. To join one, a check moves
+forward by up to 1 % of its delay, or by 5 ms. It is never moved back. A group
+begins over many short turns of the loop, so that requests need not wait for it.
 
 There are two lanes. Ailing checks get at most seven eighths of the room, so
 thousands of targets that hang until their time-outs delay each other, but not the
@@ -18,17 +21,25 @@ bounded by their number.
 import asyncio
 from collections import OrderedDict
 from collections.abc import Hashable
+from functools import partial
 from heapq import heappop, heappush
 from typing import Generic, Protocol, TypeVar
 
-from registry.health.guarded_prober import GuardedProber
 from registry.ports import Clock, Prober, ProbeResult, ProbeTarget
 
 TICKS_PER_S = 200
+# Groups are so many ticks apart. Each distance divides the one before, and a second.
+GROUP_TICKS = (20, 10, 2)
+# A check may move by so many ticks for each second of its delay.
+SPARE_TICKS_PER_S = TICKS_PER_S / 100
+# A check does not move to join a group of this size.
+MAX_GROUP = 64
 MAX_AT_ONCE = 1_024
-# Probes started in one turn of the loop. They do their work in later turns, where the
-# pacer cannot time it. Four times as many checks are moved to a lane.
-MAX_STARTS = 16
+# The work that is started in one turn of the loop. A probe in a worker counts as 1. One
+# on this loop does its work in later turns, where the pacer cannot time it.
+TURN_WORK, LOCAL_WORK = 32, 16
+# A busy loop has few turns, so checks that are this late get more of each.
+HURRY_AFTER_S, HURRIED_TURN_WORK = 0.02, 256
 # Empty buckets are removed once there are more than these, and two per check.
 SPARE_BUCKETS = 1_000
 
@@ -58,7 +69,7 @@ class Scheduler(Generic[Key]):
         self, owner: Owner[Key], prober: Prober, clock: Clock, max_at_once: int
     ) -> None:
         self._owner = owner
-        self._prober = GuardedProber(prober, clock)
+        self._prober = prober
         self._clock = clock
         self._max_at_once = max_at_once
         self._max_ailing = max(1, max_at_once * 7 // 8)
@@ -72,7 +83,9 @@ class Scheduler(Generic[Key]):
             OrderedDict(),
             OrderedDict(),
         )
-        self._tasks: dict[Key, asyncio.Task[None]] = {}
+        self._probes: dict[Key, asyncio.Future[ProbeResult]] = {}
+        # Exceptions in callbacks, for `run` to raise.
+        self._defects: list[Exception] = []
         # Probes in flight of each lane, including cancelled ones that have not ended
         # yet.
         self._running = [0, 0]
@@ -85,7 +98,7 @@ class Scheduler(Generic[Key]):
         A probe in flight is cancelled, as it belongs to another registration.
         """
         self.drop(key)
-        tick = self._tick(due_s)
+        tick = self._group_tick(due_s)
         bucket = self._buckets.get(tick)
         if bucket is None:
             if len(self._ticks) > 2 * len(self._tick_of) + SPARE_BUCKETS:
@@ -110,7 +123,7 @@ class Scheduler(Generic[Key]):
     def probe_by(self, key: Key, due_s: float, *, is_ailing: bool) -> None:
         """Probe a check earlier than planned, unless a probe is in flight."""
         tick = self._tick_of.get(key)
-        if tick is not None and tick > self._tick(due_s):
+        if tick is not None and tick > _tick(due_s):
             self.enter(key, due_s, is_ailing=is_ailing)
 
     def drop(self, key: Key) -> None:
@@ -121,9 +134,9 @@ class Scheduler(Generic[Key]):
             return
         for lane in self._lanes:
             lane.pop(key, None)
-        task = self._tasks.pop(key, None)
-        if task is not None:
-            task.cancel()
+        probe = self._probes.pop(key, None)
+        if probe is not None:
+            probe.cancel()
 
     @property
     def lag_s(self) -> float:
@@ -138,7 +151,7 @@ class Scheduler(Generic[Key]):
         in_lanes = sum(len(lane) for lane in self._lanes)
         return {
             "registry_health_checks_scheduled": float(
-                len(self._tick_of) + in_lanes + len(self._tasks)
+                len(self._tick_of) + in_lanes + len(self._probes)
             ),
             "registry_health_checks_under_way": float(sum(self._running)),
             "registry_health_check_lag_seconds": self.lag_s,
@@ -146,14 +159,20 @@ class Scheduler(Generic[Key]):
 
     async def run(self) -> None:
         """Probe until cancelled."""
-        async with asyncio.TaskGroup() as group:
-            while True:
+        try:
+            while not self._defects:
                 self._wake.clear()
-                is_idle = self._collect_due() & self._start(group)
-                if not is_idle:
+                if self._collect_due() & self._start():
+                    await self._wait()
+                else:
                     await asyncio.sleep(0)
-                    continue
-                await self._wait()
+            raise self._defects.pop()
+        finally:
+            self._defects.clear()
+            probes, self._probes = self._probes.values(), {}
+            for probe in probes:
+                probe.cancel()
+            await asyncio.gather(*probes, return_exceptions=True)
 
     async def _wait(self) -> None:
         loop = asyncio.get_running_loop()
@@ -171,9 +190,8 @@ class Scheduler(Generic[Key]):
 
     def _collect_due(self) -> bool:
         """Move due checks to their lanes; False if there are more."""
-        # A tick divided and multiplied again may come out slightly lower.
-        now_tick = self._clock.now_s() * TICKS_PER_S + 0.001
-        budget = 4 * MAX_STARTS
+        now_tick = _tick(self._clock.now_s())
+        budget = HURRIED_TURN_WORK
         while self._ticks and self._ticks[0] <= now_tick:
             tick = self._ticks[0]
             bucket = self._buckets[tick]
@@ -188,18 +206,14 @@ class Scheduler(Generic[Key]):
             heappop(self._ticks)
         return True
 
-    def _start(self, group: asyncio.TaskGroup) -> bool:
+    def _start(self) -> bool:
         """Start probes while there is room; False if more can start next turn."""
-        budget = MAX_STARTS
+        budget = HURRIED_TURN_WORK if self.lag_s > HURRY_AFTER_S else TURN_WORK
         for is_ailing, lane in enumerate(self._lanes):
             while lane and self._has_room(is_ailing):
-                if not budget:
+                if budget <= 0:
                     return False
-                budget -= 1
-                key, _tick = lane.popitem(last=False)
-                target = self._owner.target(key)
-                if target is not None:
-                    self._begin(group, key, target, is_ailing)
+                budget -= self._begin(lane.popitem(last=False)[0], is_ailing)
         return True
 
     def _has_room(self, is_ailing: int) -> bool:
@@ -207,29 +221,47 @@ class Scheduler(Generic[Key]):
             return False
         return sum(self._running) < self._max_at_once
 
-    def _begin(
-        self, group: asyncio.TaskGroup, key: Key, target: ProbeTarget, is_ailing: int
+    def _begin(self, key: Key, lane: int) -> int:
+        """Start a probe, and return how much work that is for this loop."""
+        target = self._owner.target(key)
+        if target is None:
+            return 1
+        probing = self._prober.probe(target)
+        probe = self._probes[key] = asyncio.ensure_future(probing)
+        self._running[lane] += 1
+        probe.add_done_callback(partial(self._ended, key, lane, self._clock.now_s()))
+        return 1 if type(probing) is asyncio.Future else LOCAL_WORK
+
+    def _ended(
+        self, key: Key, lane: int, started_s: float, probe: asyncio.Future[ProbeResult]
     ) -> None:
-        self._running[is_ailing] += 1
-        task = group.create_task(self._probe(key, target))
-        self._tasks[key] = task
+        self._running[lane] -= 1
+        if any(self._lanes):
+            self._wake.set()
+        if self._probes.get(key) is not probe:
+            return  # The check was dropped or entered again.
+        del self._probes[key]
+        if probe.cancelled():
+            return  # The loop shuts down.
+        try:
+            self._owner.probed(key, probe.result(), started_s)
+        except Exception as defect:
+            self._defects.append(defect)
+            self._wake.set()
 
-        def ended(_task: asyncio.Task[None]) -> None:
-            # Not in the coroutine, which never runs if it is cancelled early.
-            self._running[is_ailing] -= 1
-            if self._lanes[0] or self._lanes[1]:
-                self._wake.set()
+    def _group_tick(self, due_s: float) -> int:
+        """Return the tick of the group that a check joins, or else its own."""
+        tick = _tick(due_s)
+        spare_ticks = (due_s - self._clock.now_s()) * SPARE_TICKS_PER_S
+        for distance in GROUP_TICKS:
+            early = tick % distance
+            if early + 1 <= spare_ticks:
+                group = self._buckets.get(tick - early, ())
+                if len(group) < MAX_GROUP:
+                    return tick - early
+        return tick
 
-        task.add_done_callback(ended)
 
-    async def _probe(self, key: Key, target: ProbeTarget) -> None:
-        started_s = self._clock.now_s()
-        result = await self._prober.probe(target)
-        if self._tasks.get(key) is not asyncio.current_task():
-            return  # Dropped or entered again, but the cancellation came too late.
-        del self._tasks[key]
-        self._owner.probed(key, result, started_s)
-
-    @staticmethod
-    def _tick(due_s: float) -> int:
-        return int(due_s * TICKS_PER_S)
+def _tick(time_s: float) -> int:
+    # A tick divided and multiplied again may come out slightly lower.
+    return int(time_s * TICKS_PER_S + 0.001)

@@ -36,7 +36,6 @@ import structlog
 from registry.catalog.commands import Opinion, ProbeOpinion, Suspect, Suspicion
 from registry.catalog.machine import Listener
 from registry.errors import RegistryError
-from registry.health.guarded_prober import GuardedProber
 from registry.health.open_ports import OpenPorts, needs_port_probe, port_plan
 from registry.health.plan import CheckSettings, plans_of
 from registry.health.running_check import RunningCheck
@@ -308,8 +307,8 @@ class OpinionGiver(Listener):
         self._context = context
         self._clock = context.clock
         self._node_id = context.view().node_id
-        self._prober = GuardedProber(prober, context.clock)
-        self._ports = GuardedProber(ports, context.clock)
+        self._prober = prober
+        self._ports = ports
         self._settings = settings
         self._of_checks: WorkQueue[_AskedId, _Asked] = WorkQueue(capacity=MAX_WAITING)
         self._of_ports: WorkQueue[_AskedId, _Asked] = WorkQueue(capacity=MAX_WAITING)

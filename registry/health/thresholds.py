@@ -32,9 +32,10 @@ instance (`is_inconclusive`) does not count, and is repeated after at most 10 s.
 """
 
 import math
-from dataclasses import dataclass
 from enum import Enum
 from typing import Protocol
+
+import msgspec
 
 from registry.catalog.causes import cause_texts
 from registry.health.plan import Plan
@@ -85,8 +86,7 @@ class Action(Enum):
     HOLD = "hold"
 
 
-@dataclass(frozen=True, slots=True)
-class Step:
+class Step(msgspec.Struct, frozen=True, gc=False):
     """What follows from one probe."""
 
     action: Action

@@ -52,8 +52,12 @@ class Duties(Listener):
         prober: Prober,
         settings: CheckSettings,
         max_probes: int = MAX_AT_ONCE,
+        check_prober: Prober | None = None,
     ) -> None:
-        """``max_probes`` limits the probes that run at the same time."""
+        """``max_probes`` limits the probes that run at the same time.
+
+        ``check_prober`` makes the leader's scheduled checks in place of ``prober``.
+        """
         self._catalog = context.catalog
         self._clock = context.clock
         self._lease_clock = lease_clock = LeaseClock()
@@ -67,7 +71,7 @@ class Duties(Listener):
         self._locks = LockExpiry(context, self._apply_times, self._sure_time_s)
         self.heartbeats = HeartbeatBatcher(context, self._expiry.spare_s)
         self.monitor = HealthMonitor(
-            context, prober, settings, max_probes, self.heartbeats
+            context, check_prober or prober, settings, max_probes, self.heartbeats
         )
         self._ports = OpenPorts(context, prober, max(1, max_probes // NEW_SHARE))
         self._silent_syncs = SilentSyncs(

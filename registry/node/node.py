@@ -35,6 +35,7 @@ from registry.diagnosis.vitals import Vitals
 from registry.diagnosis.why.explainer import Why
 from registry.discovery.reads import Discovery
 from registry.discovery.watch import Watch
+from registry.health.guarded_prober import GuardedProber
 from registry.health.probes import KINDS
 from registry.health.probes.prober import available
 from registry.http.connections.aiohttp_private import check_aiohttp
@@ -243,8 +244,9 @@ class RegistryNode:
         self.prober = health_checks.prober_of(
             self._config.health_check, self._check_rules, check_tls
         )
+        guarded = GuardedProber(self.prober, shared.clock)
         self.duties = Duties(
-            shared, self.prober, self._check_settings, health_checks.max_probes()
+            shared, guarded, self._check_settings, health_checks.max_probes()
         )
         self.routing = Routing(
             shared,

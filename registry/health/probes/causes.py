@@ -6,8 +6,9 @@ they are short, printable, and never contain what the target has sent.
 
 import errno
 import re
-from dataclasses import replace
 from enum import Enum
+
+from msgspec.structs import replace
 
 from registry.ports import ProbeResult
 from registry.wording.visible import visible

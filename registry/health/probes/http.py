@@ -31,7 +31,6 @@ import socket
 import time
 from collections import OrderedDict
 from contextlib import suppress
-from dataclasses import replace
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -40,6 +39,7 @@ from aiohttp.client_proto import ResponseHandler
 from aiohttp.http_exceptions import HttpProcessingError
 from aiohttp.http_parser import RawResponseMessage
 from aiohttp.streams import StreamReader
+from msgspec.structs import replace
 from yarl import URL
 
 from registry.health.networks import reaches_loopback

@@ -19,6 +19,7 @@ from registry.catalog.views import Catalog
 from registry.discovery.reads import Discovery
 from registry.discovery.watch import Watch
 from registry.errors import NotReplicated, UnknownServiceId
+from registry.health.guarded_prober import GuardedProber
 from registry.health.plan import CheckSettings
 from registry.leases.batch_delay import BUSY_PROOFS, SHORT_WAIT_S, Pace, Sender
 from registry.model import CheckFinding, ServiceId
@@ -252,7 +253,8 @@ class DutyReplica(Replica):
             self._leads_term,
             self.catalog,
         )
-        self.duties = make_duties(self.context, prober, SETTINGS)
+        guarded = GuardedProber(prober, self.context.clock)
+        self.duties = make_duties(self.context, guarded, SETTINGS)
         self._registrar = Registrar(
             self.context,
             renewer=self.duties.heartbeats,

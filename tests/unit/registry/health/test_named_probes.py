@@ -1,9 +1,9 @@
 """An instance with several probes: each has its own schedule, thresholds and result."""
 
 import asyncio
-from dataclasses import replace
 
 import pytest
+from msgspec.structs import replace
 
 from registry.catalog.commands import Register, Suspect, Suspicion, decode
 from registry.model import REPORTED_KIND, Check, NamedCheck, Status

@@ -1,16 +1,20 @@
 """Each instance is probed when it is due, and a limited number at once."""
 
 import asyncio
+from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from itertools import pairwise
 from random import Random
 
+import pytest
+
 from registry.catalog.commands import Key
-from registry.health.scheduler import SPARE_BUCKETS, Scheduler
+from registry.health.scheduler import MAX_GROUP, SPARE_BUCKETS, Scheduler
 from registry.model import ServiceName
 from registry.ports import ProbeResult, ProbeTarget
 from tests.support.simulation.virtual import virtually
-from tests.unit.registry.health.world import FakeProber, VirtualClock
+from tests.unit.registry.health.world import PASSED, FakeProber, VirtualClock
 
 
 def _key(port: int) -> Key:
@@ -215,3 +219,90 @@ async def test_dropped_probe_makes_room_for_another() -> None:
         await asyncio.sleep(1.0)
 
     assert [port for _, port, _ in checks.results] == [9]
+
+
+async def _starts(dues_s):
+    checks, starts_s = Checks(), {}
+    checks.probed = lambda key, _, started_s: starts_s.update({key[2]: started_s})
+    for port, due_s in enumerate(dues_s):
+        checks.enter(port, due_s)
+    async with checks.running():
+        await asyncio.sleep(max(dues_s) + 1)
+    return [starts_s[port] for port in range(len(dues_s))]
+
+
+@virtually
+async def test_group_moves_a_check_by_at_most_a_hundredth_and_never_back():
+    random = Random(1)
+    dues_s = [10 ** random.uniform(-2, 3) for _ in range(1_000)]
+
+    for due_s, started_s in zip(dues_s, await _starts(dues_s), strict=True):
+        assert -0.001 <= due_s - started_s <= max(0.005, due_s / 100)
+
+
+@virtually
+async def test_checks_begin_in_groups_of_a_limited_size():
+    few = [30 + n / 333 for n in range(333)]
+    many = [40 + n / 3_000 for n in range(600)]
+
+    starts_s = [round(at_s, 2) for at_s in await _starts(few + many)]
+
+    assert len(set(starts_s[:333])) == 10
+    assert max(Counter(starts_s).values()) <= MAX_GROUP
+
+
+@virtually
+async def test_check_in_a_group_keeps_its_interval():
+    checks = Checks(again_s=10.0)
+    checks.enter(1, 0.077)
+    async with checks.running():
+        await asyncio.sleep(1_000)
+
+    gaps_s = {round(b[0] - a[0], 2) for a, b in pairwise(checks.results[1:])}
+    assert gaps_s == {10.0}
+
+
+@pytest.mark.parametrize(("turn_s", "most"), [(0.0, 2), (0.01, 16)])
+def test_turn_starts_few_probes_unless_the_loop_is_busy(turn_s, most):
+    @virtually
+    async def run():
+        checks, counts = Checks(), [0]
+        for port in range(64):
+            checks.enter(port, 0.0)
+        async with checks.running():
+            while counts[-1] < 64:
+                await asyncio.sleep(0)
+                asyncio.get_running_loop().advance(turn_s)
+                counts.append(len(checks.prober.asked))
+        assert max(b - a for a, b in pairwise(counts)) == most
+
+    run()
+
+
+@virtually
+async def test_probe_in_a_worker_needs_no_task_and_ends_with_the_scheduler():
+    checks, futures = Checks(), [asyncio.Future() for _ in range(3)]
+    checks.prober.probe = lambda target: futures[target.port]
+    async with checks.running():
+        tasks = asyncio.all_tasks()
+        for port in range(3):
+            checks.enter(port, 0.0)
+        await asyncio.sleep(1.0)
+        assert asyncio.all_tasks() == tasks
+        futures[0].set_result(PASSED)
+        futures[1].set_result(PASSED)
+        checks.scheduler.drop(_key(1))
+        await asyncio.sleep(1.0)
+
+    assert [port for _, port, _ in checks.results] == [0]
+    assert futures[2].cancelled()
+
+
+@virtually
+async def test_exception_of_the_owner_ends_the_scheduler():
+    checks = Checks()
+    checks.probed = lambda *_: 1 / 0
+    checks.enter(1, 0.0)
+
+    with pytest.raises(ZeroDivisionError):
+        await asyncio.wait_for(checks.scheduler.run(), 10)

@@ -10,6 +10,7 @@ from cluster.status import Role
 from registry.catalog.commands import SCHEMA, Drain, Register, ReportSync, SyncReport
 from registry.catalog.records import POSITION_BITS
 from registry.health import second_opinion
+from registry.health.guarded_prober import GuardedProber
 from registry.health.open_ports import TIMEOUT_S, OpenPorts
 from registry.health.second_opinion import OpinionGiver
 from registry.health.silent_syncs import HOLD_S, SilentSyncs
@@ -59,6 +60,7 @@ class Platform(World):
             return replace(self.view(), node_id=name, role=role, leader=self.leader)
 
         context, prober = replace(self.context, view=view), self.probers[name]
+        prober = GuardedProber(prober, context.clock)
         ports = OpenPorts(context, prober, 64)
         giver = OpinionGiver(context, prober, self.settings, ports)
         duty = SilentSyncs(

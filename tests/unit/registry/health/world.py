@@ -19,6 +19,7 @@ from registry.catalog.commands import (
     Expiry,
 )
 from registry.catalog.outcomes import Outcome
+from registry.health.guarded_prober import GuardedProber
 from registry.health.monitor import HealthMonitor
 from registry.health.open_ports import OpenPorts
 from registry.health.plan import CheckSettings
@@ -141,9 +142,8 @@ class World:
         self.prober = FakeProber()
         self.members = ("a", *others)
         self.absent = tuple[MemberView, ...]()
-        self.monitor = HealthMonitor(
-            self.context, self.prober, self.settings, max_at_once
-        )
+        guarded = GuardedProber(self.prober, self.context.clock)
+        self.monitor = HealthMonitor(self.context, guarded, self.settings, max_at_once)
         self.probers = {name: FakeProber() for name in others}
         self.givers = {name: self._giver(name) for name in others}
 
@@ -227,6 +227,7 @@ class World:
 
         context = replace(self.context, view=view)
         prober = self.probers[name]
+        prober = GuardedProber(prober, context.clock)
         return OpinionGiver(
             context, prober, self.settings, OpenPorts(context, prober, 1)
         )

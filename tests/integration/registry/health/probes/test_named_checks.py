@@ -5,12 +5,12 @@ import re
 import ssl
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
-from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
 import grpc
 import pytest
+from msgspec.structs import replace
 
 from bench.launchers.certificates import Authority
 from bench.launchers.ports import refusing_port
@@ -102,7 +102,9 @@ async def test_warning_status_passes_with_a_warning(
     async with recording(status(code)) as web:
         result = await probed(named(web.port, warning_status=429))
 
-    assert result == ProbeResult(passed, str(code), is_warning=is_warning)
+    assert result == ProbeResult(
+        passed, str(code), is_warning=is_warning, wrong_status=0 if passed else status
+    )
 
 
 @pytest.mark.parametrize(
