@@ -25,6 +25,7 @@ from functools import partial
 from heapq import heappop, heappush
 from typing import Generic, Protocol, TypeVar
 
+from registry.health.guarded_prober import DEFECT
 from registry.ports import Clock, Prober, ProbeResult, ProbeTarget
 
 TICKS_PER_S = 200
@@ -241,10 +242,9 @@ class Scheduler(Generic[Key]):
         if self._probes.get(key) is not probe:
             return  # The check was dropped or entered again.
         del self._probes[key]
-        if probe.cancelled():
-            return  # The loop shuts down.
         try:
-            self._owner.probed(key, probe.result(), started_s)
+            result = DEFECT if probe.cancelled() else probe.result()
+            self._owner.probed(key, result, started_s)
         except Exception as defect:
             self._defects.append(defect)
             self._wake.set()

@@ -103,7 +103,7 @@ async def test_warning_status_passes_with_a_warning(
         result = await probed(named(web.port, warning_status=429))
 
     assert result == ProbeResult(
-        passed, str(code), is_warning=is_warning, wrong_status=0 if passed else status
+        passed, str(code), is_warning=is_warning, wrong_status=0 if passed else code
     )
 
 
