@@ -291,6 +291,9 @@ class Opinion(Command, frozen=True, gc=False, tag="opinion", kw_only=True):
     # Position of the Suspect that is answered.
     suspect: int
     at_ms: int
+    # How many questions the replica answers at once. It needs no schema: a leader that
+    # ignores it asks no more than every version can answer.
+    max_open: int | msgspec.UnsetType = msgspec.UNSET
 
 
 class Drain(Command, frozen=True, gc=False, tag="drain", kw_only=True):

@@ -74,6 +74,9 @@ CHECKS_LATE = "checks_late"
 CHECKS_INCONCLUSIVE = "checks_inconclusive"
 # A failing check stores another body at most so often: many bodies hold the time.
 BODY_EACH_S = 60.0
+# While the scheduler is crowded, an unhealthy check is retried after its interval, or
+# after this time if that is shorter.
+CROWDED_RETRY_S = 30.0
 
 log = structlog.get_logger()
 
@@ -190,7 +193,7 @@ class Leadership:
         self.scheduler: Scheduler[RunningCheck] = Scheduler(
             self, monitor.prober, self._clock, monitor.max_probes
         )
-        self.opinions = SecondOpinion(context, self)
+        self.opinions = SecondOpinion(context, self, monitor.max_probes)
         self._statuses = StatusChanges(context, self._checks, failed=self.undecided)
         self._renewals = CheckRenewals(context, monitor.renewer)
         self._stale_statuses = StaleStatuses(context)
@@ -293,7 +296,7 @@ class Leadership:
             status = stored_status(checked.plan.check_id, slot, failing).status
             judgement = checked.judgement
             if judgement.follow(status, is_expired=lease.expired, now_s=now_s):
-                self._probe_within(checked, judgement.soon_s)
+                self._probe_within(checked, self._retry_s(checked, judgement.soon_s))
 
     def _begin(
         self, slot: Slot, judge: Callable[[Plan, Status], Judgement]
@@ -384,7 +387,16 @@ class Leadership:
         if step.is_first:
             # Instances that were registered together are not always probed together.
             return max(checked.judgement.soon_s, step.delay_s * share)
-        return step.delay_s * (1 - JITTER * share)
+        delay_s, judgement = step.delay_s, checked.judgement
+        if judgement.failures and judgement.status is Status.UNHEALTHY:
+            delay_s = self._retry_s(checked, delay_s)
+        return delay_s * (1 - JITTER * share)
+
+    def _retry_s(self, checked: RunningCheck, delay_s: float) -> float:
+        """Quick retries of unlisted instances must leave room for the listed ones."""
+        if self.scheduler.is_crowded:
+            return max(delay_s, min(checked.plan.interval_s, CROWDED_RETRY_S))
+        return delay_s
 
     def _prove_life(self, checked: RunningCheck) -> None:
         """Renew the lease, unless another check of the instance is failing."""

@@ -35,7 +35,8 @@ GROUP_TICKS = (20, 10, 2)
 SPARE_TICKS_PER_S = TICKS_PER_S / 100
 # A check does not move to join a group of this size.
 MAX_GROUP = 64
-MAX_AT_ONCE = 1_024
+# 10,000 targets that hang for 2 s of every 10 s need 2,000.
+MAX_AT_ONCE = 3_072
 # The work that is started in one turn of the loop. A probe in a worker counts as 1. One
 # on this loop does its work in later turns, where the pacer cannot time it.
 TURN_WORK, LOCAL_WORK = 32, 16
@@ -138,6 +139,11 @@ class Scheduler(Generic[Key]):
         probe = self._probes.pop(key, None)
         if probe is not None:
             probe.cancel()
+
+    @property
+    def is_crowded(self) -> bool:
+        """True if probes take more than half of the room, as when many targets hang."""
+        return 2 * sum(self._running) > self._max_at_once
 
     @property
     def lag_s(self) -> float:

@@ -14,15 +14,16 @@ answer.
 Each check of an instance has a question of its own. Version 0.2.0 asks and answers for
 all checks of an instance together, and such an answer counts for each of them.
 
-At most 256 questions are open, as many as a replica answers at once: more would be
-answered too late. The rest waits, once per check.
+Only as many questions are open as each connected replica answers at once: more would be
+answered too late. The rest waits, once per check. That number depends on a replica's
+version and open files, so each Opinion states it. Until then the leader assumes 256.
 
-**The other replicas** probe each suspected check once, at most 256 at a time. The ports
-of copies have a queue of their own, since another duty of the leader asks about them:
-in one queue, twice as many questions would all be answered too late. Opinions are sent
-20 ms after the first one, so a target that hangs does not delay the others. A question
-is skipped if the answer would come too late, or if its leader no longer leads. This
-side runs on every replica all the time, since a leader ignores its own questions.
+**The other replicas** probe each suspected check once. The ports of copies have a queue
+of their own, since another duty of the leader asks about them: in one queue, more
+questions would all be answered too late. Opinions are sent 20 ms after the first one,
+so a target that hangs does not delay the others. A question is skipped if the answer
+would come too late, or if its leader no longer leads. This side runs on every replica
+all the time, since a leader ignores its own questions.
 """
 
 import asyncio
@@ -48,16 +49,15 @@ GATHER_S = 0.02
 # The suspicions or opinions in one command.
 MAX_ITEMS = 64
 
-# The leader's questions that are open.
-MAX_OPEN = 256
+# The questions that every replica of every version answers at once.
+LEAST_OPEN = 256
 # The time for the way to the other replicas and back through the log. The probe's
 # time-out is added.
 ANSWER_S = 2.0
 
-# Questions that wait at another replica. Beyond that the oldest are dropped: they would
-# be answered too late.
-MAX_WAITING = 1_024
-MAX_PROBES = 256
+# Questions that wait at another replica, for each one that it answers at once. Beyond
+# that the oldest are dropped: they would be answered too late.
+WAITING_PER_OPEN = 4
 # A question that has waited longer would be answered too late.
 WORTH_S = 7.0
 
@@ -116,10 +116,16 @@ class Asker(Protocol):
 class SecondOpinion:
     """Asks the other replicas about instances. Belongs to one leadership."""
 
-    def __init__(self, context: ReplicaContext, asker: Asker) -> None:
+    def __init__(
+        self, context: ReplicaContext, asker: Asker, max_open: int = 0
+    ) -> None:
+        """``max_open`` allows more than ``LEAST_OPEN``, if the others can answer."""
         self._context = context
         self._clock = context.clock
         self._asker = asker
+        self._own_max_open = max_open
+        # By replica, from its last Opinion.
+        self._max_open_of: dict[str, int] = {}
         # Not a WorkQueue: each verdict makes room for a question, not the end of a
         # task.
         self._waiting: OrderedDict[RunningCheck, None] = OrderedDict()
@@ -139,7 +145,17 @@ class SecondOpinion:
     @property
     def room(self) -> int:
         """How many more questions would be asked at once."""
-        return max(0, MAX_OPEN - len(self._open) - len(self._waiting))
+        return max(0, self._max_open() - len(self._open) - len(self._waiting))
+
+    def _max_open(self) -> int:
+        stated = [self._max_open_of.get(other, 0) for other in self._others()]
+        return max(LEAST_OPEN, min([self._own_max_open, *stated]))
+
+    def _others(self) -> frozenset[str]:
+        view = self._context.view()
+        return frozenset(
+            m.node_id for m in view.members if m.connected and m.node_id != view.node_id
+        )
 
     def ask(self, checked: RunningCheck) -> None:
         """Ask soon, unless a question about the check is open."""
@@ -161,6 +177,10 @@ class SecondOpinion:
 
     def opined(self, command: Opinion) -> None:
         """Count an answer. This runs within ``apply``, so the verdict follows later."""
+        stated = command.max_open
+        self._max_open_of[command.replica] = stated if isinstance(stated, int) else 0
+        if self._waiting:
+            self._wake.set()
         asked = self._rounds.get(command.suspect)
         if asked is None or command.replica not in asked.others:
             return
@@ -186,13 +206,12 @@ class SecondOpinion:
                 if len(self._waiting) < MAX_ITEMS:
                     await asyncio.sleep(GATHER_S)
                 self._wake.clear()
-                while self._waiting and len(self._open) < MAX_OPEN:
-                    questions = self._take()
+                while questions := self._take():
                     group.create_task(self._ask(questions))
 
     def _take(self) -> list[Question]:
         me = self._context.view().node_id
-        count = min(MAX_ITEMS, MAX_OPEN - len(self._open), len(self._waiting))
+        count = min(MAX_ITEMS, self._max_open() - len(self._open), len(self._waiting))
         questions = []
         for _ in range(count):
             checked, _ = self._waiting.popitem(last=False)
@@ -202,10 +221,7 @@ class SecondOpinion:
         return questions
 
     async def _ask(self, questions: list[Question]) -> None:
-        view = self._context.view()
-        others = frozenset(
-            m.node_id for m in view.members if m.connected and m.node_id != view.node_id
-        )
+        view, others = self._context.view(), self._others()
         checks = [question.checked for question in questions]
         asked = Round(others, list(questions), asyncio.Event())
         items = tuple(
@@ -303,15 +319,20 @@ class OpinionGiver(Listener):
         prober: Prober,
         settings: CheckSettings,
         ports: OpenPorts,
+        max_probes: int = 0,
     ) -> None:
+        """``max_probes`` is the room for checks, which a follower does not run."""
         self._context = context
         self._clock = context.clock
         self._node_id = context.view().node_id
         self._prober = prober
         self._ports = ports
         self._settings = settings
-        self._of_checks: WorkQueue[_AskedId, _Asked] = WorkQueue(capacity=MAX_WAITING)
-        self._of_ports: WorkQueue[_AskedId, _Asked] = WorkQueue(capacity=MAX_WAITING)
+        self._lane = context.pacer.lane("opinions")
+        self._max_open = max(LEAST_OPEN, max_probes)
+        queue = WorkQueue[_AskedId, _Asked]
+        self._of_checks = queue(capacity=WAITING_PER_OPEN * self._max_open)
+        self._of_ports = queue(capacity=WAITING_PER_OPEN * LEAST_OPEN)
         # The opinions to send, each with the position of its Suspect.
         self._opinions: WorkQueue[_AskedId, tuple[int, ProbeOpinion]] = WorkQueue()
         context.listen(self)
@@ -337,14 +358,19 @@ class OpinionGiver(Listener):
     async def _answer(self) -> None:
         async with asyncio.TaskGroup() as group:
             sending = self._opinions.run_batches(
-                self._send, size=MAX_WAITING, in_flight=MAX_PROBES, gather_s=GATHER_S
+                self._send, size=self._max_open, in_flight=LEAST_OPEN, gather_s=GATHER_S
             )
             group.create_task(sending)
-            for queue in (self._of_checks, self._of_ports):
-                group.create_task(queue.run(self._probe, in_flight=MAX_PROBES))
+            group.create_task(self._of_ports.run(self._probe, in_flight=LEAST_OPEN))
+            await self._of_checks.run(self._probe, in_flight=self._max_open)
 
     async def _probe(self, asked: _Asked) -> None:
-        results = await asyncio.gather(*self._probes(asked))
+        await self._lane.pause()
+        probes = self._probes(asked)
+        if len(probes) == 1:  # It begins in this task, where the pacer times it.
+            results = [await probes[0]]
+        else:
+            results = await asyncio.gather(*probes)
         result = min(results, key=lambda r: (r.passed, r.is_inconclusive), default=None)
         if result is None or result.is_inconclusive:
             return  # The probe says nothing about the instance.
@@ -394,6 +420,7 @@ class OpinionGiver(Listener):
             replica=self._node_id,
             suspect=position,
             at_ms=self._clock.wall_ms(),
+            max_open=self._max_open,
         )
         try:
             await self._context.propose(command)

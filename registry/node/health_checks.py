@@ -54,7 +54,7 @@ def prober_of(
 
 def max_probes() -> int:
     """Return how many probes may run at once: each needs a file descriptor."""
-    return min(MAX_AT_ONCE, max(1, for_checks(read_limit()[0]) // 2))
+    return min(MAX_AT_ONCE, max(1, for_checks(read_limit()[0]) * 3 // 4))
 
 
 def kept_connections(soft_limit: int) -> int:

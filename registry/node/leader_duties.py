@@ -38,7 +38,7 @@ from registry.replication.separating import Separating
 
 # The ports of new copies, and those of silent syncs, get one probe at a time for so
 # many of the health checks.
-NEW_SHARE, SILENT_SHARE = 16, 4
+NEW_SHARE, SILENT_SHARE = 24, 6
 
 AddDuty = Callable[[str, Callable[[], Awaitable[None]]], None]
 
@@ -81,7 +81,9 @@ class Duties(Listener):
             since_s=self._expiry.since_s,
             are_leases_held=lambda: bool(self._expiry.problems()),
         )
-        self._opinions = OpinionGiver(context, prober, settings, self._ports)
+        self._opinions = OpinionGiver(
+            context, prober, settings, self._ports, max_probes
+        )
         self._respelling = Respelling(context)
         self._separating = Separating(context, machine_of)
         context.listen(self)

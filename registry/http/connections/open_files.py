@@ -19,8 +19,7 @@ Limit = tuple[int, int]
 # What Linux allows by default (fs.nr_open). It replaces "no limit".
 MAX_DESCRIPTORS = 1_048_576
 RESERVED_DESCRIPTORS = 256
-# 2,000 connections are kept, and 1,024 probes of checks, 320 of copies' ports and 512
-# opinions run at once. The rest is for second tries and for name servers.
+# ``node/health_checks.py`` divides them.
 MAX_FOR_CHECKS = 4_096
 MAX_FOR_DNS = 256
 MAX_FOR_XDS = 4_096

@@ -4,9 +4,8 @@ import resource
 
 import pytest
 
-from registry.health.probes.prober import MAX_KEPT
 from registry.health.scheduler import MAX_AT_ONCE
-from registry.health.second_opinion import MAX_PROBES
+from registry.health.second_opinion import LEAST_OPEN
 from registry.http.connections.open_files import (
     MAX_DESCRIPTORS,
     RESERVED_DESCRIPTORS,
@@ -14,6 +13,7 @@ from registry.http.connections.open_files import (
     for_checks,
     raise_limit,
 )
+from registry.node.leader_duties import NEW_SHARE, SILENT_SHARE
 
 ANY = resource.RLIM_INFINITY
 
@@ -61,4 +61,6 @@ def test_shares_add_up_to_the_limit(limit: int) -> None:
 
 
 def test_all_checks_at_once_find_descriptors() -> None:
-    assert for_checks(20_000) >= MAX_KEPT + MAX_AT_ONCE + MAX_PROBES
+    of_ports = MAX_AT_ONCE // NEW_SHARE + MAX_AT_ONCE // SILENT_SHARE + LEAST_OPEN
+
+    assert for_checks(20_000) >= MAX_AT_ONCE + of_ports

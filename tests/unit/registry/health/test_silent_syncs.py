@@ -267,8 +267,7 @@ async def test_one_failed_probe_of_the_others_unlists_nothing():
 
 @pytest.fixture
 def few_questions(monkeypatch):
-    monkeypatch.setattr(second_opinion, "MAX_OPEN", 4)
-    monkeypatch.setattr(second_opinion, "MAX_PROBES", 4)
+    monkeypatch.setattr(second_opinion, "LEAST_OPEN", 4)
     monkeypatch.setattr(second_opinion, "MAX_ITEMS", 4)
 
 

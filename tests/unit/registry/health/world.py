@@ -145,7 +145,7 @@ class World:
         guarded = GuardedProber(self.prober, self.context.clock)
         self.monitor = HealthMonitor(self.context, guarded, self.settings, max_at_once)
         self.probers = {name: FakeProber() for name in others}
-        self.givers = {name: self._giver(name) for name in others}
+        self.givers = {name: self.giver(name, max_at_once) for name in others}
 
     def view(self) -> ClusterView:
         """Return a view in which all members are in contact, but the absent ones."""
@@ -221,7 +221,9 @@ class World:
         tag = kind.encode()
         return sum(b"\xa4type" in c and tag in c[:40] for c in self.consensus.proposed)
 
-    def _giver(self, name: str) -> OpinionGiver:
+    def giver(self, name: str, max_probes: int) -> OpinionGiver:
+        """Make the part of another replica that answers questions."""
+
         def view() -> ClusterView:
             return replace(self.view(), node_id=name, role=Role.FOLLOWER)
 
@@ -229,5 +231,5 @@ class World:
         prober = self.probers[name]
         prober = GuardedProber(prober, context.clock)
         return OpinionGiver(
-            context, prober, self.settings, OpenPorts(context, prober, 1)
+            context, prober, self.settings, OpenPorts(context, prober, 1), max_probes
         )
