@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 
 from registry.config.settings import Address
 from registry.health.networks import parse_network
+from registry.health.workers.count import MAX_WORKERS
 from registry.names.remote_names import DATACENTER_PATTERN
 from registry.parsing import scalars
 from registry.parsing.spelling import Names
@@ -171,6 +172,16 @@ def memory_mib(value: object) -> int:
         raise ValueError(
             f"must be a number of MiB from 64 to {2**20}, such as 512, or 0"
         )
+    return number
+
+
+def parse_workers(value: object) -> int | str:
+    """Parse a number of worker processes, or auto."""
+    if isinstance(value, str) and value.strip().lower() == "auto":
+        return "auto"
+    number = scalars.whole_number(value)
+    if number is None or not 0 <= number <= MAX_WORKERS:
+        raise ValueError(f"must be auto, or a whole number from 0 to {MAX_WORKERS}")
     return number
 
 

@@ -8,7 +8,7 @@ the JSON file, so a dotted name means the same everywhere.
 Pure code never sees a Config: it gets values in commands or arguments.
 """
 
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 import msgspec
 
@@ -57,6 +57,7 @@ class HealthCheckConfig(msgspec.Struct, frozen=True):
     keep_body_from: tuple[str, ...] = ()
     tls_verify: bool = True
     tls_ca_file: str = ""
+    workers: int | Literal["auto"] = "auto"
 
 
 class RegistrationConfig(msgspec.Struct, frozen=True):

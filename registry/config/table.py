@@ -26,6 +26,7 @@ from registry.config.parsers import (
     parse_peers,
     parse_secret,
     parse_text,
+    parse_workers,
     parse_zone,
     seconds,
     whole_seconds,
@@ -164,6 +165,13 @@ SETTINGS: tuple[Setting, ...] = (
         "",
         parse_path,
         "certificate authorities for https health endpoints; default: the system's",
+    ),
+    Setting(
+        "health_check.workers",
+        "HEALTH_CHECK_WORKERS",
+        parse_workers,
+        "processes that probe for the leader, if memory allows; `auto` follows load and"
+        " cores, and 0 starts none",
     ),
     Setting(
         "registration.exclusive_address",

@@ -5,12 +5,11 @@ them at once, and again at each start. ``memory_budget`` shares out what is left
 """
 
 import os
-from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 
 from cluster.config import Limits
 from registry.keys.state.limits import MIB
+from registry.node.cgroups import memory_limits_bytes
 
 # What a replica needs without keys, and what a full store adds:
 # docs/operations/sizing.md.
@@ -41,29 +40,4 @@ def log_limits(limit_bytes: int) -> Limits:
 def memory_limit_bytes(setting_mib: int = 0, root: Path = Path("/")) -> int:
     """Return the machine's memory, or a lower limit of the kernel or the setting."""
     of_machine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
-    return min(of_machine, setting_mib * MIB or of_machine, *_limits_of_cgroups(root))
-
-
-def _limits_of_cgroups(root: Path) -> Iterator[int]:
-    """Yield the limits of this process's control group, and of those above it."""
-    try:
-        lines = (root / "proc/self/cgroup").read_text().splitlines()
-    except OSError:  # It is not Linux.
-        return
-    for line in lines:
-        controllers, _, group = line.partition(":")[2].partition(":")
-        if not controllers:
-            mount, name = root / "sys/fs/cgroup", "memory.max"
-        elif "memory" in controllers.split(","):
-            mount, name = root / "sys/fs/cgroup/memory", "memory.limit_in_bytes"
-        else:
-            continue
-        # In a container, its own group may be the top of the mount.
-        own = Path(group.lstrip("/"))
-        for folder in (own, *own.parents):
-            with suppress(OSError, ValueError):  # Without a limit, the file says "max".
-                yield int((mount / folder / name).read_text())
-            # Version 1 also tells the limits of groups above the mount, as on ECS.
-            with suppress(OSError, ValueError):
-                words = (mount / folder / "memory.stat").read_text().split()
-                yield int(words[words.index("hierarchical_memory_limit") + 1])
+    return min(of_machine, setting_mib * MIB or of_machine, *memory_limits_bytes(root))

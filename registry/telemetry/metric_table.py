@@ -316,6 +316,11 @@ GROUPS: dict[str, dict[str, Row]] = {
             " began"),
         "registry_health_checks_inconclusive": (GAUGE, "Checks that a problem on the"
             " leader keeps from running"),
+        "registry_health_workers": (GAUGE, "Running worker processes"),
+        "registry_health_worker_failures_total": (COUNTER, "Workers that died, hung or"
+            " could not start"),
+        "registry_health_worker_cpu_seconds_total": (COUNTER, "CPU time of workers"),
+        "registry_health_worker_memory_bytes": (GAUGE, "Memory of all workers"),
         "registry_opinions_total": (COUNTER, "Second opinions on failed checks: given,"
             " agreed or disagreed", "result"),
         "registry_partly_reachable": (GAUGE, "Checks that fail at the leader,"

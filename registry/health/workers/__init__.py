@@ -1,0 +1,1 @@
+"""Worker processes, which probe for the leader on its other cores."""

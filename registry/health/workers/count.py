@@ -1,0 +1,62 @@
+"""How many worker processes the leader wants for its probes. Pure.
+
+1. Probes stay on the replica's loop while they need less than ``START_CORES``.
+2. Beyond that, there is a worker for each ``CORES_EACH``. One core is left to the loop.
+3. The number rises after ``RISE_S``, so a burst starts nothing. It falls once a load
+   ``HEADROOM`` times as high would have needed fewer workers for ``FALL_S``.
+4. A number in the setting replaces rules 1 and 2, while there are probes at all.
+5. Memory overrules everything. A worker starts only if twice its size is spare. Workers
+   end at once if nothing is spare, and then none starts for ``FALL_S``.
+"""
+
+from math import ceil, inf
+from typing import Literal
+
+START_CORES, CORES_EACH, HEADROOM = 0.05, 0.6, 2.0
+RISE_S, FALL_S = 2.0, 60.0
+# The leader's loop cannot keep more of them busy.
+MAX_WORKERS = 16
+# The memory of a worker without its connections.
+WORKER_BYTES = 32 * 2**20
+
+
+class WorkerCount:
+    """Applies the rules to samples of the load, which come about once a second."""
+
+    def __init__(self, setting: int | Literal["auto"], cores: float) -> None:
+        self._setting = setting
+        self._most = min(MAX_WORKERS, max(0, int(cores) - 1))
+        self._for_load = 0
+        self._too_few_since_s = self._too_many_since_s = inf
+        self._short_at_s = -inf
+
+    def wanted(
+        self, now_s: float, load_cores: float, running: int, spare_bytes: float
+    ) -> int:
+        """Return the number. ``spare_bytes`` is what the running workers leave."""
+        self._follow(now_s, load_cores)
+        if spare_bytes < 0:
+            self._short_at_s = now_s
+            fitting = max(0, running + spare_bytes / WORKER_BYTES)
+        elif now_s < self._short_at_s + FALL_S:
+            fitting = running
+        else:
+            fitting = running + spare_bytes / (2 * WORKER_BYTES)
+        return int(min(self._for_load, fitting))
+
+    def _follow(self, now_s: float, load_cores: float) -> None:
+        least, most = self._needed(load_cores), self._needed(HEADROOM * load_cores)
+        too_few, too_many = self._for_load < least, self._for_load > most
+        self._too_few_since_s = min(now_s, self._too_few_since_s) if too_few else inf
+        self._too_many_since_s = min(now_s, self._too_many_since_s) if too_many else inf
+        if now_s >= self._too_few_since_s + (RISE_S if self._setting == "auto" else 0):
+            self._for_load, self._too_few_since_s = least, inf
+        elif now_s >= self._too_many_since_s + FALL_S:
+            self._for_load, self._too_many_since_s = most, inf
+
+    def _needed(self, load_cores: float) -> int:
+        if self._setting != "auto":
+            return self._setting if load_cores else 0
+        if load_cores < START_CORES:
+            return 0
+        return min(self._most, ceil(load_cores / CORES_EACH))

@@ -1,0 +1,52 @@
+"""The kernel's limits for this process, under cgroup v1 and v2."""
+
+import os
+from collections.abc import Iterator
+from contextlib import suppress
+from pathlib import Path
+
+
+def cores(root: Path = Path("/")) -> float:
+    """Return how many cores this process may use, by its affinity and its quota."""
+    affinity = getattr(os, "sched_getaffinity", None)
+    found: list[float] = [len(affinity(0)) if affinity else os.cpu_count() or 1]
+    for folder in _folders("cpu", root):
+        for names in (["cpu.max"], ["cpu.cfs_quota_us", "cpu.cfs_period_us"]):
+            # Without a limit, the quota is "max" or -1.
+            with suppress(OSError, ValueError):
+                text = " ".join((folder / name).read_text() for name in names)
+                quota_us, period_us = map(int, text.split())
+                if quota_us > 0:
+                    found.append(quota_us / period_us)
+    return min(found)
+
+
+def memory_limits_bytes(root: Path) -> Iterator[int]:
+    """Yield each limit of memory that applies to this process."""
+    for folder in _folders("memory", root):
+        for name in ("memory.max", "memory.limit_in_bytes"):
+            with suppress(OSError, ValueError):  # Without a limit, the file says "max".
+                yield int((folder / name).read_text())
+        # Version 1 also tells the limits of groups above the mount, as on ECS.
+        with suppress(OSError, ValueError):
+            words = (folder / "memory.stat").read_text().split()
+            yield int(words[words.index("hierarchical_memory_limit") + 1])
+
+
+def _folders(controller: str, root: Path) -> Iterator[Path]:
+    """Yield the folders of this process's control group, and of those above it."""
+    try:
+        lines = (root / "proc/self/cgroup").read_text().splitlines()
+    except OSError:  # It is not Linux.
+        return
+    for line in lines:
+        controllers, _, group = line.partition(":")[2].partition(":")
+        if not controllers:
+            mount = root / "sys/fs/cgroup"
+        elif controller in controllers.split(","):
+            mount = root / "sys/fs/cgroup" / controller
+        else:
+            continue
+        # In a container, its own group may be the top of the mount.
+        own = Path(group.lstrip("/"))
+        yield from (mount / folder for folder in (own, *own.parents))
