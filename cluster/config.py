@@ -111,6 +111,8 @@ class ClusterConfig:
     # Gets a command and the agreed schema. It must be False for each schema that a
     # member with a lower limit on the wire may have: that member would end the link.
     may_be_large: Callable[[bytes, int], bool] = none_is_large
+    # Once this schema is agreed, the cluster may grow beyond FORMER_MAX_MEMBERS.
+    max_members_schema: int = 1
 
     @property
     def peers(self) -> tuple[str, ...]:

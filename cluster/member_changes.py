@@ -20,7 +20,7 @@ from cluster.errors import (
     Stopping,
 )
 from cluster.identity import Standing
-from cluster.members import DENIALS, MAX_MEMBERS, Denial, Members
+from cluster.members import DENIALS, FORMER_MAX_MEMBERS, MAX_MEMBERS, Denial, Members
 from cluster.raft.library import FAIL_REASON
 from cluster.raft.node import RaftNode
 from cluster.raft.transport import DENIED
@@ -55,12 +55,22 @@ class MemberChanges:
         def step(member_list: Members) -> Members | None:
             if node_id in member_list.ids:
                 return None
-            if len(member_list.ids) >= MAX_MEMBERS:
-                message = f"there are {MAX_MEMBERS} members already: remove one first"
-                raise ChangeRefused(message)
+            self._check_room(len(member_list.ids))
             return member_list.add(node_id)
 
         return await self._reach(step, deadline_s)
+
+    def _check_room(self, count: int) -> None:
+        """Raise ChangeRefused if a cluster of ``count`` members may not grow."""
+        full = f"there are {count} members already: remove one first"
+        if count >= MAX_MEMBERS:
+            raise ChangeRefused(full)
+        is_agreed = self._node.ledger.min_schema >= self._node.config.max_members_schema
+        if count >= FORMER_MAX_MEMBERS and not is_agreed:
+            raise ChangeRefused(
+                f"{full}. To allow {MAX_MEMBERS}, upgrade all replicas and run"
+                " `registry upgrade finalize`"
+            )
 
     async def remove(self, node_id: str, *, deadline_s: float) -> Members:
         """Remove ``node_id``; return the remaining members. Raises as ``add`` does."""

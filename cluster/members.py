@@ -16,7 +16,10 @@ from typing import Self
 import msgspec
 
 # More members only slow each write.
-MAX_MEMBERS = 5
+MAX_MEMBERS = 7
+# Older versions do not start with more peers. So this is the limit while a replica may
+# still be rolled back: see ``ClusterConfig.max_members_schema``.
+FORMER_MAX_MEMBERS = 5
 
 
 class Members(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):

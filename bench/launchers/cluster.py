@@ -20,7 +20,7 @@ ALONE = "registry"
 
 
 class ProcessCluster:
-    """One, three or five replicas; some may be down."""
+    """Up to seven replicas; some may be down."""
 
     def __init__(self, replicas: Mapping[str, ReplicaProcess]) -> None:
         self.replicas = dict(replicas)
@@ -116,7 +116,7 @@ def process_cluster(
     ``settings(node_id)`` are put over those that are made here.
     """
     ports = ReservedPorts()
-    ids = tuple("abcde"[:size]) if size > 1 else (ALONE,)
+    ids = tuple("abcdefg"[:size]) if size > 1 else (ALONE,)
     raft = {node_id: ports.take() for node_id in ids}
     peers = ",".join(f"{node_id}={LOOPBACK}:{port}" for node_id, port in raft.items())
     common = {"SERVICE_REGISTRY_LOG_FORMAT": "json"}

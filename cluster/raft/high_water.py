@@ -23,7 +23,7 @@ from cluster.storage.synced_writer import SyncedWriter
 
 FILE = "high-water"
 FORMAT = 1
-# Far above what five members need.
+# Far above what the largest cluster needs.
 MAX_FILE_BYTES = 64 * 1024
 # In ``ClusterView.degraded``, for this long after a start that found the file damaged.
 HIGH_WATER_DAMAGED = "high_water_damaged"

@@ -17,9 +17,9 @@ fullnameOverride: ""
 # The name of this datacenter, such as east or staging: in the console, for Consul's clients and in DNS. Default: dc1.
 datacenter: ""
 
-# 3 or 5. To change it for a running cluster, follow docs/operations/kubernetes.md.
+# 3, 5 or 7. To change it for a running cluster, follow docs/operations/kubernetes.md.
 replicas: 3
-# Stops the last one or two of five replicas, on the way back to three.
+# Stops the last one or two replicas, on the way from seven to five, or from five to three.
 stoppedReplicas: 0
 
 # Turns on tokens, tls and networkPolicy. The `enabled` of each overrides it.

@@ -54,7 +54,7 @@ BRINGS = {
     " a failover also replaces cut-off instances, and avoids vacated addresses;"
     " callers that a failover does not serve make a service down;"
     " a lead ends when its id registers at another address;"
-    " `registry canary --unlist`",
+    " `registry canary --unlist`; seven replicas",
 }
 # The schemas that commands and stored records need. What the catalog does once a schema
 # is agreed stands in ``rules``.
@@ -78,6 +78,7 @@ ELECTIONS = 12
 LINKS = 12
 FLAPS = 13
 VACATED_ADDRESSES = 13
+SEVEN_REPLICAS = 13
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
 

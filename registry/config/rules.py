@@ -19,9 +19,10 @@ from registry.config.settings import Address, ClusterSettings, Config, TlsConfig
 from registry.config.table import BY_NAME, default_of, value_of
 from registry.names.addresses import canonical_host, is_loopback, is_wildcard
 from registry.parsing.placeholders import placeholder_in
+from registry.ports import MAX_MEMBERS
 
 LONE_NODE_ID = "registry"
-MEMBER_COUNTS = (1, 3, 5)
+MEMBER_COUNTS = range(1, MAX_MEMBERS + 1, 2)
 _TLS = ("raft_tls_cert_file", "raft_tls_key_file", "raft_tls_ca_file")
 
 
@@ -129,12 +130,13 @@ def _member_mistakes(cluster: ClusterSettings, origins: Mapping[str, str]) -> li
     if members not in MEMBER_COUNTS:
         reason = (
             f"an even number survives no more failures than {members - 1} would"
-            if members % 2 == 0
-            else "more than 5 only slow each write"
+            if members < MAX_MEMBERS
+            else f"more than {MAX_MEMBERS} only slow each write"
         )
+        smaller = ", ".join(map(str, MEMBER_COUNTS[:-1]))
         mistakes.append(
             f"{_named('cluster.peers', origins)} lists {members} members;"
-            f" it must be 1, 3 or 5: {reason}"
+            f" it must be {smaller} or {MAX_MEMBERS}: {reason}"
         )
     if cluster.single and members > 1:
         mistakes.append(

@@ -36,7 +36,7 @@ from cluster.transport.settings import (
 )
 from cluster.transport.tcp import TcpLinks
 from cluster.transport.verdicts import EXPIRED
-from registry.catalog.commands import SCHEMA
+from registry.catalog.commands import SCHEMA, SEVEN_REPLICAS
 from registry.config.settings import ClusterSettings, Config
 from registry.names.addresses import canonical_host, is_loopback
 from registry.node import memory
@@ -154,6 +154,7 @@ class Replication:
                 limits=memory.log_limits(self.memory_bytes),
                 address=str(cluster.peers.get(cluster.node_id, "")),
                 may_be_large=may_be_large,
+                max_members_schema=SEVEN_REPLICAS,
             ),
             self.machine,
             surroundings,

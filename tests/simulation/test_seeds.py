@@ -62,6 +62,12 @@ def test_seeds_without_violations(workload: str) -> None:
     expect_no_violation(*new_seeds(SEEDS.get(workload, 4)), "--workload", workload)
 
 
+@pytest.mark.before_release
+@pytest.mark.parametrize("workload", WORKLOADS)
+def test_seeds_with_seven_replicas(workload: str) -> None:
+    expect_no_violation(*new_seeds(2), "--workload", workload, "--nodes", "7")
+
+
 def test_a_restored_cluster_never_begins_without_its_state() -> None:
     expect_no_violation(*new_seeds(8), "--profile", "restored")
 

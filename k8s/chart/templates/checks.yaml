@@ -91,7 +91,7 @@
 
 {{- $started := sub $replicas .Values.stoppedReplicas -}}
 {{- if lt $started 3 -}}
-{{- fail "stoppedReplicas is only for five replicas: set stoppedReplicas=0" -}}
+{{- fail "stoppedReplicas is only for five or seven replicas: set stoppedReplicas=0" -}}
 {{- end -}}
 
 {{- /* `helm template`, and so Argo CD, finds nothing from here on. */ -}}
@@ -100,7 +100,7 @@
 {{- end -}}
 {{- with lookup "apps/v1" "StatefulSet" .Release.Namespace $r.name -}}
 {{- if gt (int64 .spec.replicas) (min $replicas (add1 $started)) -}}
-{{- fail (printf "%v replicas run, and these values leave %d. To keep them set replicas=5; to remove them one by one see docs/operations/kubernetes.md#from-three-replicas-to-five-and-back" .spec.replicas $started) -}}
+{{- fail (printf "%v replicas run, and these values leave %d. To keep them set replicas=%d; to remove them one by one see docs/operations/kubernetes.md#from-three-replicas-to-five-and-back" .spec.replicas $started (ternary 7 5 (gt (int .spec.replicas) 5))) -}}
 {{- end -}}
 {{- $settings := dict "SERVICE_REGISTRY_TOKENS_FILE" "tokens" "SERVICE_REGISTRY_TLS_CERT_FILE" "tls" -}}
 {{- range (first .spec.template.spec.containers).env -}}

@@ -35,9 +35,9 @@ IN_VAIN_S = 3.0
 def member() -> None:
     """Add, remove and list the cluster's replicas.
 
-    A cluster should have 1, 3 or 5 voters; use 2 or 4 only while you change members.
-    Changes need an administrator's token. Without tokens, make them on the machine of a
-    member.
+    A cluster should have 1, 3, 5 or 7 voters; use an even number only while you change
+    members. Changes need an administrator's token. Without tokens, make them on the
+    machine of a member.
 
     \b
     Examples:

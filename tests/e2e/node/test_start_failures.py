@@ -267,7 +267,7 @@ def test_two_processes_run_under_one_id(three: ProcessCluster, tmp_path: Path) -
 @pytest.mark.parametrize(
     ("changes", "said"),
     [
-        ({PEERS: "a=127.0.0.1:8101,b=127.0.0.1:8102"}, "it must be 1, 3 or 5"),
+        ({PEERS: "a=127.0.0.1:8101,b=127.0.0.1:8102"}, "it must be 1, 3, 5 or 7"),
         ({NODE_ID: "x"}, "is not one of the peers (a, b, c)"),
     ],
 )

@@ -8,6 +8,7 @@ import tomllib
 import pytest
 import yaml
 
+from cluster.members import MAX_MEMBERS
 from registry.config.load import read_unchecked
 from registry.http.access import token_file
 from tests.k8s.chart.rendering import CHART, NAME, helm, parsed, rendered
@@ -42,7 +43,7 @@ EVERYTHING = SECURE | {
     "datacenter": "east",
     "links": [*LINKS["links"], ODD],
     "sync": SYNC,
-    "replicas": 5,
+    "replicas": MAX_MEMBERS,
     "image": {"repository": "images.example:5000/a", "digest": f"sha256:{'0' * 64}"},
     "imagePullSecrets": [{"name": "login"}],
     "raft": {"certificates": True},
@@ -297,6 +298,7 @@ def test_copied_files_are_current(copy, source):
     ("values", "reason"),
     [
         ({"replicas": 4}, "replicas"),
+        ({"replicas": MAX_MEMBERS + 2}, "replicas"),
         ({"replicaCount": 3}, "replicaCount"),
         ({"secure": "false"}, "secure"),
         ({"tls": {"enable": True}}, "enable"),

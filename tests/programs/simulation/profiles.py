@@ -308,7 +308,7 @@ def draw_for_members(
     if profile == "mixed":
         profile = random.choice(MEMBER_PROFILES)
     drawn = draw(profile, random, nodes=nodes or 5, seconds=seconds)
-    return _with_changes(drawn, founders=random.choice((1, 3, 5, 5)))
+    return _with_changes(drawn, founders=random.choice((1, 3, 5, drawn.nodes)))
 
 
 def draw_for_moving(
@@ -317,7 +317,7 @@ def draw_for_moving(
     """Draw the conditions of one seed with services whose registry's members change."""
     # Without upgrades: the judge takes hosts outside of the cluster for members.
     drawn = _draw_with_services(profile, random, nodes=nodes or 5, seconds=seconds)
-    return _with_changes(drawn, founders=random.choice((3, 5, 5)))
+    return _with_changes(drawn, founders=random.choice((3, 5, drawn.nodes)))
 
 
 def draw_for_addresses(

@@ -64,7 +64,7 @@ def _parse(arguments: list[str]) -> argparse.Namespace:
     add = parser.add_argument
     add("--seeds", type=int, default=20, help="how many (default 20)")
     add("--start", type=int, default=0, help="the first one")
-    add("--nodes", type=int, choices=(1, 3, 5), help="default: drawn from the seed")
+    add("--nodes", type=int, choices=(1, 3, 5, 7), help="default: drawn, up to 5")
     add("--jobs", type=int, default=1, help="processes")
     add("--seconds", type=float, default=SECONDS, help="of faults, in virtual time")
     add("--profile", default="mixed", choices=("mixed", *PROFILES))

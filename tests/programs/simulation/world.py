@@ -88,7 +88,7 @@ class World:
             time_call_costs_s=conditions.time_call_costs_s,
         )
         self._make_machine = make_machine
-        ids = tuple("abcde"[: conditions.nodes])
+        ids = tuple("abcdefg"[: conditions.nodes])
         founders = ids[: conditions.founders] or ids
         self.nodes = [
             self._node(host, name, founders if name in founders else ids)

@@ -33,7 +33,10 @@ class Node:
     """Replica a; its leader accepts a list at once, or after some refusals."""
 
     def __init__(self, member_list: Members = THREE) -> None:
-        self.config = SimpleNamespace(node_id="a", timing=Timing())
+        self.config = SimpleNamespace(
+            node_id="a", timing=Timing(), max_members_schema=13
+        )
+        self.ledger = SimpleNamespace(min_schema=12)
         self.journal = SimpleNamespace(member_lists=MemberLists(member_list))
         self.identity = Identity("a", "c1", standing=Standing.MEMBER).with_members(
             member_list
@@ -126,16 +129,29 @@ async def test_nothing_is_proposed_after_the_deadline() -> None:
 @virtually
 async def test_an_impossible_change_is_refused_at_once() -> None:
     ask = changing(Node())
-    of_five = changing(Node(Members(1, tuple("abcde"))))
     of_one = changing(Node(Members(2, ("a", "b"), ("a",))))
     with pytest.raises(NoSuchMember, match="x is not a member: they are a, b, c"):
         await ask.remove("x", deadline_s=DEADLINE_S)
     with pytest.raises(AskAnother, match="ask another member"):
         await ask.remove("a", deadline_s=DEADLINE_S)
-    with pytest.raises(ChangeRefused, match="remove one first"):
-        await of_five.add("f", deadline_s=DEADLINE_S)
     with pytest.raises(ChangeRefused, match="no cluster left"):
         await of_one.remove("b", deadline_s=DEADLINE_S)
+
+
+@virtually
+async def test_the_limit_is_five_members_before_the_finalize_and_then_seven() -> None:
+    node = Node(Members(1, tuple("abcd")))
+    ask = changing(node)
+    await ask.add("e", deadline_s=DEADLINE_S)
+    with pytest.raises(ChangeRefused, match=r"remove one first.*upgrade finalize"):
+        await ask.add("f", deadline_s=DEADLINE_S)
+
+    node.ledger.min_schema = 13
+    for name in "fgg":
+        await ask.add(name, deadline_s=DEADLINE_S)
+    with pytest.raises(ChangeRefused, match=r"7 members already: remove one first$"):
+        await ask.add("h", deadline_s=DEADLINE_S)
+    assert node.asked[-1].ids == tuple("abcdefg")
 
 
 @virtually

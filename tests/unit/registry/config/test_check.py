@@ -95,16 +95,16 @@ def test_a_key_and_certificates_may_both_be_given(tmp_path: Path) -> None:
         (MEMBER | {"SERVICE_REGISTRY_NODE_ID": "d"}, "= 'd' is not one of the peers"),
         (
             MEMBER | {"SERVICE_REGISTRY_PEERS": "a=localhost:1,b=localhost:2"},
-            "lists 2 members; it must be 1, 3 or 5: an even number survives no more",
+            "lists 2 members; it must be 1, 3, 5 or 7: an even number survives no more",
         ),
         (
             MEMBER
             | {
                 "SERVICE_REGISTRY_PEERS": ",".join(
-                    f"{n}=localhost:{8101 + i}" for i, n in enumerate("abcdefg")
+                    f"{n}=localhost:{8101 + i}" for i, n in enumerate("abcdefgh")
                 )
             },
-            "lists 7 members; it must be 1, 3 or 5: more than 5",
+            "lists 8 members; it must be 1, 3, 5 or 7: more than 7",
         ),
         (
             MEMBER
