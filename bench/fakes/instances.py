@@ -5,10 +5,12 @@ the loopback device, so no other machine can reach it. The instances note when t
 checked, so a late check is seen from outside the registry.
 """
 
+import ctypes
 import gc
 import select
 import socket
 import ssl
+import struct
 import subprocess
 import sys
 import time
@@ -25,6 +27,8 @@ from cluster.transport.settings import Tls
 # Far from the addresses of a fleet's clients.
 FIRST_HOST = IPv4Address("127.128.0.1")
 BACKLOG = 65_535
+# From Linux's headers.
+SO_ATTACH_FILTER, SKF_NET_OFF = 26, -0x100000
 KEEPING = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
 CLOSING = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nok"
 
@@ -69,6 +73,10 @@ class FakeInstances:
     def hang(self, numbers: Iterable[int]) -> None:
         """From now on, exactly these instances accept connections but never answer."""
         self._ask([host(number) for number in numbers])
+
+    def drop_packets(self, every: int) -> None:
+        """Ignore new connections to instances 0, ``every``, and so on; 0 ends it."""
+        self._ask(every)
 
     def take(self) -> Seen:
         """Return what the instances have seen since the last call."""
@@ -187,7 +195,11 @@ class _Server:
             self._gaps_s.append(now_s - before_s)
         self._checked_at_s[address] = now_s
 
-    def _obey(self, hanging: list[str] | None) -> None:
+    def _obey(self, hanging: list[str] | int | None) -> None:
+        if isinstance(hanging, int):
+            _drop_packets(self._listener, every=hanging)
+            _reply(None)
+            return
         if hanging is None:
             _reply(self._seen())
             self._begin_period()
@@ -224,6 +236,21 @@ def _listen() -> socket.socket:
     sock.listen(BACKLOG)
     sock.setblocking(False)
     return sock
+
+
+def _drop_packets(listener: socket.socket, every: int) -> None:
+    """Attach a classic BPF program. Unlike a firewall rule, it needs no root."""
+    drop = [
+        (0x20, 0, 0, SKF_NET_OFF + 16),  # Load the destination address.
+        (0x14, 0, 0, int(FIRST_HOST)),  # Subtract.
+        (0x94, 0, 0, every),  # Take the remainder.
+        (0x15, 0, 1, 0),  # Skip a step unless it is 0.
+        (0x06, 0, 0, 0),  # Keep nothing of the packet.
+    ]
+    steps = [*(drop if every else ()), (0x06, 0, 0, -1)]  # Keep all of it.
+    code = ctypes.create_string_buffer(b"".join(struct.pack("HBBi", *s) for s in steps))
+    program = struct.pack("HP", len(steps), ctypes.addressof(code))
+    listener.setsockopt(socket.SOL_SOCKET, SO_ATTACH_FILTER, program)
 
 
 def _reply(message: object) -> None:

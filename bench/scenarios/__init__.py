@@ -73,6 +73,7 @@ SCENARIOS = {
     "probes": Scenario("probes"),
     "checks": Scenario("checks"),
     "checked": Scenario("checked"),
+    "lost-zone": Scenario("lost_zone"),
     "leases": Scenario("leases"),
     "picks": Scenario("picks"),
 }
