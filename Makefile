@@ -200,15 +200,15 @@ $(CLIENTS)/node/.installed: $(PROGRAMS)/node/package.json
 	$(call INSTALL_WITH,npm); mkdir -p $(@D) && cp $< $(@D) && \
 	  (cd $(@D) && npm install --ignore-scripts --no-package-lock --no-audit --no-fund --loglevel=error) && touch $@
 
-# `shop` is the program that the page shows. Without optimisation Go compiles in much less time.
+# `shop` is the manual's example. Without optimisation Go compiles in much less time.
 GO_BUILD := CGO_ENABLED=0 go build -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w'
-$(CLIENTS)/go/.installed: $(wildcard $(PROGRAMS)/go/*) docs/guides/consul-clients.md
+$(CLIENTS)/go/.installed: $(wildcard $(PROGRAMS)/go/*) docs/examples/consul_shop.go
 	$(call INSTALL_WITH,go); mkdir -p $(@D) && cp $(PROGRAMS)/go/* $(@D) && \
-	  sed -n '/^```go$$/,/^```$$/p' docs/guides/consul-clients.md | grep -v '^```' > $(@D)/shop.go && \
+	  cp docs/examples/consul_shop.go $(@D)/shop.go && \
 	  (cd $(@D) && $(GO_BUILD) manage.go && $(GO_BUILD) shop.go) && touch $@
 
 # Maven only fetches the libraries: its plugins for a build would double the downloads.
-$(CLIENTS)/spring/.installed: $(PROGRAMS)/spring/pom.xml $(PROGRAMS)/spring/Shop.java
+$(CLIENTS)/spring/.installed: $(PROGRAMS)/spring/pom.xml docs/examples/Shop.java
 	$(call INSTALL_WITH,mvn); mkdir -p $(@D) && cp $^ $(@D) && (cd $(@D) && \
 	  MAVEN_OPTS="-XX:TieredStopAtLevel=1 -XX:+UseSerialGC $$MAVEN_OPTS" \
 	  mvn --batch-mode --quiet dependency:copy-dependencies -DoutputDirectory=lib && \

@@ -15,8 +15,8 @@ import pytest
 from bench.launchers.programs import Program
 from registry.http.access.grants import Right
 from tests.clients.running import SOURCES, installed
-from tests.clients.site import PAGE, TTL_S, Site
-from tests.support.pages import block_with
+from tests.clients.site import TTL_S, Site
+from tests.support.pages import example
 
 pytestmark = pytest.mark.clients
 
@@ -36,7 +36,7 @@ class Library:
 
 def python() -> Library:
     return Library(
-        (sys.executable, "-c", block_with("python", "import consul", PAGE)),
+        (sys.executable, "-c", example("consul_shop.py")),
         (sys.executable, SOURCES / "python" / "manage.py"),
         {"PYTHONPATH": str(installed("python"))},
     )
@@ -45,7 +45,7 @@ def python() -> Library:
 def node() -> Library:
     return Library(
         # With --eval there is no name of a script before the arguments.
-        ("node", "--eval", block_with("js", "require(", PAGE), "shop.js"),
+        ("node", "--eval", example("consul_shop.js"), "shop.js"),
         ("node", SOURCES / "node" / "manage.js"),
         {"NODE_PATH": str(installed("node") / "node_modules")},
         RIGHTS,

@@ -23,11 +23,10 @@ from bench.launchers.waiting import wait_until
 from registry.http.access.grants import Right
 from tests.clients.running import installed
 from tests.clients.site import Site, Uses, answering
-from tests.support.pages import Shell, block_with, replaced
+from tests.support.pages import Shell, block_with, example, replaced
 
 pytestmark = pytest.mark.clients
 
-PAGE = "docs/guides/eureka-clients.md"
 SPRING_PAGE = "docs/guides/spring.md"
 # A start of Spring takes about 7 s of a processor, of which it may get a small share.
 START_S = 180.0
@@ -37,8 +36,8 @@ class Client(ABC):
     """How to start a kind of client, and how to read its log."""
 
     installation: str
-    # The language of its block, words in that block, and the page.
-    block: tuple[str, str, str]
+    # The manual's program or configuration.
+    source: str
     # Replacements that add a login, if the page shows its URLs without one.
     login: ClassVar[dict[str, str]] = {}
     # Patterns in its log.
@@ -58,7 +57,7 @@ class Client(ABC):
             ours["http://eureka"] = "https://eureka"
         for port, url in zip((8100, 8110, 8120), site.cluster.urls, strict=True):
             ours[f"localhost:{port}"] = url.partition("//")[2]
-        self.shown = replaced(block_with(*self.block), self.login | ours)
+        self.shown = replaced(self.source, self.login | ours)
         self.settings = self.trust(site.ca_file) if with_tls else {}
 
     @abstractmethod
@@ -78,7 +77,7 @@ class Client(ABC):
 
 class Spring(Client):
     installation = "eureka-spring"
-    block = ("yaml", "defaultZone", SPRING_PAGE)
+    source = block_with("yaml", "defaultZone", SPRING_PAGE)
     login: ClassVar = {"http://localhost": "http://eureka:TOKEN@localhost"}
     started = "Started Shop"
     delta = "Got delta update"
@@ -116,7 +115,7 @@ class Python(Client):
     """It reads XML."""
 
     installation = "eureka-python"
-    block = ("python", "import eureka_client", PAGE)
+    source = example("eureka_shop.py")
     started = "register successfully"
     delta = "merge delta"
     cancelled = "Try to do do_cancel"
@@ -146,7 +145,7 @@ class Python(Client):
 
 class Node(Client):
     installation = "eureka-node"
-    block = ("js", "require(", PAGE)
+    source = example("eureka_shop.js")
     started = "registered with eureka"
     delta = "retrieved delta successfully"
     cancelled = "de-registered with eureka"

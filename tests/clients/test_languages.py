@@ -191,10 +191,8 @@ def test_the_spring_project_is_the_one_that_the_tests_build() -> None:
     pom = re.sub(
         r"(?s)\n  <build>.*</build>\n", "", block_with("xml", "eureka", SPRING)
     )
-    program = block_with("java", "@SpringBootApplication", SPRING)
 
     assert pom == (SOURCES / "eureka" / "spring" / "pom.xml").read_text()
-    assert program == (SOURCES / "spring" / "Shop.java").read_text()
 
 
 @pytest.mark.parametrize("is_secured", [True, False])

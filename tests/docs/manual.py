@@ -5,4 +5,5 @@ import re
 from tests.support.pages import TOP
 
 PAGES = sorted((TOP / "docs").rglob("*.md"))
+EXAMPLES = sorted(TOP.glob("docs/examples/*.*"))
 CODE = re.compile(r"`([^`\n]+)`")

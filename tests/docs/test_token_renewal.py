@@ -6,7 +6,7 @@ and `syncFrequency` with its jitter in pkg/kubelet/pod_workers.go.
 
 import re
 
-from tests.docs.manual import PAGES
+from tests.docs.manual import EXAMPLES, PAGES
 from tests.support.pages import TOP
 
 RENEWED_FROM = 0.8
@@ -25,7 +25,7 @@ def _left_s(life_s: int) -> float:
 def test_projected_tokens_outlast_a_failed_renewal_and_a_late_read():
     lives_s = {
         (str(file.relative_to(TOP)), int(life_s))
-        for file in (TOP / "README.md", *PAGES, *MANIFESTS)
+        for file in (TOP / "README.md", *PAGES, *EXAMPLES, *MANIFESTS)
         for life_s in re.findall(r"expirationSeconds: *(\d+)", file.read_text())
     }
     assert len(lives_s) >= 3

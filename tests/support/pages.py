@@ -25,6 +25,11 @@ def block_with(language: str, words: str, page: str = "README.md") -> str:
     return found
 
 
+def example(name: str) -> str:
+    """Return the text of a file in docs/examples/."""
+    return (TOP / "docs" / "examples" / name).read_text()
+
+
 def steps(title: str, page: str, language: str = "bash") -> list[str]:
     """Return the blocks of one language below a heading of a page, in order."""
     return sections(page, language)[title]

@@ -11,7 +11,7 @@ from tests.deploy.compose import composed
 from tests.deploy.sidecar import application
 from tests.deploy.sidecar.application import CART, PAGE, WHOLE_LOG
 from tests.programs.chaos.beds import container_engine as engine
-from tests.support.pages import TOP, Shell, replaced, steps
+from tests.support.pages import TOP, Shell, example, replaced, steps
 
 pytestmark = [pytest.mark.docker, pytest.mark.before_release]
 
@@ -64,7 +64,7 @@ def projects(tmp_path):
         "service-registry_clients": network,
     }
     page, changes = tmp_path / "compose.yaml", tmp_path / "cluster" / "changes.yaml"
-    page.write_text(replaced(*steps("Compose", PAGE, "yaml"), names))
+    page.write_text(replaced(example("sidecar_compose.yaml"), names))
     changes.parent.mkdir()
     changes.write_text(yaml.safe_dump(_surroundings(tmp_path, network)))
     ours, ports = TOP / "deploy" / "compose.yaml", dict.fromkeys(HOSTS, 8100)

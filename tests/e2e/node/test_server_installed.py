@@ -12,6 +12,7 @@ from bench.launchers.dev_ports import free_base
 from bench.launchers.http import ask
 from bench.launchers.replica import TOP, environment
 from bench.launchers.waiting import wait_until
+from tests.docs.manual import EXAMPLES, PAGES
 from tests.support.machine.installed import copy_sources, install
 
 pytestmark = [
@@ -41,7 +42,7 @@ def test_the_wheel_holds_only_the_two_packages_and_the_manual(wheel: Path) -> No
     assets = "registry/console/assets/"
     expected = {n for n in known if n.startswith(assets) or not n.endswith(".md")}
     manual = "registry/commands/get_started/manual/"
-    pages = [TOP / "CHANGELOG.md", *TOP.glob("docs/**/*.md")]
+    pages = [TOP / "CHANGELOG.md", *PAGES, *EXAMPLES]
     expected.remove(f"{manual}docs")
     expected |= {f"{manual}{page.relative_to(TOP)}" for page in pages}
     with zipfile.ZipFile(wheel) as archive:

@@ -6,9 +6,9 @@ import pytest
 
 from bench.launchers.waiting import wait_until
 from tests.deploy.sidecar import application
-from tests.deploy.sidecar.application import CART, PAGE, WHOLE_LOG
+from tests.deploy.sidecar.application import CART, WHOLE_LOG
 from tests.k8s.real.cluster import running
-from tests.support.pages import replaced, steps
+from tests.support.pages import example, replaced, steps
 
 pytestmark = pytest.mark.kubernetes
 
@@ -41,7 +41,7 @@ class Checkout:
 
     def create(self):
         images = {"YOUR.REGISTRY/checkout": application.IMAGE, "YOUR.REGISTRY/": ""}
-        objects = replaced(*steps("Kubernetes", PAGE, "yaml"), images)
+        objects = replaced(example("sidecar_pod.yaml"), images)
         self.kubectl(f"apply -f - <<< {shlex.quote(objects)}")
         _wait(lambda: self.status("podIP"), "the pod's address")
 

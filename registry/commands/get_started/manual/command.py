@@ -25,7 +25,7 @@ def docs(words: tuple[str, ...], must_search: bool) -> None:
 
     PAGE is a path that a message or an alert cites, or a page's name. Other words are
     searched for. Without an argument, the command lists all pages. A pipe gets the
-    page as Markdown.
+    page as Markdown. The path of an example file prints that file.
 
     \b
     Examples:
@@ -37,6 +37,9 @@ def docs(words: tuple[str, ...], must_search: bool) -> None:
     asked = " ".join(words).strip(_PUNCTUATION + " ")
     if must_search and not asked:
         raise click.UsageError("--search needs the words to search for.")
+    if not must_search and (example := manual.example(asked)):
+        click.echo(example, nl=False)
+        return
     named = manual.paths_named(asked.partition("#")[0])
     if not must_search and (not asked or named or ".md" in asked):
         _show(*manual.find(asked or CONTENTS))

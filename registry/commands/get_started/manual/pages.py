@@ -113,6 +113,13 @@ class Manual:
         listed = page.text.partition("\n## ")[2]
         return list(dict.fromkeys(page.targets(listed)))
 
+    def example(self, name: str) -> str | None:
+        """Return the text of a file in ``docs/examples/``, given its path or name."""
+        for file in self._top.glob("docs/examples/*.*"):
+            if file.name == posixpath.basename(name):
+                return file.read_text(encoding="utf-8")
+        return None
+
     def paths_named(self, name: str) -> list[str]:
         """Return the pages whose path ends with ``name``, the best one first.
 

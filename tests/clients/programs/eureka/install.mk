@@ -8,7 +8,7 @@ EUREKA_MAVEN = $(call INSTALL_WITH,mvn); mkdir -p $(@D) && cp $^ $(@D) && (cd $(
   javac -proc:none -classpath 'lib/*' -d classes *.java) && touch $@
 
 # One Maven after the other: they share most downloads, and do not lock their repository.
-$(CLIENTS)/eureka-spring/.installed: $(EUREKA)/spring/pom.xml $(PROGRAMS)/spring/Shop.java | $(CLIENTS)/spring/.installed
+$(CLIENTS)/eureka-spring/.installed: $(EUREKA)/spring/pom.xml docs/examples/Shop.java | $(CLIENTS)/spring/.installed
 	$(EUREKA_MAVEN)
 
 $(CLIENTS)/eureka-server/.installed: $(EUREKA)/server/pom.xml $(EUREKA)/server/Eureka.java | $(CLIENTS)/eureka-spring/.installed

@@ -10,7 +10,7 @@ from click.testing import CliRunner, Result
 from bench.launchers.certificates import Authority
 from registry.commands.connect.envoy.command import envoy_config
 from tests.clients.xds_callers import ENVOY_PAGE, RELEASED_BLOCKS
-from tests.support.pages import blocks
+from tests.support.pages import blocks, example
 
 pytestmark = pytest.mark.slow
 
@@ -100,4 +100,6 @@ def test_key_in_the_file_of_authorities_is_not_printed(tmp_path: Path) -> None:
 
 
 def test_guide_shows_only_blocks_that_the_real_envoy_runs() -> None:
-    assert set(blocks("yaml", ENVOY_PAGE)) <= set(RELEASED_BLOCKS)
+    shown = {*blocks("yaml", ENVOY_PAGE), example("envoy_rest.yaml")}
+
+    assert shown <= set(RELEASED_BLOCKS)

@@ -11,6 +11,7 @@ from registry.commands.get_started.manual.pages import Manual, Page
 from registry.commands.get_started.manual.search import Search
 from registry.commands.get_started.manual.terminal import laid_out
 from registry.commands.root import root
+from tests.docs.manual import EXAMPLES, PAGES
 from tests.docs.questions import QUESTIONS, unanswered
 
 RUNBOOK = "docs/operations/on-call.md#no-replica-leads"
@@ -43,6 +44,15 @@ def test_without_an_argument_each_page_is_listed_by_a_path_that_works() -> None:
     for path in Manual().contents:
         assert f"]({path})" in contents
         assert docs(path).stdout.startswith("# ")
+
+
+def test_each_example_is_linked_and_printed_unchanged() -> None:
+    pages = "".join(page.read_text() for page in PAGES)
+
+    assert EXAMPLES
+    for file in EXAMPLES:
+        assert f"(../examples/{file.name})" in pages
+        assert docs(f"docs/examples/{file.name}").stdout == file.read_text()
 
 
 def test_a_shared_name_shows_the_guide_and_names_the_other_pages() -> None:
