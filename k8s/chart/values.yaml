@@ -87,6 +87,8 @@ settings:
   SERVICE_REGISTRY_LOG_FORMAT: json
   # Pod addresses are used again. A new pod replaces the entry that still claims its address.
   SERVICE_REGISTRY_EXCLUSIVE_ADDRESS: replace
+  # Processes for the leader's health checks. By default, their number follows the load.
+  # HEALTH_CHECK_WORKERS: 0
 # The settings file, for those without a variable: {load_balancing: {strategy: p2c}}.
 config: {}
 # For secret settings, such as HANA_PASSWORD: [{secretRef: {name: hana}}].
@@ -204,6 +206,7 @@ storage:
   size: 2Gi
   storageClass: ""
 # Set no CPU limit: to the others, a throttled replica looks like a dead one.
+# Thousands of health checks need a higher CPU request: docs/operations/sizing.md#workers-for-health-checks
 # This memory limits keys to 61 MiB. A full store needs 2Gi more: docs/operations/sizing.md#keys
 resources:
   requests: {cpu: 100m, memory: 256Mi}

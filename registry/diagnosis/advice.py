@@ -286,7 +286,10 @@ ADVICE = {
     f" {_MORE_FILES}",
     "evictions_held": "check the network between the services and the registry; they"
     " stay listed for one more TTL, and copies for 5 minutes",
-    "checks_late": "set longer intervals, or give the replicas more processor time",
+    "checks_late": "set longer intervals. If many checks hang, shorten their time-outs,"
+    " or raise a low limit of open files. From 0.5.0 on, more cores and memory let"
+    " workers share the checks, unless health_check.workers limits them"
+    " (docs/operations/on-call.md#health-checks-run-late)",
     "checks_inconclusive": "its log says what is missing: `Health checks cannot tell"
     " how instances are`",
     "task_failing": "report the error in its log: `Background task failed and starts"

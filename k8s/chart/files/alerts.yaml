@@ -535,7 +535,7 @@ groups:
           severity: ticket
         annotations:
           summary: The leader cannot keep up with its health checks
-          try: Set longer intervals, or give the replicas more processor time.
+          try: Set longer intervals, or shorter time-outs if many checks hang. From 0.5.0 on, more cores and memory allow more workers.
           runbook: docs/operations/on-call.md#health-checks-run-late
       - alert: RegistryAskedTooMuch
         expr: >-
