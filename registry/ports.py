@@ -136,6 +136,11 @@ class ProbeTarget(msgspec.Struct, frozen=True, gc=False, array_like=True):
     # Another probe at the same time. It is enough if one of the two passes.
     alternative: "ProbeTarget | None" = None
 
+    @property
+    def may_be_repeated(self) -> bool:
+        """True if the probe changes nothing at the target."""
+        return self.check is None or self.check.method.upper() in ("", "GET", "HEAD")
+
 
 class ProbeResult(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """What one probe came to; ``cause`` is short, for people, and never empty."""

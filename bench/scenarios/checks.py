@@ -21,7 +21,7 @@ from registry.catalog.machine import CatalogMachine
 from registry.health.monitor import HealthMonitor
 from registry.health.plan import CheckSettings
 from registry.node import garbage
-from registry.node.node import LoopClock
+from registry.node.event_loop import LoopClock
 from registry.ports import Applied, ClusterView, ProbeResult, ProbeTarget
 
 WORKLOAD = (

@@ -25,7 +25,7 @@ from registry.leases.clock import LeaseClock
 from registry.leases.clock_feed import LeaseClockFeed
 from registry.leases.expiry import LeaseExpiry
 from registry.node import garbage
-from registry.node.node import LoopClock
+from registry.node.event_loop import LoopClock
 
 WORKLOAD = (
     "Lease expiry and lease clock of a leader without log or HTTP: 100,000 leases of "

@@ -100,6 +100,8 @@ class HealthMonitor(Listener):
         self.max_probes = max_probes
         # Called for each check that an instance passes. It must not block or raise.
         self.on_passed: Callable[[Key], None] = lambda _: None
+        # How long probes wait in the prober, after the scheduler has begun them.
+        self.prober_lag_s: Callable[[], float] = lambda: 0.0
         self._leadership: Leadership | None = None
         context.listen(self)
 
@@ -141,13 +143,14 @@ class HealthMonitor(Listener):
             "registry_partly_reachable": float(len(self._leadership.partly)),
             "registry_health_checks_inconclusive": float(len(self._leadership.unseen)),
             **self._leadership.scheduler.counters(),
+            "registry_health_check_lag_seconds": self._leadership.lag_s,
         }
 
     def problems(self) -> tuple[str, ...]:
         """Return the reasons for `/health` to report."""
         if self._leadership is None:
             return ()
-        late = (CHECKS_LATE,) if self._leadership.scheduler.lag_s > LATE_S else ()
+        late = (CHECKS_LATE,) if self._leadership.lag_s > LATE_S else ()
         return (*late, CHECKS_INCONCLUSIVE) if self._leadership.unseen else late
 
     def partly_reachable(self, max_count: int) -> tuple[PartlyReachable, ...]:
@@ -197,6 +200,11 @@ class Leadership:
         self._statuses = StatusChanges(context, self._checks, failed=self.undecided)
         self._renewals = CheckRenewals(context, monitor.renewer)
         self._stale_statuses = StaleStatuses(context)
+
+    @property
+    def lag_s(self) -> float:
+        """How late checks begin."""
+        return self.scheduler.lag_s + self._monitor.prober_lag_s()
 
     def changed(self, keys: list[InstanceKey]) -> None:
         """Reconcile these instances with the catalog soon."""

@@ -10,6 +10,7 @@ import asyncio
 import signal
 import subprocess
 import sys
+import time
 from pathlib import Path
 from typing import Any
 
@@ -45,6 +46,18 @@ class RepairedUvloop(uvloop.Loop):
         finally:
             if (sock := options.get("sock")) is not None:
                 sock.detach()  # uvloop owns the descriptor, also after a failure.
+
+
+class LoopClock:
+    """The time of the running event loop, and the wall clock for people."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        # Returns monotonic seconds. Not a method: each write calls it.
+        self.now_s = loop.time
+
+    def wall_ms(self) -> int:
+        """Return milliseconds since the epoch."""
+        return time.time_ns() // 1_000_000
 
 
 def new_event_loop() -> asyncio.AbstractEventLoop:

@@ -38,15 +38,24 @@ from registry.discovery.watch import Watch
 from registry.health.guarded_prober import GuardedProber
 from registry.health.probes import KINDS
 from registry.health.probes.prober import available
+from registry.health.workers.count import WorkerCount
+from registry.health.workers.pool import WorkerPool
 from registry.http.connections.aiohttp_private import check_aiohttp
 from registry.http.connections.open_files import connections_allowed, read_limit
 from registry.http.server import ApiServer
 from registry.kubernetes.pod import Pod
 from registry.machines.left_machines import LeftMachines
 from registry.model import Status
-from registry.node import garbage, health_checks, log_shipping, systemd
+from registry.node import (
+    cgroups,
+    check_worker,
+    garbage,
+    health_checks,
+    log_shipping,
+    systemd,
+)
 from registry.node.certificate_expiry import RAFT
-from registry.node.event_loop import new_event_loop
+from registry.node.event_loop import LoopClock, new_event_loop
 from registry.node.issuer_fetch import fetch
 from registry.node.issuer_keys import IssuerKeys
 from registry.node.leader_duties import Duties
@@ -203,6 +212,7 @@ class RegistryNode:
         try:
             check_aiohttp()
             check_tls = health_checks.tls_of(config.health_check)
+            worker_program = check_worker.program_of(config.health_check)
             self.protection = Protection(config)
         except ValueError as error:
             raise StartRefused(str(error)) from error
@@ -245,9 +255,20 @@ class RegistryNode:
             self._config.health_check, self._check_rules, check_tls
         )
         guarded = GuardedProber(self.prober, shared.clock)
-        self.duties = Duties(
-            shared, guarded, self._check_settings, health_checks.max_probes()
+        self.workers = WorkerPool(
+            guarded,
+            self.prober.keep_share,
+            worker_program,
+            WorkerCount(config.health_check.workers, cgroups.cores()),
         )
+        self.duties = Duties(
+            shared,
+            guarded,
+            self._check_settings,
+            health_checks.max_probes(),
+            self.workers,
+        )
+        self.duties.monitor.prober_lag_s = self.workers.lag_s
         self.routing = Routing(
             shared,
             incarnation=uuid4().hex[:12],
@@ -263,6 +284,7 @@ class RegistryNode:
             shared, machine, make_safe, logs_registrations=logs.is_written("info")
         )
         self.duties.add_to(replica.add_duty)
+        replica.add_duty("health workers", self.workers.run)
         replica.add_duty("breakers", self.routing.outliers.run)
         replica.add_duty("splits", self.routing.splits.run)
         replica.add_duty("left machines", LeftMachines(shared).run)
@@ -397,6 +419,7 @@ class RegistryNode:
         if self._background is not None:
             self._background.cancel()
             await asyncio.wait([self._background])
+        await self.workers.close()
         await self.prober.close()
 
     def _make_api(self) -> ApiServer:
@@ -478,6 +501,7 @@ class RegistryNode:
             self._context.hosts.counters,
             self.replication.counters,
             self.duties.counters,
+            self.workers.counters,
             self.routing.counters,
             self._callers.counters,
             self._memory.counters,
@@ -535,15 +559,3 @@ class RegistryNode:
             | self._issuer_keys.problems()
             | self.replication.file_problems()
         )
-
-
-class LoopClock:
-    """The time of the running event loop, and the wall clock for people."""
-
-    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
-        # Returns monotonic seconds. Not a method: each write calls it.
-        self.now_s = loop.time
-
-    def wall_ms(self) -> int:
-        """Return milliseconds since the epoch."""
-        return time.time_ns() // 1_000_000

@@ -33,13 +33,13 @@ class Aliases:
         """Return the aliases to try. The empty one stands for the address."""
         if target.check is None or not (alias := target.check.alias):
             return ("",)
-        usual = (alias, "") if _may_be_repeated(target) else ("", alias)
+        usual = (alias, "") if target.may_be_repeated else ("", alias)
         return usual[::-1] if now_s < self._until_s.get(_key(target), now_s) else usual
 
     def note_pass(self, target: ProbeTarget, alias: str, now_s: float) -> None:
         """Note the alias that has passed after the other one had failed."""
         self._until_s.pop(_key(target), None)
-        if bool(alias) != _may_be_repeated(target):
+        if bool(alias) != target.may_be_repeated:
             if len(self._until_s) >= MAX_REMEMBERED:
                 del self._until_s[next(iter(self._until_s))]
             self._until_s[_key(target)] = now_s + REMEMBERED_S
@@ -53,7 +53,7 @@ def may_try_again(
         return False
     if (failure := failure_in(first.cause)) in _NOT_CONNECTED:
         return False
-    if _may_be_repeated(target):
+    if target.may_be_repeated:
         return True
     is_refused = first.wrong_status in _REFUSALS or failure in _OF_TLS
     return is_refused and not was_redirected
@@ -67,10 +67,6 @@ def better(first: ProbeResult, second: ProbeResult) -> ProbeResult:
         first.wrong_status in _REFUSALS and second.wrong_status not in _REFUSALS
     )
     return second if is_only_refused else first
-
-
-def _may_be_repeated(target: ProbeTarget) -> bool:
-    return target.check is None or target.check.method.upper() in ("", "GET", "HEAD")
 
 
 def _key(target: ProbeTarget) -> tuple[str, int, str]:

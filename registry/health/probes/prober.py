@@ -92,6 +92,9 @@ class TableProber:
                 return failed(NAME_SERVER_SILENT)
             return timed_out(target.timeout_s)
 
+    def keep_share(self, share: float) -> None:
+        """Keep only this share of the connections from now on."""
+
     async def close(self) -> None:
         for probe in self._probes.values():
             await probe.close()

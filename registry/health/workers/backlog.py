@@ -1,0 +1,65 @@
+"""Starts probes no faster than the loop can serve them.
+
+A probe's time-out runs from its start. If thousands began at once, they would time out
+while they wait for the processor, and living instances would look dead.
+"""
+
+import asyncio
+from collections import OrderedDict
+from collections.abc import Callable, Coroutine
+
+PAUSE_S = 0.004
+# A pause that takes so long shows a busy loop, which then gets only one more probe.
+BUSY_S = 0.02
+
+Probing = Callable[[], Coroutine[None, None, None]]
+
+
+class Backlog:
+    """Starts ``burst`` probes, pauses, and so on. The scheduler bounds their number."""
+
+    def __init__(self, burst: int) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._burst = burst
+        self._waiting: OrderedDict[int, tuple[float, Probing]] = OrderedDict()
+        self._running: dict[int, asyncio.Task[None]] = {}
+        self._is_starting = False
+
+    def __len__(self) -> int:
+        return len(self._waiting) + len(self._running)
+
+    @property
+    def lag_s(self) -> float:
+        """How long the next probe has waited."""
+        first = next(iter(self._waiting.values()), None)
+        return 0.0 if first is None else self._loop.time() - first[0]
+
+    def add(self, number: int, probing: Probing) -> None:
+        """Run ``probing`` when its turn comes."""
+        now_s = self._loop.time()
+        self._waiting[number] = now_s, probing
+        if not self._is_starting:
+            self._is_starting = True
+            self._loop.call_soon(self._start, now_s)
+
+    def cancel(self, number: int) -> None:
+        """Drop a probe, unless it has ended."""
+        self._waiting.pop(number, None)
+        if task := self._running.pop(number, None):
+            task.cancel()
+
+    def _start(self, paused_s: float) -> None:
+        now_s = self._loop.time()
+        self._is_starting = bool(self._waiting)
+        burst = 1 if now_s - paused_s > BUSY_S else self._burst
+        for _ in range(min(burst, len(self._waiting))):
+            number, (_, probing) = self._waiting.popitem(last=False)
+            self._running[number] = self._loop.create_task(self._run(number, probing))
+        if self._is_starting:
+            self._loop.call_later(PAUSE_S, self._start, now_s)
+
+    async def _run(self, number: int, probing: Probing) -> None:
+        try:
+            await probing()
+        finally:
+            self._running.pop(number, None)

@@ -1,0 +1,205 @@
+"""Hands the leader's probes to worker processes, as many as the load needs.
+
+1. While no worker is ready, the leader probes on its own loop.
+2. An address stays with one worker while the workers stay the same. They share the
+   replica's budget of kept connections.
+3. If a worker loses a probe, the leader repeats it, so no probe is lost twice. A
+   request that must not be repeated is inconclusive instead, and the leader makes that
+   check's next probe: a second inconclusive result would raise an alert.
+"""
+
+import asyncio
+import time
+from collections import deque
+from collections.abc import Awaitable, Callable
+from functools import partial
+from itertools import count
+from math import inf
+
+import structlog
+
+from registry.health.scheduler import MAX_AT_ONCE
+from registry.health.workers.backlog import Backlog
+from registry.health.workers.count import WorkerCount
+from registry.health.workers.process import TICK_S, Answer, Program, WorkerProcess
+from registry.ports import Prober, ProbeResult, ProbeTarget
+
+LOST = ProbeResult(False, "a worker of the registry failed", is_inconclusive=True)
+MAX_LOST = 4 * MAX_AT_ONCE
+REPEAT_BURST = 8
+# The pause before a restart doubles with each failure, until none has come for a while.
+FIRST_PAUSE_S, MAX_PAUSE_S, FORGET_AFTER_S = 0.5, 60.0, 120.0
+REAP_WITHIN_S = 1.0
+
+# The leader's own probes cannot be timed, as their steps mix with all other work. So
+# the load is work times cost. A plain probe is one unit of work.
+TLS_WORK = 4
+# The processor time of a unit, until workers have measured it over so many units.
+FIRST_COST_S, MEASURED_WORK = 0.000_25, 1_000
+# The load is the mean of so many ticks.
+LOAD_TICKS = 4
+
+log = structlog.get_logger()
+
+
+class WorkerPool:
+    """A ``Prober``. It has workers only while ``run`` runs."""
+
+    def __init__(
+        self,
+        local: Prober,
+        keep_share: Callable[[float], None],
+        program: Program,
+        rule: WorkerCount,
+    ) -> None:
+        """``keep_share`` limits the connections that ``local`` keeps."""
+        self._local, self._keep_share = local, keep_share
+        self._program = program
+        self._rule, self._wanted = rule, 0
+        # The memory that the replica and its workers leave.
+        self.spare_bytes = inf
+        self._workers: dict[WorkerProcess, asyncio.Task[None]] = {}
+        self._ready: list[WorkerProcess] = []
+        self._numbers = count()
+        self._repeats = Backlog(REPEAT_BURST)
+        self._lost: set[ProbeTarget] = set()
+        self._failures = 0
+        self._failed_s, self._pause_s = -FORGET_AFTER_S, 0.0
+        # The work of all probes so far, and the processor time of all workers.
+        self._work, self._cpu_s = 0, 0.0
+        # The same two when the present measurement of the cost began.
+        self._measured_from = 0, 0.0
+        self._cost_s = FIRST_COST_S
+
+    def probe(self, target: ProbeTarget) -> Awaitable[ProbeResult]:
+        self._work += TLS_WORK if _is_costly(target) else 1
+        if self._lost and target in self._lost:
+            self._lost.remove(target)
+        elif ready := self._ready:
+            worker = ready[hash((target.host, target.port)) % len(ready)]
+            return worker.probe(next(self._numbers), target)
+        return self._local.probe(target)
+
+    async def run(self) -> None:
+        """Follow the load until cancelled; then the workers retire."""
+        # The first mean covers a whole window, too: a short burst is no load.
+        first = time.monotonic() - LOAD_TICKS * TICK_S, self._work
+        samples = deque([first], LOAD_TICKS)
+        try:
+            while True:
+                self._measure_cost()
+                now_s, (since_s, work) = time.monotonic(), samples[0]
+                samples.append((now_s, self._work))
+                cores = (self._work - work) * self._cost_s / (now_s - since_s)
+                running = len(self._workers)
+                self._resize(self._rule.wanted(now_s, cores, running, self.spare_bytes))
+                await asyncio.sleep(TICK_S)
+        finally:
+            self._resize(0)
+
+    async def close(self) -> None:
+        """Kill and reap the workers that are left."""
+        if tasks := list(self._workers.values()):
+            for task in tasks:
+                task.cancel()
+            await asyncio.wait(tasks, timeout=REAP_WITHIN_S)
+
+    def pids(self) -> list[int]:
+        """Return the processes, including those that start or retire."""
+        return [worker.pid for worker in self._workers if worker.pid]
+
+    @property
+    def is_failing(self) -> bool:
+        """True while workers are missing after several failures."""
+        is_recent = time.monotonic() - self._failed_s < FORGET_AFTER_S
+        is_repeated = is_recent and self._pause_s > FIRST_PAUSE_S
+        return is_repeated and len(self._ready) < self._wanted
+
+    def lag_s(self) -> float:
+        """Return how long probes wait here before they begin."""
+        return max([self._repeats.lag_s, *(worker.lag_s for worker in self._ready)])
+
+    def counters(self) -> dict[str, float]:
+        """Return the values of metrics."""
+        return {
+            "registry_health_workers": float(len(self._ready)),
+            "registry_health_worker_failures_total": float(self._failures),
+            "registry_health_worker_cpu_seconds_total": self._cpu_s,
+        }
+
+    def _used_cpu(self, cpu_s: float) -> None:
+        self._cpu_s += cpu_s
+
+    def _measure_cost(self) -> None:
+        work, cpu_s = self._measured_from
+        if self._ready and self._work - work >= MEASURED_WORK:
+            cost_s = (self._cpu_s - cpu_s) / (self._work - work)
+            # Smoothed, since a worker may do its work later than it was ordered.
+            self._cost_s += (cost_s - self._cost_s) / 4
+            self._measured_from = self._work, self._cpu_s
+
+    def _resize(self, wanted: int) -> None:
+        if wanted != self._wanted:
+            log.info("Number of health check workers changes", workers=wanted)
+        self._wanted = wanted
+        staying = [worker for worker in self._workers if not worker.is_leaving]
+        for worker in staying[wanted:]:
+            worker.retire()
+            if self.spare_bytes < 0:
+                self._workers[worker].cancel()
+        # One in each tick, as a start blocks the loop for about a millisecond.
+        if len(staying) < wanted and time.monotonic() >= self._failed_s + self._pause_s:
+            worker = WorkerProcess(self._share_out, self._recover, self._used_cpu)
+            task = self._workers[worker] = asyncio.create_task(self._employ(worker))
+            task.add_done_callback(lambda _: self._workers.pop(worker))
+
+    async def _employ(self, worker: WorkerProcess) -> None:
+        reason = await worker.run(self._program)
+        if worker.is_leaving:
+            return
+        since_s = time.monotonic() - self._failed_s
+        if since_s >= FORGET_AFTER_S:
+            self._pause_s = FIRST_PAUSE_S
+        elif since_s >= self._pause_s:  # Workers that fail together count once.
+            self._pause_s = min(MAX_PAUSE_S, 2 * self._pause_s)
+        self._failed_s += since_s
+        self._failures += 1
+        log.warning(
+            "Health check worker failed",
+            reason=reason,
+            effect="the others probe" if self._ready else "the leader probes itself",
+            restart_in_s=self._pause_s,
+        )
+
+    def _share_out(self) -> None:
+        ready = [worker for worker in self._workers if worker.is_ready]
+        if bool(ready) != bool(self._ready):
+            self._keep_share(0.0 if ready else 1.0)
+            self._measured_from = self._work, self._cpu_s
+        self._ready = ready
+        for worker in ready:
+            worker.kept_share = 1 / len(ready)
+
+    def _recover(self, number: int, target: ProbeTarget, answer: Answer) -> None:
+        if answer.done():
+            return
+        if target.may_be_repeated:
+            self._repeats.add(number, partial(self._repeat, target, answer))
+            answer.add_done_callback(lambda _: self._repeats.cancel(number))
+            return
+        if len(self._lost) >= MAX_LOST:
+            self._lost.pop()
+        self._lost.add(target)
+        answer.set_result(LOST)
+
+    async def _repeat(self, target: ProbeTarget, answer: Answer) -> None:
+        result = await self._local.probe(target)
+        if not answer.done():
+            answer.set_result(result)
+
+
+def _is_costly(target: ProbeTarget) -> bool:
+    """True for TLS, and for gRPC, which costs about as much."""
+    if target.kind == "http":
+        return target.path.startswith("https:")
+    return target.kind == "grpc" or (target.check is not None and target.check.uses_tls)

@@ -1,0 +1,213 @@
+"""One worker process as the leader sees it, from its start until it is reaped."""
+
+import asyncio
+import signal
+import socket
+import subprocess
+import time
+from collections.abc import Callable
+from contextlib import ExitStack, suppress
+from typing import NamedTuple
+
+import orjson
+import structlog
+
+from registry.health.workers.messages import Order, Report, framed, receive
+from registry.ports import ProbeResult, ProbeTarget
+
+# Silence is counted in the leader's own ticks, so a leader that stood still blames no
+# worker.
+TICK_S = 0.25
+SILENT_TICKS, STARTING_TICKS = 8, 120
+# The results that are handed over in one turn of the loop, and more once they are late.
+SLICE, HURRIED_SLICE, HURRY_AFTER_S = 16, 256, 0.02
+REAP_EACH_S = 0.01
+MAX_TRACEBACK_CHARS = 2_000
+
+Answer = asyncio.Future[ProbeResult]
+
+log = structlog.get_logger()
+
+
+class Program(NamedTuple):
+    """How to start a worker. Its stdin is a socket, which gets ``setup`` first."""
+
+    command: list[str]
+    environment: dict[str, str]
+    setup: bytes
+
+
+class WorkerProcess:
+    """Invariant: each probe gets its result, is cancelled, or goes to ``lost``."""
+
+    def __init__(
+        self,
+        changed: Callable[[], None],
+        lost: Callable[[int, ProbeTarget, Answer], None],
+        used_cpu: Callable[[float], None],
+    ) -> None:
+        """``changed`` is called when ``is_ready`` may have changed."""
+        self._loop = asyncio.get_running_loop()
+        self._changed, self._lost, self._used_cpu = changed, lost, used_cpu
+        self._probes: dict[int, tuple[ProbeTarget, Answer]] = {}
+        self._unsent: list[tuple[int, ProbeTarget]] = []
+        self._writer: asyncio.StreamWriter
+        self._ticks_left = STARTING_TICKS
+        # Why it failed, if more is known than its exit code.
+        self._reason = ""
+        self.pid = 0
+        self.is_ready = self.is_leaving = False
+        self.kept_share = 1.0
+        self.lag_s = 0.0
+
+    def probe(self, number: int, target: ProbeTarget) -> Answer:
+        """Order a probe. Those of one turn of the loop go into one message."""
+        if not self._unsent:
+            self._loop.call_soon(self._send, [])
+        answer = self._loop.create_future()
+        self._unsent.append((number, target))
+        self._probes[number] = target, answer
+        return answer
+
+    def retire(self) -> None:
+        """Take no more probes, and end after those in flight."""
+        self.is_ready, self.is_leaving = False, True
+        self._ticks_left = min(self._ticks_left, SILENT_TICKS)
+        self._changed()
+
+    async def run(self, program: Program) -> str:
+        """Run the process until it ends, and return why. Cancelling kills it."""
+        with ExitStack() as opened:
+            try:
+                with ExitStack() as theirs:
+                    reader, self._writer, stdin = await _connect(opened, theirs)
+                    lines, _, output = await _connect(opened, theirs)
+                    process = _spawn(program, stdin, output)
+            except OSError as error:
+                return f"it cannot be started: {error}"
+            self.pid = process.pid
+            try:
+                self._writer.write(program.setup)
+                await self._attend(reader, lines)
+            finally:
+                process.kill()
+                self.is_ready = False
+                self._changed()
+                for number, probe in self._probes.items():
+                    self._lost(number, *probe)
+                while (code := process.poll()) is None:
+                    await asyncio.sleep(REAP_EACH_S)
+        ended = f"signal {-code}" if code < 0 else f"exit code {code}"
+        return f"it ended with {ended}. {self._reason}".strip()
+
+    async def _attend(
+        self, reader: asyncio.StreamReader, lines: asyncio.StreamReader
+    ) -> None:
+        """Return when the worker has ended or hangs."""
+        reading = [
+            asyncio.create_task(self._take_reports(reader)),
+            asyncio.create_task(self._relay_log(lines)),
+        ]
+        try:
+            while self._ticks_left:
+                self._ticks_left -= 1
+                _, unfinished = await asyncio.wait(reading, timeout=TICK_S)
+                if not unfinished:
+                    return
+                self._drop_cancelled()
+                if self.is_leaving and not self._probes:
+                    self._writer.close()
+            self._reason = "It did not answer, so it was killed"
+        finally:
+            for task in reading:
+                task.cancel()
+
+    def _drop_cancelled(self) -> None:
+        """Looking now and then costs less than a callback for each probe."""
+        if numbers := [n for n, (_, answer) in self._probes.items() if answer.done()]:
+            for number in numbers:
+                del self._probes[number]
+            self._send(numbers)
+
+    def _send(self, cancelled: list[int]) -> None:
+        probes, self._unsent = self._unsent, []
+        if not self._writer.is_closing():
+            self._writer.write(framed(Order(probes, cancelled, self.kept_share)))
+
+    async def _take_reports(self, reader: asyncio.StreamReader) -> None:
+        with suppress(EOFError, OSError):
+            report = await receive(reader, Report)
+            self.is_ready = not self.is_leaving
+            self._changed()
+            while True:
+                self.lag_s, self._ticks_left = report.lag_s, SILENT_TICKS
+                self._used_cpu(report.cpu_s)
+                await self._hand_over(report)
+                report = await receive(reader, Report)
+
+    async def _hand_over(self, report: Report) -> None:
+        results = report.results
+        while results:
+            is_late = time.monotonic() - report.sent_s > HURRY_AFTER_S
+            count = HURRIED_SLICE if is_late else SLICE
+            for number, result in results[:count]:
+                if (probe := self._probes.pop(number, None)) is None:
+                    continue
+                target, answer = probe
+                if result is None:
+                    self._lost(number, target, answer)
+                elif not answer.done():
+                    answer.set_result(result)
+            del results[:count]
+            self._ticks_left = SILENT_TICKS
+            if results:
+                await asyncio.sleep(0)
+
+    async def _relay_log(self, lines: asyncio.StreamReader) -> None:
+        while not (lines.at_eof() or lines.exception()):
+            line = b""
+            try:
+                line = await lines.readline()
+                fields = orjson.loads(line)
+                del fields["timestamp"], fields["service"]
+                write = log.warning if fields.pop("level") == "warning" else log.error
+                if text := fields.get("exception"):
+                    fields["exception"] = text[-MAX_TRACEBACK_CHARS:]
+                write(fields.pop("message"), worker=self.pid, **fields)
+            except (OSError, ValueError, LookupError, TypeError):
+                # No line of its log. If Python gives up, its last line says why.
+                self._reason = line.decode(errors="replace").strip() or self._reason
+
+
+async def _connect(
+    ours: ExitStack, theirs: ExitStack
+) -> tuple[asyncio.StreamReader, asyncio.StreamWriter, socket.socket]:
+    """Return both ends of a new connection. The two stacks close them."""
+    here, there = socket.socketpair()
+    theirs.enter_context(there)
+    reader, writer = await asyncio.open_connection(sock=here)
+    ours.callback(writer.transport.abort)
+    return reader, writer, there
+
+
+def _spawn(
+    program: Program, stdin: socket.socket, output: socket.socket
+) -> subprocess.Popen[bytes]:
+    """Popen uses vfork on Linux; uvloop would copy the page tables of the catalog.
+
+    The worker inherits blocked signals: systemd sends TERM to all processes, but checks
+    must go on until the replica has handed over. And it gets a process group of its
+    own. If the replica dies, POSIX then continues a stopped worker, which ends.
+    """
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, signal.valid_signals())
+    try:
+        return subprocess.Popen(
+            program.command,
+            env=program.environment,
+            stdin=stdin.fileno(),
+            stdout=output.fileno(),
+            stderr=output.fileno(),
+            process_group=0,
+        )
+    finally:
+        signal.pthread_sigmask(signal.SIG_SETMASK, before)

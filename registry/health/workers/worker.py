@@ -1,0 +1,100 @@
+"""Inside a worker process: makes the probes that the leader orders, and reports."""
+
+import asyncio
+import time
+from collections.abc import Callable
+from functools import partial
+
+from msgspec.structs import replace
+
+from registry.health.workers.backlog import Backlog
+from registry.health.workers.messages import Order, Report, framed, receive
+from registry.ports import Prober, ProbeResult, ProbeTarget
+
+BURST = 32
+# A result waits so long for those of other probes, so that the leader wakes up once.
+GATHER_S = 0.01
+# Without results, a report tells the leader that the worker is alive.
+REPORT_EACH_S = 0.5
+# The loop has stood still if it misses two beats.
+BEAT_S = 0.05
+
+
+class Worker:
+    """``keep_share`` limits the connections that the prober keeps."""
+
+    def __init__(self, prober: Prober, keep_share: Callable[[float], None]) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._prober = prober
+        self._keep_share = keep_share
+        self._backlog = Backlog(BURST)
+        self._results: list[tuple[int, ProbeResult | None]] = []
+        self._must_report = asyncio.Event()
+        self._gathering: asyncio.TimerHandle | None = None
+        self._awake_s = self._reported_s = time.monotonic()
+        # How long the loop has stood still altogether.
+        self._stalled_s = 0.0
+
+    async def run(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        """Work until the leader closes the connection."""
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._report(writer))
+                group.create_task(self._beat())
+                await self._take_orders(reader)
+        except* (EOFError, OSError):
+            pass
+
+    async def _take_orders(self, reader: asyncio.StreamReader) -> None:
+        share = 1.0
+        while True:
+            order = await receive(reader, Order)
+            if order.kept_share != share:
+                share = order.kept_share
+                self._keep_share(share)
+            for number, target in order.probes:
+                self._backlog.add(number, partial(self._probe, number, target))
+            for number in order.cancelled:
+                self._backlog.cancel(number)
+
+    async def _probe(self, number: int, target: ProbeTarget) -> None:
+        began_s, stalled_s = self._note_time(), self._stalled_s
+        result = await self._prober.probe(target)
+        result = replace(result, took_s=self._note_time() - began_s)
+        # A stall takes time from the target even if it ends before the time-out.
+        has_stalled = self._stalled_s - stalled_s > target.timeout_s / 4
+        is_valid = result.passed or not (has_stalled or result.is_inconclusive)
+        self._results.append((number, result if is_valid else None))
+        if len(self._backlog) == 1:  # This was the last probe of its group.
+            self._must_report.set()
+        elif self._gathering is None:
+            self._gathering = self._loop.call_later(GATHER_S, self._must_report.set)
+
+    def _note_time(self) -> float:
+        now_s = time.monotonic()
+        if now_s - self._awake_s > 2 * BEAT_S:
+            self._stalled_s += now_s - self._awake_s
+        self._awake_s = now_s
+        return now_s
+
+    async def _beat(self) -> None:
+        while True:
+            await asyncio.sleep(BEAT_S)
+            if self._note_time() - self._reported_s >= REPORT_EACH_S:
+                self._must_report.set()
+
+    async def _report(self, writer: asyncio.StreamWriter) -> None:
+        cpu_s = time.process_time()
+        while True:
+            self._must_report.clear()
+            if self._gathering is not None:
+                self._gathering.cancel()
+            results, self._results, self._gathering = self._results, [], None
+            before_s, cpu_s = cpu_s, time.process_time()
+            self._reported_s = now_s = time.monotonic()
+            report = Report(results, cpu_s - before_s, self._backlog.lag_s, now_s)
+            writer.write(framed(report))
+            await writer.drain()
+            await self._must_report.wait()

@@ -1,0 +1,128 @@
+"""The program of a health check worker, and how a replica calls it.
+
+A worker may start months after its replica, and must still judge alike. So it gets the
+replica's settings, search path and certificate authorities as they were at the start.
+It refuses to run if its code has been replaced since.
+"""
+
+import asyncio
+import ctypes
+import os
+import signal
+import socket
+import ssl
+import sys
+import threading
+from contextlib import suppress
+from pathlib import Path
+
+import msgspec
+
+from registry.config.settings import HealthCheckConfig
+from registry.health.guarded_prober import GuardedProber
+from registry.health.workers.messages import framed, receive
+from registry.health.workers.process import Program
+from registry.health.workers.worker import Worker
+from registry.node import garbage, health_checks
+from registry.node.event_loop import LoopClock, RepairedUvloop
+from registry.outbound import client_tls
+from registry.telemetry import logs
+
+# How the variables begin that Python, OpenSSL, c-ares, gRPC and the C library read.
+# Others may hold secrets.
+INHERITED = (
+    "PYTHON", "LD_", "DYLD_", "MALLOC_", "LANG", "LC_", "HOME", "SSL_CERT_", "OPENSSL_",
+    "RES_OPTIONS", "LOCALDOMAIN", "HOSTALIASES", "CARES_", "GRPC_", "UV_USE_IO_URING",
+)  # fmt: skip
+_START = f"import sys; sys.path[:] = sys.argv[2:]; from {__name__} import main; main()"
+_PR_SET_PDEATHSIG = 1
+FLUSH_S = 1.0
+
+
+class Setup(msgspec.Struct):
+    """The first message to a worker."""
+
+    health: HealthCheckConfig
+    # The content of the CA file, or else of the system's.
+    authorities: bytes
+    # The size and time of each of the replica's modules.
+    code: dict[str, tuple[int, int]]
+
+
+def program_of(health: HealthCheckConfig) -> Program:
+    """Return how to start a worker. Call it on the loop, while the replica starts."""
+    authorities = b""
+    with suppress(OSError):  # The replica has judged the file already.
+        if file := health.tls_ca_file or ssl.get_default_verify_paths().cafile:
+            authorities = Path(file).read_bytes()
+    has_uvloop = isinstance(asyncio.get_running_loop(), RepairedUvloop)
+    loop = "uvloop" if has_uvloop else "asyncio"
+    return Program(
+        [sys.executable, "-P", "-c", _START, loop, *map(os.path.abspath, sys.path)],
+        {name: text for name, text in os.environ.items() if name.startswith(INHERITED)},
+        framed(Setup(health, authorities, _code())),
+    )
+
+
+def main() -> None:
+    """Work for the replica at the other end of stdin."""
+    _defer_to_replica()
+    logs.configure(level="warning", log_format="json", stream=sys.stderr)
+    loop = RepairedUvloop() if sys.argv[1] == "uvloop" else asyncio.SelectorEventLoop()
+    asyncio.set_event_loop(loop)
+    loop.run_until_complete(_work())
+    logs.flush(FLUSH_S)
+    os._exit(0)  # No thread of a library may hold the process up.
+
+
+async def _work() -> None:
+    reader, writer = await asyncio.open_connection(sock=socket.socket(fileno=os.dup(0)))
+    setup = await receive(reader, Setup)
+    if not _code().items() <= setup.code.items():
+        sys.exit("The installed package has changed: restart this replica")
+    rules = health_checks.rules_of(setup.health)
+    prober = health_checks.prober_of(setup.health, rules, _tls_of(setup))
+    guarded = GuardedProber(prober, LoopClock(asyncio.get_running_loop()))
+    garbage.tune()
+    await Worker(guarded, prober.keep_share).run(reader, writer)
+    await prober.close()
+
+
+def _defer_to_replica() -> None:
+    """Die with the replica, or first if memory runs out, and never preempt it."""
+    if sys.platform == "linux":
+        with suppress(OSError):
+            ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGKILL)
+        with suppress(OSError):
+            Path("/proc/self/oom_score_adj").write_text("1000")
+        with suppress(OSError):
+            os.sched_setscheduler(0, os.SCHED_BATCH, os.sched_param(0))
+
+
+def _code() -> dict[str, tuple[int, int]]:
+    marks = {}
+    for name, module in list(sys.modules.items()):
+        if name.startswith(("registry.", "cluster.")) and module.__file__:
+            with suppress(OSError):
+                status = Path(module.__file__).stat()
+                marks[name] = status.st_size, status.st_mtime_ns
+    return marks
+
+
+def _tls_of(setup: Setup) -> ssl.SSLContext:
+    """OpenSSL reads a pipe like the file. From memory, it accepts fewer formats."""
+    if not setup.health.tls_verify:
+        return health_checks.tls_of(setup.health)
+    source, sink = os.pipe()
+    file = f"/dev/fd/{source}"
+    Path(file).stat()  # OpenSSL would silently do without the system's file.
+
+    def write() -> None:
+        with os.fdopen(sink, "wb") as pipe:
+            pipe.write(setup.authorities)
+
+    threading.Thread(target=write, daemon=True).start()
+    if setup.health.tls_ca_file:
+        return client_tls.verifying(file)
+    os.environ["SSL_CERT_FILE"] = file
+    return client_tls.verifying()
