@@ -8,6 +8,7 @@ address that was examined.
 """
 
 import ipaddress
+import socket
 from collections.abc import Iterable
 from functools import lru_cache
 
@@ -19,6 +20,8 @@ MAX_REMEMBERED = 4_096
 
 _NAT64 = ipaddress.IPv6Network("64:ff9b::/96")
 _MAPPED = ipaddress.IPv6Network("::ffff:0:0/96")
+# How the addresses begin that may stand for others: see ``_meant_by``.
+_AMBIGUOUS = (b"\x00", b"\x20\x02")
 _LOOPBACK: dict[Address, Address] = {
     # A connection to the unspecified address reaches this machine.
     ipaddress.IPv4Address("0.0.0.0"): ipaddress.IPv4Address("127.0.0.1"),
@@ -33,23 +36,28 @@ class NetworkRules:
     denied if either of the two is.
     """
 
-    __slots__ = ("_allow", "_deny", "literal_refusal")
+    __slots__ = ("_allow", "_allowed", "_denied", "_deny", "literal_refusal")
 
     def __init__(self, *, allow: Iterable[str], deny: Iterable[str]) -> None:
         self._allow = tuple(map(parse_network, allow))
         self._deny = tuple(map(parse_network, deny))
+        self._allowed, self._denied = _ranges(self._allow), _ranges(self._deny)
         # The same hosts come again with every check and registration.
         self.literal_refusal = lru_cache(MAX_REMEMBERED)(self._literal_refusal)
 
     def refusal(self, address: str) -> str:
         """Return why the address may not be checked, or ''."""
-        parsed = _parse_address(address)
-        if parsed is None:
-            return f"{address[:64]!r} is no address"
-        return self._refusal_of(parsed)
+        raw = packed(address)
+        return self._refusal_of(raw) if raw else f"{address[:64]!r} is no address"
 
-    def _refusal_of(self, address: Address) -> str:
-        meant = _meant_by(address)
+    def _refusal_of(self, raw: bytes) -> str:
+        # Most addresses pass here, at a fraction of the cost.
+        is_allowed = not self._allow or _is_within(raw, self._allowed)
+        if is_allowed and not (
+            raw.startswith(_AMBIGUOUS) or _is_within(raw, self._denied)
+        ):
+            return ""
+        meant = _meant_by(ipaddress.ip_address(raw))
         for network in self._deny:
             if any(each in network for each in meant):
                 return str(network)
@@ -60,8 +68,21 @@ class NetworkRules:
     def _literal_refusal(self, host: str) -> str:
         """Return the refusal if the host is an address; '' for names."""
         bare = host[1:-1] if host.startswith("[") and host.endswith("]") else host
-        address = _parse_address(bare)
-        return "" if address is None else self._refusal_of(address)
+        return self._refusal_of(raw) if (raw := packed(bare)) else ""
+
+
+@lru_cache(256)  # One probe asks several times.
+def packed(text: str) -> bytes:
+    """Return the 4 or 16 bytes of an address; b'' for anything else."""
+    bare = text.partition("%")[0]
+    try:
+        if ":" in bare:
+            return socket.inet_pton(socket.AF_INET6, bare)
+        raw = socket.inet_pton(socket.AF_INET, bare)
+    except (OSError, ValueError):
+        return b""
+    # Some systems accept leading zeros, which others read as octal.
+    return raw if socket.inet_ntoa(raw) == bare else b""
 
 
 def reaches_loopback(address: str) -> bool:
@@ -97,10 +118,18 @@ def parse_network(text: str) -> Network:
 
 
 def _parse_address(text: str) -> Address | None:
-    try:
-        return ipaddress.ip_address(text.partition("%")[0])
-    except ValueError:
-        return None
+    return ipaddress.ip_address(raw) if (raw := packed(text)) else None
+
+
+def _ranges(networks: Iterable[Network]) -> list[tuple[bytes, bytes]]:
+    return [(network[0].packed, network[-1].packed) for network in networks]
+
+
+def _is_within(raw: bytes, ranges: list[tuple[bytes, bytes]]) -> bool:
+    for first, last in ranges:
+        if first <= raw <= last and len(first) == len(raw):
+            return True
+    return False
 
 
 def _meant_by(address: Address) -> list[Address]:

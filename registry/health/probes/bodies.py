@@ -7,19 +7,18 @@ that the operator lists.
 
 import asyncio
 import codecs
+import math
+import re
 import zlib
 from contextlib import suppress
-
-import aiohttp
-from aiohttp.http_exceptions import HttpProcessingError
 
 from registry.catalog.limits import MAX_BODY_LENGTH
 from registry.fields import remark
 from registry.health.networks import Network, is_in
+from registry.health.probes.connection import Connection
+from registry.health.probes.http_answer import MAX_READ_BYTES, Answer
 from registry.names.addresses import canonical_host
 
-# A character has up to four bytes.
-MAX_READ_BYTES = 4 * MAX_BODY_LENGTH
 # The status is the result, so it waits only so long for a slow body.
 MAX_WAIT_S = 0.25
 # No waiting so shortly before the time-out, which would replace the result.
@@ -27,6 +26,7 @@ MARGIN_S = 0.05
 # A body with a larger share of bytes that are no text is taken for binary.
 MAX_UNREADABLE_SHARE = 0.1
 
+_CHARSET = re.compile(r';\s*charset\s*=\s*"?([\w-]+)', re.IGNORECASE)
 # Any other is read as UTF-8. Python has codecs that a peer should not choose.
 _CHARSETS = {
     "iso-8859-1": "cp1252",
@@ -42,23 +42,30 @@ _ANY_HEADER = zlib.MAX_WBITS | 32
 
 def may_keep(peer: str, origin: str, networks: tuple[Network, ...]) -> bool:
     """Tell if a body may be kept that came from the address ``peer``."""
-    if not peer:
-        return False
     return canonical_host(peer) == canonical_host(origin) or is_in(peer, networks)
 
 
-async def beginning(response: aiohttp.ClientResponse, *, left_s: float) -> str:
+async def beginning(answer: Answer, connection: Connection, *, left_s: float) -> str:
     """Return what arrives of the body soon; ``left_s`` is the rest of the time-out."""
-    data, content = b"", response.content
     wait_s = min(MAX_WAIT_S, (left_s - MARGIN_S) / 4)
-    with suppress(OSError, aiohttp.ClientError, HttpProcessingError):
-        data = content.read_nowait(MAX_READ_BYTES)
-        if wait_s > 0:
-            async with asyncio.timeout(wait_s):
-                while len(data) < MAX_READ_BYTES and not content.at_eof():
-                    data += await content.read(MAX_READ_BYTES - len(data))
-    encoding = response.headers.get("Content-Encoding", "")
-    return _as_text(_unpacked(data, encoding.strip().lower()), response.charset or "")
+    await read(answer, connection, within_s=wait_s, enough_bytes=MAX_READ_BYTES)
+    data = _unpacked(answer.beginning, answer.header(b"content-encoding").lower())
+    charset = _CHARSET.search(answer.header(b"content-type"))
+    return _as_text(data, charset[1] if charset else "")
+
+
+async def read(
+    answer: Answer,
+    connection: Connection,
+    *,
+    within_s: float,
+    enough_bytes: float = math.inf,
+) -> None:
+    """Read as much of a body as the time and the limits of an answer allow."""
+    with suppress(TimeoutError):
+        async with asyncio.timeout(within_s):
+            while not answer.is_over and answer.body_bytes < enough_bytes:
+                answer.feed(await connection.read())
 
 
 def _unpacked(data: bytes, encoding: str) -> bytes:

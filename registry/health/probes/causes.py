@@ -21,6 +21,7 @@ NAME_NOT_FOUND = "name not found"
 NAME_SERVER_SILENT = "name server does not answer"
 NO_DESCRIPTOR = "no descriptor left in the registry"
 NO_MEMORY = "no memory left in the registry"
+NO_PORT = "no local port left in the registry"
 NOT_HERE = "this kind cannot be checked here"
 ONLY_READS_AT_LOOPBACK = "a check from elsewhere sends only GET or HEAD to loopback"
 HANDSHAKE_FAILED = "TLS handshake failed"
@@ -45,12 +46,11 @@ _BY_ERRNO = {
     errno.EACCES: "not permitted to connect",
     errno.EPERM: "not permitted to connect",
 }
-_ERRNO = re.compile(r"\[Errno ([0-9]{1,4})\]")
 # Event loops and libraries also raise these without a number.
 _BROKEN = (BrokenPipeError, ConnectionAbortedError, ConnectionResetError)
 _UNREACHABLE = frozenset({REFUSED, NO_ROUTE, RESET})
 # They say nothing about the target.
-_OURS = frozenset({NO_DESCRIPTOR, NO_MEMORY, NOT_HERE})
+_OURS = frozenset({NO_DESCRIPTOR, NO_MEMORY, NO_PORT, NOT_HERE})
 
 
 class ProbeFailure(Enum):
@@ -128,20 +128,21 @@ def failure_of(error: Exception) -> ProbeResult:
     return failed(type(error).__name__)
 
 
+def most_telling(causes: list[str]) -> str:
+    """Choose among the causes for which the addresses of one name have failed."""
+    # A failure of our own comes first, since it leaves open if the target would answer.
+    # "No route" comes last: a family without a route says less than the failure of the
+    # other.
+    return min(causes, key=lambda words: (words not in _OURS, words == NO_ROUTE))
+
+
 def _words(error: OSError) -> str:
     if isinstance(error, NotReached):
         return error.cause
     if isinstance(error, TimeoutError):
         return NO_ANSWER
-    numbers = [error.errno] if error.errno else []
-    # If several addresses failed in different ways, only the text of the error says so.
-    numbers += [int(number) for number in _ERRNO.findall(str(error))]
-    known = [_BY_ERRNO[number] for number in numbers if number in _BY_ERRNO]
-    if not known and isinstance(error, _BROKEN):
+    if error.errno in _BY_ERRNO:
+        return _BY_ERRNO[error.errno]
+    if isinstance(error, _BROKEN):
         return RESET
-    if not known:
-        return error.strerror or type(error).__name__
-    # A failure of our own comes first, since it leaves open if the target would answer.
-    # "No route" comes last: a family without a route says less than the failure of the
-    # other.
-    return min(known, key=lambda words: (words not in _OURS, words == NO_ROUTE))
+    return error.strerror or type(error).__name__

@@ -26,7 +26,7 @@ from registry.health.probes.causes import (
     timed_out,
 )
 from registry.health.probes.kind import Tools
-from registry.health.probes.tcp import connect
+from registry.health.probes.tcp import reach
 from registry.ports import ProbeResult, ProbeTarget
 
 METHOD = "/grpc.health.v1.Health/Check"
@@ -51,24 +51,18 @@ class GrpcProbe:
     """The target's path is the name of the service."""
 
     def __init__(self, tools: Tools) -> None:
-        self._resolver = tools.resolver
-        self._tls = tools.tls
+        self._tools = tools
         self._imported = asyncio.Lock()
         self._grpc: Any = None
         self._messages: Any = None
 
     async def probe(self, target: ProbeTarget) -> ProbeResult:
         await self._import()
-        addresses = await self._resolver.addresses(target.host)
-        name, certificate = tls.server_name(target), None
         try:
-            address, connection = await connect(addresses, target)
-            with connection:
-                if tls.uses_tls(target):
-                    context = tls.context_for(target, self._tls)
-                    certificate = await tls.shake_hands(connection, context, name)
+            address, certificate = await reach(target, self._tools)
         except OSError as error:
             return connect_failed(error)
+        name = tls.server_name(target)
         authority = target.host.strip("[]") if certificate is None else name
         if ":" in authority:
             authority = f"[{authority}]"
@@ -99,9 +93,6 @@ class GrpcProbe:
             return ProbeResult(passed=True, cause=status)
         return failed(status)
 
-    async def close(self) -> None:
-        """There is nothing to close."""
-
     async def _import(self) -> None:
         async with self._imported:
             if self._grpc is None:
@@ -127,7 +118,7 @@ class GrpcProbe:
             return failed(RESET)
         is_refused = code == "UNAVAILABLE" and _REFUSED_CERTIFICATE.search(details)
         if is_refused and tls.uses_tls(target):
-            is_skipped = tls.context_for(target, self._tls) is tls.unverified()
+            is_skipped = tls.context_for(target, self._tools.tls) is tls.unverified()
             return failed(CANNOT_SKIP if is_skipped else HANDSHAKE_FAILED)
         return failed(_WORDS.get(code, code))
 

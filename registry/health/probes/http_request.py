@@ -9,14 +9,14 @@ A request may call its host by an alias, such as localhost. The alias is sent as
 and as the server name of TLS, and a redirect to the alias stays at that host.
 """
 
-import ipaddress
-from dataclasses import dataclass, replace
+import re
 
+import msgspec
+from msgspec.structs import replace
 from yarl import URL
 
-from registry.budgets.cache import Cache
-from registry.health.probes.resolver import NUMBER_MARK
-from registry.model import PROBE_HEADER, WRITTEN_AS
+from registry.health.networks import packed
+from registry.model import PROBE_HEADER, WRITTEN_AS, NamedCheck
 from registry.names.addresses import host_port
 from registry.ports import ProbeTarget
 
@@ -26,126 +26,143 @@ MAX_REDIRECTS_OF_NAMED = 10
 REDIRECTS = frozenset({301, 302, 303, 307, 308})
 # The others are followed with a GET.
 _KEEP_THE_METHOD = frozenset({307, 308})
-_HEADERS = (("User-Agent", USER_AGENT), ("Accept", "*/*"), (PROBE_HEADER, "1"))
-# They describe the message, so only the library can get them right.
+_HEADERS = (
+    ("User-Agent", USER_AGENT),
+    ("Accept", "*/*"),
+    (PROBE_HEADER, "1"),
+    ("Accept-Encoding", "gzip, deflate"),
+)
+_HEADER_LINES = "".join(f"{name}: {value}\r\n" for name, value in _HEADERS)
+# They describe the message, so only the client can get them right.
 _FRAMING = frozenset({"content-length", "transfer-encoding"})
+# Without a body, these have no Content-Length.
+_BODILESS = frozenset({"GET", "HEAD", "OPTIONS", "TRACE"})
+_DEFAULT_PORTS = {"http": ":80", "https": ":443"}
+# The scheme, path and query of a URL or a path.
+_PARTS = re.compile(r"(?:(\w+)://[^/?#]*)?([^?#]*)(\?[^#]+)?")
+_CONTROL = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
 _ELSEWHERE = "redirect to another host"
 
 
-class NotFollowed(Exception):
-    """A redirect ends the probe. Its text is the cause."""
+class NotSent(Exception):
+    """A request is not sent, which ends the probe. Its text is the cause."""
 
 
-@dataclass(frozen=True, slots=True, repr=False)
-class Request:
-    """One request of a probe. It has no ``repr``, as it may hold secrets."""
+class Request(msgspec.Struct, frozen=True, gc=False):
+    """One request of a probe."""
 
-    url: URL
-    headers: tuple[tuple[str, str], ...]
+    scheme: str
+    # An IPv6 address has no brackets.
+    host: str
+    port: int
+    # With the query.
+    path: str
+    # The check's own. They replace the usual ones of the same name.
+    headers: tuple[tuple[str, str], ...] = ()
     method: str = "GET"
     body: bytes = b""
     # The name in the certificate, if it is not the host.
     server_name: str = ""
     alias: str = ""
 
+    def __repr__(self) -> str:
+        return "Request(...)"  # It may hold secrets.
+
     @property
-    def sent_headers(self) -> tuple[tuple[str, str], ...]:
-        if not self.alias:
-            return self.headers
-        host = host_port(self.alias, self.url.port or 0)
-        if self.url.is_default_port():
-            host = host.rpartition(":")[0]
-        return (("Host", host), *[h for h in self.headers if h[0].lower() != "host"])
+    def place(self) -> tuple[str, str, int]:
+        return self.scheme, self.host, self.port
 
     @property
     def may_be_repeated(self) -> bool:
         """True if it changes nothing at the target."""
         return self.method in ("GET", "HEAD")
 
+    def encoded(self, *, keeps_alive: bool) -> bytes:
+        """Return the bytes to send. Raises ValueError for a control character."""
+        name = self.alias or self.host.rstrip(".")
+        host = host_port(name, self.port)
+        if not name.isdigit():
+            host = host.removesuffix(_DEFAULT_PORTS[self.scheme])
+        lines, given, own = _HEADER_LINES, f"{self.method}{self.path}{host}", {}
+        if self.headers:
+            own = {name.lower(): value for name, value in self.headers}
+            host = host if self.alias else own.get("host", host)
+            sent = [pair for pair in _HEADERS if pair[0].lower() not in own]
+            sent += [pair for pair in self.headers if pair[0].lower() != "host"]
+            lines = "".join(f"{name}: {value}\r\n" for name, value in sent)
+            given += "".join(map("".join, self.headers))
+        if _CONTROL.search(given):
+            raise ValueError("control character in a request")
+        if self.body or self.method not in _BODILESS:
+            lines += f"Content-Length: {len(self.body)}\r\n"
+        if not keeps_alive and "connection" not in own:
+            lines += "Connection: close\r\n"
+        head = f"{self.method} {self.path} HTTP/1.1\r\nHost: {host}\r\n{lines}\r\n"
+        return head.encode(errors="ignore") + self.body
+
 
 def first_request(target: ProbeTarget, alias: str = "") -> Request:
-    """Return the request with which a probe begins."""
-    url = _url(target.host, target.port, target.path)
-    headers: tuple[tuple[str, str], ...] = _HEADERS
-    if number := _number(target.host):
-        headers = (*headers, ("Host", f"{number}:{target.port}"))
+    """Return the request with which a probe begins, or raise NotSent.
+
+    If the target's path is a URL, its host and port are ignored.
+    """
+    scheme, path, query = _PARTS.findall(target.path)[0]
+    scheme, host = scheme.lower() or "http", target.host.strip("[]")
+    # A name of digits alone may be the id of a container.
+    is_odd = _is_old_form_of_address(host) and not host.removesuffix(".").isdigit()
+    if is_odd or scheme not in _DEFAULT_PORTS:
+        raise NotSent("not a usable address")
+    url = (scheme, host, target.port, (path or "/") + query)
     check = target.check
     if check is None:
-        return Request(url, headers)
+        return Request(*url)
+    own = _own_headers(check) if check.headers else ()
+    method = check.method.upper() or "GET"
+    return Request(*url, own, method, check.body.encode(), check.server_name, alias)
+
+
+def _own_headers(check: NamedCheck) -> tuple[tuple[str, str], ...]:
+    """If a name has several spellings, only the last one is sent."""
     mark = (PROBE_HEADER, WRITTEN_AS + check.alias)
     own = [h for h in check.headers if h[0].lower() not in _FRAMING and h != mark]
-    replaced = {name.lower() for name, _ in own}
-    headers = (*[pair for pair in headers if pair[0].lower() not in replaced], *own)
-    method = check.method.upper() or "GET"
-    return Request(url, headers, method, check.body.encode(), check.server_name, alias)
+    spellings = {name.lower(): name for name, _ in own}
+    return tuple(pair for pair in own if pair[0] == spellings[pair[0].lower()])
 
 
 def redirected(
     request: Request, status: int, location: str, *, may_leave: bool
 ) -> Request:
-    """Return the request that follows a redirect, or raise NotFollowed.
-
-    The caller must apply the network rules if its host is another one.
-    """
-    bad_location = NotFollowed(f"{status} with a bad Location")
+    """Return the request that follows a redirect, or raise NotSent."""
+    bad_location = f"{status} with a bad Location"
+    former = f"{request.scheme}://{host_port(request.host, request.port)}{request.path}"
     try:
-        url = request.url.join(URL(location))
+        url = URL(former, encoded=True).join(URL(location))
     except ValueError:
-        raise bad_location from None
+        raise NotSent(bad_location) from None
     if not location or url.scheme not in ("http", "https") or not url.raw_host:
-        raise bad_location
-    host, former_host = url.raw_host, request.url.raw_host or ""
-    if host.lower() == request.alias:
-        url, host = url.with_host(former_host), former_host
+        raise NotSent(bad_location)
+    host = request.host if url.raw_host.lower() == request.alias else url.raw_host
     if status not in _KEEP_THE_METHOD:
         method = "HEAD" if request.method == "HEAD" else "GET"
         request = replace(request, method=method, body=b"")
-    is_same_host = host.lower() == former_host.lower()
-    is_same_place = is_same_host and url.port == request.url.port
+    is_same_host = host.lower() == request.host.lower()
+    is_same_place = is_same_host and url.port == request.port
     if url.user or not (is_same_place or may_leave):
-        raise NotFollowed(_ELSEWHERE)
-    if is_same_place and (url.scheme == request.url.scheme or not may_leave):
-        return replace(request, url=url)
+        raise NotSent(_ELSEWHERE)
+    moved = replace(
+        request, scheme=url.scheme, host=host, port=url.port, path=url.raw_path_qs
+    )
+    if is_same_place and (url.scheme == request.scheme or not may_leave):
+        return moved
     if request.body or not request.may_be_repeated:
-        raise NotFollowed(_ELSEWHERE)
-    if _is_old_form_of_address(host):
-        raise bad_location
+        raise NotSent(_ELSEWHERE)
     if is_same_host:
-        return replace(request, url=url, headers=_HEADERS)
-    return Request(url, _HEADERS, request.method)
+        return replace(moved, headers=())
+    if _is_old_form_of_address(host):
+        raise NotSent(bad_location)
+    return replace(moved, headers=(), server_name="", alias="")
 
 
 def _is_old_form_of_address(host: str) -> bool:
-    """True for the likes of 127.1, which would get past resolver and network rules."""
-    try:
-        ipaddress.ip_address(host)
-    except ValueError:
-        return ":" in host or host.replace(".", "").isdigit()
-    return False
-
-
-def _number(host: str) -> str:
-    """Return a name of digits alone without its final dot, '' for others."""
-    bare = host.removesuffix(".")
-    return bare if bare.isdigit() else ""
-
-
-_urls: Cache[tuple[str, int, str], URL] = Cache(16 * 1024**2, overhead=850)
-
-
-def _url(host: str, port: int, path: str) -> URL:
-    if (url := _urls.get(key := (host, port, path))) is None:
-        _urls.put(key, url := _new_url(*key), 2 * len(path))
-    return url
-
-
-def _new_url(host: str, port: int, path: str) -> URL:
-    """Return the URL to ask. If ``path`` is a URL, its host and port are ignored."""
-    named = f"[{host}]" if ":" in host and not host.startswith("[") else host
-    if number := _number(host):
-        named = f"{number}{NUMBER_MARK}"
-    if not path.startswith("/"):
-        given = URL(path, encoded=True)
-        tail = given.raw_path_qs or "/"
-        return URL(f"{given.scheme}://{named}:{port}{tail}", encoded=True)
-    return URL(f"http://{named}:{port}{path}", encoded=True)
+    """True for the likes of 127.1, which programs read in different ways."""
+    return (":" in host or host.replace(".", "").isdigit()) and not packed(host)

@@ -3,10 +3,12 @@
 import importlib.util
 import ssl
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Protocol
 
 from registry.health.networks import Network
+from registry.health.probes.connection import Handshakes
+from registry.health.probes.kept_connections import KeptConnections
 from registry.health.probes.resolver import Resolver
 from registry.ports import ProbeResult, ProbeTarget
 
@@ -17,12 +19,10 @@ class Tools:
 
     resolver: Resolver
     tls: ssl.SSLContext
-    # How long an idle connection is kept: longer than most check intervals.
-    keep_s: float
-    # The number of instances that keep their connections.
-    max_kept: int
+    kept: KeptConnections
     # The bodies of failed answers from there are kept, whoever registered the check.
     keep_body_from: tuple[Network, ...] = ()
+    handshakes: Handshakes = field(default_factory=Handshakes)
 
 
 class Probe(Protocol):
@@ -34,9 +34,6 @@ class Probe(Protocol):
 
     async def probe(self, target: ProbeTarget) -> ProbeResult:
         """Probe once. It may raise any exception; see ``causes.failure_of``."""
-
-    async def close(self) -> None:
-        """Close the connections that are kept."""
 
 
 @dataclass(frozen=True, slots=True)

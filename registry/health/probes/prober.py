@@ -17,6 +17,7 @@ from registry.health.probes.causes import (
     failure_of,
     timed_out,
 )
+from registry.health.probes.kept_connections import KeptConnections
 from registry.health.probes.kind import Tools
 from registry.health.probes.resolver import Resolver
 from registry.health.probes.tls import unverified
@@ -26,7 +27,10 @@ from registry.ports import ProbeResult, ProbeTarget
 
 # Connections kept between checks.
 MAX_KEPT = 2000
+# How long an idle connection is kept: longer than most check intervals.
 KEPT_S = 90.0
+# The resident memory of a kept TLS connection.
+KEPT_TLS_BYTES = 40_000
 
 
 def available(kind: str) -> bool:
@@ -69,7 +73,8 @@ class TableProber:
         self._rules = rules
         self._resolver = Resolver(rules, nameservers=nameservers)
         networks = tuple(map(parse_network, keep_body_from))
-        tools = Tools(self._resolver, tls, keep_s, max_kept, networks)
+        self.kept = KeptConnections(max_kept=max_kept, idle_s=keep_s)
+        tools = Tools(self._resolver, tls, self.kept, networks)
         self._probes = {
             kind: line.make(tools) for kind, line in PROBES.items() if line.is_available
         }
@@ -94,8 +99,9 @@ class TableProber:
 
     def keep_share(self, share: float) -> None:
         """Keep only this share of the connections from now on."""
+        self.kept.keep_share(share)
 
     async def close(self) -> None:
-        for probe in self._probes.values():
-            await probe.close()
+        self.kept.keep_share(0)
+        await asyncio.sleep(0)  # The sockets close in the next turn of the loop.
         await self._resolver.close()

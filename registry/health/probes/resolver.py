@@ -12,7 +12,6 @@ passed them. There is no second look-up that could return another one.
 """
 
 import asyncio
-import ipaddress
 import math
 import socket
 import time
@@ -23,9 +22,8 @@ from typing import TypeVar
 
 import aiodns
 import pycares
-from aiohttp.abc import AbstractResolver, ResolveResult
 
-from registry.health.networks import NetworkRules
+from registry.health.networks import NetworkRules, packed
 from registry.health.probes.causes import (
     NAME_NOT_FOUND,
     NAME_SERVER_SILENT,
@@ -54,10 +52,6 @@ STALE_AFTER_S = 0.3
 LOOKUP_LIMIT_S = 4.5
 # How often ``expire`` may cost a new channel, which has a thread.
 RENEW_EVERY_S = 2.0
-# Added to a name of digits alone (the id of a container), which aiohttp would take for
-# an old form of address. No host name can contain it, and it is removed before the
-# look-up.
-NUMBER_MARK = "~"
 _TRY_S = 1.0
 _TRIES = 2
 _T = TypeVar("_T")
@@ -83,7 +77,7 @@ class _Resolution:
     is_in_channel: bool = False
 
 
-class Resolver(AbstractResolver):
+class Resolver:
     """Resolves and remembers host names. It must be created in a running loop.
 
     Invariants: there is at most one look-up per name at a time, and the rules allow
@@ -123,11 +117,12 @@ class Resolver(AbstractResolver):
 
         It raises NotReached if there are none.
         """
-        bare = host[1:-1] if host.startswith("[") else host.removesuffix(NUMBER_MARK)
-        if _is_address(bare):
-            found: tuple[str, ...] = (bare,)
-        else:
-            found = await self._find(bare.rstrip(".").lower())
+        bare = host[1:-1] if host.startswith("[") else host
+        if packed(bare):
+            if refusal := self._rules.literal_refusal(bare):
+                raise NotReached(denied(refusal))
+            return (bare,)
+        found = await self._find(bare.rstrip(".").lower())
         refusals = [self._rules.refusal(address) for address in found]
         allowed = tuple(a for a, r in zip(found, refusals, strict=True) if not r)
         if not allowed:
@@ -146,22 +141,6 @@ class Resolver(AbstractResolver):
         """Tell if checks of this host must wait for a look-up."""
         name = host.rstrip(".").lower()
         return name in self._lookups and not self._old(name)
-
-    async def resolve(
-        self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_UNSPEC
-    ) -> list[ResolveResult]:
-        """Look up a name for aiohttp, which connects to the result."""
-        return [
-            ResolveResult(
-                hostname=host,
-                host=address,
-                port=port,
-                family=socket.AF_INET6 if ":" in address else socket.AF_INET,
-                proto=0,
-                flags=socket.AI_NUMERICHOST | socket.AI_NUMERICSERV,
-            )
-            for address in await self.addresses(host)
-        ]
 
     async def close(self) -> None:
         under_way = list(self._lookups.values())
@@ -281,11 +260,3 @@ def _address(place: tuple[object, ...]) -> str:
     text = place[0].decode() if isinstance(place[0], bytes) else str(place[0])
     scope = place[3] if len(place) > 3 else 0
     return f"{text}%{scope}" if scope else text
-
-
-def _is_address(text: str) -> bool:
-    try:
-        ipaddress.ip_address(text.partition("%")[0])
-    except ValueError:
-        return False
-    return True

@@ -5,71 +5,68 @@ The connection is closed at once.
 
 import asyncio
 import socket
-from collections.abc import Sequence
-from contextlib import ExitStack
+from contextlib import closing, suppress
 
 from registry.health.probes import tls
 from registry.health.probes.causes import (
-    NO_ROUTE,
+    HANDSHAKE_FAILED,
     REFUSED,
+    RESET,
     NotReached,
     connect_failed,
 )
+from registry.health.probes.connection import Connection, connect
 from registry.health.probes.kind import Tools
 from registry.ports import ProbeResult, ProbeTarget
 
 
 class TcpProbe:
     def __init__(self, tools: Tools) -> None:
-        self._resolver = tools.resolver
-        self._tls = tools.tls
+        self._tools = tools
 
     async def probe(self, target: ProbeTarget) -> ProbeResult:
-        addresses = await self._resolver.addresses(target.host)
         try:
-            _, connection = await connect(addresses, target)
-            with connection:
-                if tls.uses_tls(target):
-                    context = tls.context_for(target, self._tls)
-                    await tls.shake_hands(connection, context, tls.server_name(target))
+            await reach(target, self._tools)
         except OSError as error:
             return connect_failed(error)
         return ProbeResult(passed=True, cause="connected")
 
-    async def close(self) -> None:
-        """There is nothing to close."""
 
+async def reach(target: ProbeTarget, tools: Tools) -> tuple[str, bytes | None]:
+    """Return the first address that accepts a connection, and with TLS its certificate.
 
-async def connect(
-    addresses: Sequence[str], target: ProbeTarget
-) -> tuple[str, socket.socket]:
-    """Return the first address that accepts a connection; raise OSError if none does.
-
-    The caller closes the connection. Each address gets its share of the time, so one
-    that drops packets leaves time for the next.
+    It raises NotReached if there is none.
     """
-    loop = asyncio.get_running_loop()
-    last_error: OSError = NotReached(NO_ROUTE)
-    for address in addresses:
-        family = socket.AF_INET6 if ":" in address else socket.AF_INET
-        # The caller limits the time of the last one.
-        share_s = (
-            target.timeout_s / len(addresses) if address != addresses[-1] else None
-        )
-        try:
-            with ExitStack() as unless_connected:
-                connection = socket.socket(family, socket.SOCK_STREAM)
-                unless_connected.enter_context(connection)
-                connection.setblocking(False)
-                async with asyncio.timeout(share_s):
-                    await loop.sock_connect(connection, (address, target.port))
-                if is_to_itself(connection):
-                    raise NotReached(REFUSED)
-                unless_connected.pop_all()
-            return address, connection
-        except OSError as error:
-            last_error = error
-    raise last_error
+    addresses = await tools.resolver.addresses(target.host)
+    with closing(await _connect_in_turn(addresses, target)) as connection:
+        if tls.uses_tls(target):
+            context, name = tls.context_for(target, tools.tls), tls.server_name(target)
+            try:
+                await connection.shake_hands(context, name, tools.handshakes)
+            except NotReached as error:
+                cause = HANDSHAKE_FAILED if error.cause == RESET else error.cause
+                raise NotReached(cause) from None
+        return connection.address, connection.certificate()
+
+
+async def _connect_in_turn(
+    addresses: tuple[str, ...], target: ProbeTarget
+) -> Connection:
+    """Each address gets its share of the time, in case it drops packets."""
+    for address in addresses[:-1]:
+        with suppress(OSError):
+            async with asyncio.timeout(target.timeout_s / len(addresses)):
+                return await _connect_to_listener(address, target.port)
+    return await _connect_to_listener(addresses[-1], target.port)
+
+
+async def _connect_to_listener(address: str, port: int) -> Connection:
+    connection = await connect(address, port)
+    transport = connection.transport
+    if not transport.is_closing() and is_to_itself(transport.get_extra_info("socket")):
+        connection.close()
+        raise NotReached(REFUSED)
+    return connection
 
 
 def is_to_itself(connection: socket.socket) -> bool:

@@ -1,11 +1,8 @@
 """TLS for probes: which settings a target gets, and the words for a failure."""
 
-import asyncio
-import socket
 import ssl
 from functools import cache
 
-from registry.health.probes.causes import HANDSHAKE_FAILED, NotReached
 from registry.outbound import client_tls
 from registry.ports import ProbeTarget
 
@@ -36,29 +33,3 @@ def server_name(target: ProbeTarget) -> str:
 def bad_certificate(error: Exception) -> str:
     """Return the cause for a certificate that was not accepted."""
     return f"bad certificate: {getattr(error, 'verify_message', '') or 'not valid'}"
-
-
-async def shake_hands(
-    connection: socket.socket, context: ssl.SSLContext, name: str
-) -> bytes:
-    """Return the peer's certificate as DER, or raise NotReached.
-
-    The connection is of no use afterwards, and the caller closes it.
-    """
-    # The loop closes the socket that it gets, at a time of its choice.
-    own = connection.dup()
-    try:
-        transport, _ = await asyncio.get_running_loop().create_connection(
-            asyncio.Protocol, sock=own, ssl=context, server_hostname=name
-        )
-    except ssl.SSLCertVerificationError as error:
-        raise NotReached(bad_certificate(error)) from None
-    except (ssl.SSLError, ConnectionError):
-        raise NotReached(HANDSHAKE_FAILED) from None
-    try:
-        peer = transport.get_extra_info("ssl_object")
-        return peer.getpeercert(binary_form=True) or b""
-    finally:
-        # This says goodbye, and does not wait for the peer to say it, too.
-        transport.close()
-        transport.abort()

@@ -1,7 +1,7 @@
 """The private names of other libraries that a replica and the proxy use.
 
-Without aiohttp's, connections would not end in order, and a probe would read an answer
-of any length. So both refuse to start if one is missing.
+Without aiohttp's, connections would not end in order. So both refuse to start if one is
+missing.
 """
 
 import asyncio
@@ -34,8 +34,8 @@ OF_HANDLER = (
 )
 NEEDED: dict[type, tuple[str, ...]] = {
     web.RequestHandler: OF_HANDLER,
-    # The HTTP probe and the proxy replace these.
-    aiohttp.TCPConnector: ("_factory", "_wrap_create_connection"),
+    # The proxy replaces this.
+    aiohttp.TCPConnector: ("_wrap_create_connection",),
     # Large answers and streams use these.
     aiohttp.Payload: ("_size", "_value"),
     # The proxy uses these.

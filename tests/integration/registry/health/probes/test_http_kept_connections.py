@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from registry.health.probes.http import MAX_USES
+from registry.health.probes.kept_connections import MAX_USES
 from tests.integration.registry.health.probes import servers
 from tests.integration.registry.health.probes.servers import OK, Reader, Writer
 

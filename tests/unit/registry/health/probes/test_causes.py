@@ -11,6 +11,7 @@ from registry.health.probes.causes import (
     connect_failed,
     failed,
     failure_of,
+    most_telling,
     timed_out,
 )
 from registry.health.probes.prober import available, tls_context
@@ -30,8 +31,8 @@ from registry.node.health_checks import kept_connections
         (OSError("odd"), "OSError", False),
         (ConnectionResetError("Connection lost"), "connection reset", True),
         (BrokenPipeError(), "connection reset", True),
-        (OSError(f"Multiple exceptions: [Errno {errno.ENETUNREACH}] a, "
-                 f"[Errno {errno.ECONNREFUSED}] b"), "connect refused", True),
+        (NotReached(most_telling(["no route to host", "connect refused"])),
+         "connect refused", True),
     ],
 )  # fmt: skip
 def test_failed_connection_has_the_same_cause_on_every_platform(
@@ -47,11 +48,11 @@ def test_failed_connection_has_the_same_cause_on_every_platform(
     "number", [errno.EMFILE, errno.ENFILE, errno.ENOBUFS, errno.ENOMEM]
 )
 def test_lack_of_resources_does_not_count_against_the_target(number: int) -> None:
-    several = f"Multiple exceptions: [Errno {errno.ECONNREFUSED}] a, [Errno {number}] b"
+    several = most_telling(["connect refused", failure_of(OSError(number, "x")).cause])
 
     for result in (
         connect_failed(OSError(number, "x")),
-        connect_failed(OSError(several)),
+        connect_failed(NotReached(several)),
         failure_of(OSError(number, "x")),
     ):
         assert result.is_inconclusive

@@ -1,0 +1,131 @@
+"""Keeps a bounded number of connections between HTTP checks, each for a few uses.
+
+A connection gets its place when it is made, and has it until it closes. Evicting the
+oldest would close each one before its next use. Only a TLS connection takes the place
+of a plain one, since it saves ten times as much.
+"""
+
+import asyncio
+import itertools
+import ssl
+from collections import OrderedDict
+from dataclasses import dataclass
+
+from registry.health.probes.connection import Connection
+
+# Requests on one connection. Something may still answer on an old connection although
+# nothing listens there any more, or the name has moved to another address. A new one
+# finds out.
+MAX_USES = 5
+
+# Host, port, and for TLS the settings and the server name. So a connection never serves
+# a check that verifies in another way.
+Peer = tuple[str, int, ssl.SSLContext | None, str]
+
+
+@dataclass(slots=True)
+class _Place:
+    peer: Peer
+    left_uses: int
+    expiry: asyncio.TimerHandle | None = None
+
+
+class KeptConnections:
+    """Has ``max_kept`` places. It must be created in a running loop."""
+
+    def __init__(self, *, max_kept: int, idle_s: float) -> None:
+        self._loop = asyncio.get_running_loop()
+        self._max_kept, self._max_tls, self._idle_s = max_kept, max_kept, idle_s
+        self._places: dict[Connection, _Place] = {}
+        self._plain: dict[Connection, None] = {}
+        self._tls: dict[Connection, None] = {}
+        self._share = 1.0
+        self._idle: dict[Peer, list[Connection]] = {}
+        # A peer's first connection gets fewer uses, so that peers that began together
+        # make their next handshakes in different rounds.
+        self._first_uses = itertools.cycle(range(MAX_USES, 0, -1))
+        # The peers whose last connection was used up, oldest first.
+        self._used_up: OrderedDict[Peer, None] = OrderedDict()
+
+    @property
+    def tls_count(self) -> int:
+        return len(self._tls)
+
+    def admit(self, connection: Connection, peer: Peer) -> bool:
+        """Give a new connection a place; False if there is none."""
+        is_tls = peer[2] is not None
+        if connection.is_closed or (
+            is_tls and len(self._tls) >= self._max_tls * self._share
+        ):
+            return False
+        if len(self._places) >= self._max_kept * self._share:
+            if not is_tls or not self._plain:
+                return False
+            self._evict(self._plain)
+        uses = MAX_USES if peer in self._used_up else next(self._first_uses)
+        self._used_up.pop(peer, None)
+        self._places[connection] = _Place(peer, uses)
+        (self._tls if is_tls else self._plain)[connection] = None
+        connection.on_close = self._remove
+        return True
+
+    def take(self, peer: Peer) -> Connection | None:
+        """Return an idle connection, which the caller must give back or close."""
+        if (idle := self._idle.get(peer)) is None:
+            return None
+        connection = idle[-1]
+        self._end_idling(connection, self._places[connection])
+        connection.is_idle = False
+        return connection
+
+    def give_back(self, connection: Connection) -> None:
+        """Keep a connection after a complete answer, or close it."""
+        place = self._places.get(connection)
+        if place is None or not connection.is_reusable:
+            connection.close()
+        elif place.left_uses == 1:
+            connection.close()
+            self._used_up[place.peer] = None
+            if len(self._used_up) > self._max_kept:
+                self._used_up.popitem(last=False)
+        else:
+            place.left_uses -= 1
+            place.expiry = self._loop.call_later(self._idle_s, connection.close)
+            connection.is_idle = True
+            self._idle.setdefault(place.peer, []).append(connection)
+
+    def shrink(self, count: int) -> None:
+        """Free places until at most ``count`` are taken, the plain ones first."""
+        while len(self._places) > max(0, count):
+            self._evict(self._plain or self._tls)
+
+    def limit_tls(self, count: int) -> None:
+        """Let TLS take only so many places, and free those beyond."""
+        self._max_tls = count
+        while len(self._tls) > count * self._share:
+            self._evict(self._tls)
+
+    def keep_share(self, share: float) -> None:
+        """Free all places, and from now on use only this share of them."""
+        self._share = share
+        self.shrink(0)
+
+    def _evict(self, among: dict[Connection, None]) -> None:
+        """A connection that is in use closes after its answer."""
+        self._remove(connection := among.popitem()[0])
+        if connection.is_idle:
+            connection.close()
+
+    def _remove(self, connection: Connection) -> None:
+        connection.on_close = None
+        self._plain.pop(connection, None)
+        self._tls.pop(connection, None)
+        self._end_idling(connection, self._places.pop(connection))
+
+    def _end_idling(self, connection: Connection, place: _Place) -> None:
+        if place.expiry is not None:
+            place.expiry.cancel()
+            place.expiry = None
+            self._idle[place.peer].remove(connection)
+            if not self._idle[place.peer]:
+                del self._idle[place.peer]
