@@ -81,11 +81,19 @@ class Connections:
         self._urls = urls
         self._poll = _Poll()
         self._open: dict[int, Connection] = {}
-        self.all = [
-            Connection(n % len(urls), n if has_own_addresses else None)
-            for n in range(count)
+        self._has_own_addresses = has_own_addresses
+        self.all: list[Connection] = []
+        self._lost: list[Connection] = []
+        self.grow(count)
+
+    def grow(self, count: int) -> None:
+        """Add connections until there are so many; ``connect`` opens them."""
+        added = [
+            Connection(n % len(self._urls), n if self._has_own_addresses else None)
+            for n in range(len(self.all), count)
         ]
-        self._lost = list(self.all)
+        self.all += added
+        self._lost += added
 
     def connect(self, now_s: float) -> Iterator[Connection]:
         """Connect what is lost and whose time has come; return what may send now.

@@ -81,6 +81,13 @@ class Fleet:
         self._tell(setup)
         self._hear()
 
+    def grow(self, *groups: Group) -> None:
+        """Replace the groups by no smaller ones. Only the added clients connect."""
+        self.groups = groups
+        self._tell("grow")
+        self._tell(groups)
+        self._hear()
+
     def start(self, *rates_per_s: float, seconds: float = LONGEST_S) -> None:
         """Begin a turn, with a rate for each group."""
         self._tell(_Turn(rates_per_s, seconds))
@@ -206,12 +213,14 @@ class _Clients:
     """All groups, on one poll."""
 
     def __init__(self, setup: _Setup) -> None:
-        count = sum(one.clients for one in setup.groups)
-        self._connections = Connections(setup.urls, count, has_own_addresses=True)
+        self._connections = Connections(setup.urls, 0, has_own_addresses=True)
+        self.grow(setup.groups)
+
+    def grow(self, groups: Sequence[Group]) -> None:
+        self._connections.grow(sum(one.clients for one in groups))
         left = iter(self._connections.all)
         self._senders = [
-            _Sender(one, [next(left) for _ in range(one.clients)])
-            for one in setup.groups
+            _Sender(one, [next(left) for _ in range(one.clients)]) for one in groups
         ]
         self._sender_of = {c: one for one in self._senders for c in one.connections}
         self._connect()
@@ -272,7 +281,12 @@ def _main() -> None:
     print("ready", flush=True)
     # Unbuffered from here on, so that `select` sees a stop that follows its start.
     for line in open(lines.fileno(), "rb", buffering=0, closefd=False):  # noqa: SIM115
-        if turn := msgspec.json.decode(line, type=_Turn | None):
+        turn = msgspec.json.decode(line, type=_Turn | str | None)
+        if turn == "grow":
+            # The groups are too long to read unbuffered, and nothing follows them.
+            clients.grow(msgspec.json.decode(lines.readline(), type=list[Group]))
+            print("ready", flush=True)
+        elif turn:
             print(msgspec.json.encode(clients.take(turn)).decode(), flush=True)
 
 

@@ -107,6 +107,30 @@ def is_runnable(pids: Iterable[int]) -> bool:
     return False
 
 
+def main_thread_cpu_s(pid: int) -> float:
+    """Return the CPU seconds of a process's first thread, which runs its loop."""
+    return int(Path(f"/proc/{pid}/schedstat").read_text().split()[0]) / 1e9
+
+
+def children(pid: int) -> list[int]:
+    """Return the processes that a process has started (Linux)."""
+    found: list[int] = []
+    for file in Path(f"/proc/{pid}/task").glob("*/children"):
+        with suppress(FileNotFoundError, ProcessLookupError):  # It has just ended.
+            found += map(int, file.read_text().split())
+    return found
+
+
+def children_cpu_s(pid: int) -> float:
+    """Return the CPU seconds of a process's children, including ended ones."""
+    running_s = 0.0
+    for child in children(pid):
+        with suppress(OSError):  # It has just ended, and counts below.
+            running_s += cpu_s([child])
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(") ")[2].split()
+    return running_s + (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
+
+
 def cpu_s(pids: Iterable[int]) -> float:
     """Return the CPU seconds that processes have used, system time included (Linux).
 

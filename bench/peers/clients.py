@@ -56,10 +56,20 @@ class NativeClient(Client):
         "Connection: keep-alive",
     )
 
+    def __init__(
+        self,
+        token: str = "",
+        ttl_s: int = LONG_TTL_S,
+        fields: dict[str, object] | None = None,
+    ) -> None:
+        """``fields`` go into each registration."""
+        super().__init__(token, ttl_s)
+        self._body = BODY | (fields or {})
+
     def register(self, service: str, host: str) -> bytes:
         """`POST /register`."""
         own = {"name": service, "host": host, "ttl_seconds": self.ttl_s}
-        return self.request("POST", "/register", BODY | own)
+        return self.request("POST", "/register", self._body | own)
 
     def read(self, service: str) -> bytes:
         """`GET /services/NAME`."""

@@ -5,7 +5,10 @@ is not healthy (``passing``), as ours do. A registration goes to the catalog: wh
 to an agent arrives there later.
 """
 
-from collections.abc import Iterator
+import os
+import signal
+import time
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
@@ -36,6 +39,8 @@ OK = 200
 # Where `make install-clients` puts it.
 PROGRAM = str(INSTALLED / "conda" / "bin" / NAME)
 SERVERS = 3
+# For the agents to write their services into the catalog.
+LOADED_S = 300.0
 # The rights of our own secured cluster's token; `leader` needs the last line.
 RULES = f"""
 service_prefix "{TEAM}" {{ policy = "write" }}
@@ -121,6 +126,32 @@ def cluster(setting: Setting, *, is_secured: bool = False) -> Iterator[Peer]:
         yield Peer(name, tuple(servers), ConsulWords(), token=token)
 
 
+def load_services(
+    setting: Setting,
+    peer: Peer,
+    services: Sequence[object],
+    tell: Callable[[str], None],
+) -> None:
+    """Spread services over an open ``cluster``, and wait until its catalog has them.
+
+    They go into the agents' files, as registering thousands by the API takes minutes.
+    """
+    for n, pid in enumerate(peer.pids):
+        file = setting.folder / f"{NAME}-http" / f"n{n}" / "consul.json"
+        own = {"services": services[n::SERVERS]}
+        file.write_bytes(orjson.dumps(orjson.loads(file.read_bytes()) | own))
+        os.kill(pid, signal.SIGHUP)
+
+    def has_all() -> bool:
+        time.sleep(3.0)  # The list is expensive.
+        checks = _json(peer.urls[0], request("GET", "/v1/health/state/passing?stale"))
+        count = sum(bool(check["ServiceID"]) for check in checks)
+        tell(f"{NAME} lists {count:,} passing checks")
+        return count == len(services)
+
+    wait_until(has_all, "Consul's services", deadline_s=LOADED_S)
+
+
 def leader(peer: Peer) -> str:
     """Return the URL of the server that leads now."""
     asking = ConsulClient(peer.token).request("GET", "/v1/agent/self")
@@ -143,6 +174,8 @@ def _config(
         "retry_interval": "1s",
         # All clients have one address.
         "limits": {"http_max_conns_per_client": 4_000},
+        # Otherwise the first output of each check is written during a measurement.
+        "check_update_interval": "1h",
         "disable_update_check": True,
         "log_level": "warn",
     }

@@ -47,7 +47,11 @@ def open_and_secured(setting: Setting) -> Iterator[tuple[Peer, Peer]]:
 
 @contextmanager
 def secured(
-    setting: Setting, *, names: str = f"{TEAM}*", xds_ports: Sequence[int] = ()
+    setting: Setting,
+    *,
+    names: str = f"{TEAM}*",
+    xds_ports: Sequence[int] = (),
+    settings: Mapping[str, str] | None = None,
 ) -> Iterator[Peer]:
     """Run a cluster that needs TLS and a token for ``names``; it logs at `info`."""
     folder = setting.own_folder(SECURED_FOLDER)
@@ -57,7 +61,7 @@ def secured(
         "SERVICE_REGISTRY_TLS_CERT_FILE": str(files.cert_file),
         "SERVICE_REGISTRY_TLS_KEY_FILE": str(files.key_file),
     }
-    settings = _default_logging() | tokens | tls
+    settings = _default_logging() | tokens | tls | dict(settings or {})
     with starting(folder, settings=settings, xds_ports=xds_ports) as cluster:
         servers = tuple(
             Server(one.url.replace("http:", "https:"), (one.pid,)) for one in cluster

@@ -12,6 +12,7 @@ from bench.launchers.ports import LOOPBACK, ReservedPorts
 from bench.launchers.replica import TOP, environment
 from bench.launchers.waiting import wait_until
 from bench.load.cores import pin
+from bench.load.meter import children
 from bench.load.sockets import try_ask
 from bench.load.stream import request
 from bench.peers.peer import NotHere, Setting
@@ -117,8 +118,4 @@ def _last_words(folder: Path) -> str:
 
 def with_children(pid: int) -> tuple[int, ...]:
     """Return a process and those that it started (Linux)."""
-    tasks = Path(f"/proc/{pid}/task")
-    if not tasks.exists():
-        return (pid,)
-    texts = [(task / "children").read_text() for task in tasks.iterdir()]
-    return (pid, *(int(child) for text in texts for child in text.split()))
+    return (pid, *children(pid))

@@ -32,6 +32,18 @@ MAIN_FIGURES: Rows = {
         "envoy: CPU, one *",
         "nginx: CPU, one *",
     ),
+    "CPU per http check: here; Consul; a bare client": (
+        "check-http",
+        "ours: CPU per check",
+        "consul: CPU per check",
+        "bare client: CPU per check",
+    ),
+    "checks a second on time": ("check-rate", "ours: checks on time"),
+    "the control's p99 / without checks: reads; writes": (
+        "check-latency",
+        "p99 of reads: control / without",
+        "p99 of writes: control / without",
+    ),
     "memory per instance": ("memory", "memory per instance"),
     "rate of reads while the service changes 100 times a second / without changes": (
         "changing",
@@ -234,11 +246,30 @@ TARGETS: Rows = {
         "without keys: *",
         "with keys: *",
     ),
-    # Health and syncs
-    "p99 of reads with 10,000 checks / without": ("checked", "*, with over without"),
-    "share of a core for 10,000 checks every 30 s": ("checked", "*: CPU of the leader"),
-    "that share without the probes": ("checks", "*, without probing"),
-    "CPU per probe": ("probes", "*, CPU"),
+    # Health checks
+    "CPU per http check / Consul's; a bare client's": (
+        "check-http",
+        "CPU per check / consul",
+        "CPU per check / bare client",
+    ),
+    "CPU per https check / that of 0.4.0": ("check-https", "CPU per check / 0.4.0"),
+    "checks on time / those of 0.4.0": ("check-rate", "checks on time / 0.4.0"),
+    "the leader's loop per check / that of 0.4.0": (
+        "check-loop",
+        "loop per check / 0.4.0",
+    ),
+    "p99 with checks / without: reads; writes": (
+        "check-latency",
+        "p99 of reads: with checks / without",
+        "p99 of writes: with checks / without",
+    ),
+    "time to unlist a zone / one instance": ("lost-zone", "*: that time / *"),
+    "a core for 10,000 checks, without the probes": ("checks", "*, without probing"),
+    "longest callback while a new leader takes over 100,000 checks": (
+        "checks",
+        "longest callback, *",
+    ),
+    # Leases and syncs
     "delay of an expiry, p99": ("leases", "*late by: p99"),
     "longest listing of a killed service": ("eureka", "the same, longest *"),
     "5,000 pods: first copy; memory; a change": (
@@ -265,8 +296,4 @@ TARGETS: Rows = {
     "longest callback of requests": ("callbacks", "longest callback, *"),
     "start from a snapshot": ("stall", "start from *"),
     "longest callback during a snapshot": ("stall", "longest callback, snapshot *"),
-    "longest callback while a new leader takes over the checks": (
-        "checks",
-        "longest callback, *",
-    ),
 }

@@ -51,14 +51,18 @@ def service(peer: Peer, number: int) -> str:
 
 
 def register(
-    peer: Peer, client: Client, numbers: range, most_clients: int | None = None
+    peer: Peer,
+    client: Client,
+    numbers: range,
+    most_clients: int | None = None,
+    host_of: Callable[[int], str] = host,
 ) -> list[bytes]:
     """Register the instances with these numbers; return their heartbeats, shuffled.
 
     Heartbeat n was registered at server n modulo the servers. A fleet sends it there,
     too, which an agent of Consul needs. ``most_clients`` is as in ``beating``.
     """
-    instances = [(service(peer, n // PER_SERVICE), host(n)) for n in numbers]
+    instances = [(service(peer, n // PER_SERVICE), host_of(n)) for n in numbers]
     random.Random(SEED).shuffle(instances)
     beats = [b""] * len(instances)
     step, clients = len(peer.urls), beating(beats, most_clients).clients
@@ -79,9 +83,14 @@ def register(
     return beats
 
 
+def allowed_clients() -> int:
+    """Return how many instances can have a connection, by the limit of open files."""
+    return max(1, allow_all_files() - SPARE_FILES - READERS)
+
+
 def beating(beats: Sequence[bytes], most_clients: int | None = None) -> Group:
     """Give each instance its own client, as far as the limit of open files allows."""
-    allowed = max(1, allow_all_files() - SPARE_FILES - READERS)
+    allowed = allowed_clients()
     return group(beats, min(allowed, most_clients or allowed))
 
 

@@ -1,0 +1,1 @@
+"""The scenarios in which real replicas check fake instances."""
