@@ -84,7 +84,7 @@ async def _work() -> None:
     prober = health_checks.prober_of(setup.health, rules, _tls_of(setup))
     guarded = GuardedProber(prober, LoopClock(asyncio.get_running_loop()))
     garbage.tune()
-    await Worker(guarded, prober.keep_share).run(reader, writer)
+    await Worker(guarded, prober.kept).run(reader, writer)
     await prober.close()
 
 

@@ -12,6 +12,7 @@ import structlog
 
 from registry.budgets.memory_budget import Figures, MemoryBudget, Worth
 from registry.canaries.verdicts.comparisons import is_running
+from registry.node.check_memory import CheckMemory
 from registry.replication.context import ReplicaContext
 from registry.traffic.meter import TrafficMeter
 
@@ -46,6 +47,7 @@ class MemoryKeeper:
         figures: Sequence[Figures],
         free_replaced: Callable[[], Iterable[None]] = tuple,
         measure: Callable[[], int | None] = resident_bytes,
+        checks: CheckMemory | None = None,
     ) -> None:
         """``figures`` are the tables besides ``traffic``."""
         self._catalog = context.catalog
@@ -54,6 +56,7 @@ class MemoryKeeper:
         self._traffic = traffic
         self._free_replaced = free_replaced
         self._measure = measure
+        self._checks = checks
         # This guess holds until a measurement succeeds.
         self._resident_bytes = limit_bytes // 2
         self._trimmed_s = -inf
@@ -69,7 +72,7 @@ class MemoryKeeper:
         """Evict what does not fit now."""
         self._resident_bytes = self._measure() or self._resident_bytes
         was_low = self.budget.is_low
-        steps = chain(self.budget.enforce(self._resident_bytes), self._free_replaced())
+        steps = chain(self._enforce(), self._free_replaced())
         async for _ in self._lane.paced(steps):
             pass
         if self.budget.is_low and not was_low:
@@ -82,6 +85,13 @@ class MemoryKeeper:
         if is_due and self._resident_bytes > self.budget.limit_bytes / 2:
             self._trim()
 
+    def _enforce(self) -> Iterator[None]:
+        used_bytes = self._resident_bytes
+        if self._checks is not None:
+            yield from self._checks.fit(self.budget.limit_bytes, used_bytes)
+            used_bytes += self._checks.workers_bytes
+        yield from self.budget.enforce(used_bytes)
+
     def make_room(self) -> Iterator[None]:
         """Free memory in steps, before a snapshot's state grows beside ours.
 
@@ -90,6 +100,8 @@ class MemoryKeeper:
         yield from self._free_replaced()
         if self._resident_bytes > self.budget.limit_bytes / 3:
             yield from self.budget.evict_all()
+            if self._checks is not None:
+                yield from self._checks.limit_tls(0)
             self._trim()
 
     def _trim(self) -> None:

@@ -55,6 +55,7 @@ from registry.node import (
     systemd,
 )
 from registry.node.certificate_expiry import RAFT
+from registry.node.check_memory import CheckMemory
 from registry.node.event_loop import LoopClock, new_event_loop
 from registry.node.issuer_fetch import fetch
 from registry.node.issuer_keys import IssuerKeys
@@ -295,6 +296,7 @@ class RegistryNode:
         self._callers = CallerReporter(shared, self._context.lookups)
         self.frontends = [make(self._context) for make in PROTOCOLS]
         routing, versions = self.routing, self._context.versions
+        self._check_memory = CheckMemory(self.workers, self.prober.kept)
         self._memory = MemoryKeeper(
             shared,
             self.replication.memory_bytes,
@@ -307,6 +309,7 @@ class RegistryNode:
                 self._context.last_hour,
             ),
             machine.free_replaced,
+            checks=self._check_memory,
         )
         machine.make_room = self._memory.make_room
         self._add_metrics()
@@ -505,6 +508,7 @@ class RegistryNode:
             self.routing.counters,
             self._callers.counters,
             self._memory.counters,
+            self._check_memory.counters,
             lambda: {"registry_tasks": float(len(asyncio.all_tasks(loop)))},
         )
         if self._shipper is not None:

@@ -535,7 +535,7 @@ groups:
           severity: ticket
         annotations:
           summary: The leader cannot keep up with its health checks
-          try: Set longer intervals, or shorter time-outs if many checks hang. From 0.5.0 on, more cores and memory allow more workers.
+          try: Set longer intervals. If many checks hang, shorten their time-outs, or raise a low limit of open files. From 0.5.0 on, more cores and memory let workers share the checks, unless health_check.workers limits them.
           runbook: docs/operations/on-call.md#health-checks-run-late
       - alert: RegistryAskedTooMuch
         expr: >-

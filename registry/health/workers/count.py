@@ -2,7 +2,8 @@
 
 1. Probes stay on the replica's loop while they need less than ``START_CORES``.
 2. Beyond that, there is a worker for each ``CORES_EACH``. One core is left to the loop.
-3. The number rises after ``RISE_S``, so a burst starts nothing. It falls once a load
+3. The number rises after ``RISE_S``, so a burst starts nothing, but from zero at once
+   if the load is above ``URGENT_CORES``, as on a new leader. It falls once a load
    ``HEADROOM`` times as high would have needed fewer workers for ``FALL_S``.
 4. A number in the setting replaces rules 1 and 2, while there are probes at all.
 5. Memory overrules everything. A worker starts only if twice its size is spare. Workers
@@ -12,7 +13,7 @@
 from math import ceil, inf
 from typing import Literal
 
-START_CORES, CORES_EACH, HEADROOM = 0.05, 0.6, 2.0
+START_CORES, URGENT_CORES, CORES_EACH, HEADROOM = 0.05, 0.3, 0.6, 2.0
 RISE_S, FALL_S = 2.0, 60.0
 # The leader's loop cannot keep more of them busy.
 MAX_WORKERS = 16
@@ -21,7 +22,7 @@ WORKER_BYTES = 32 * 2**20
 
 
 class WorkerCount:
-    """Applies the rules to samples of the load, which come about once a second."""
+    """Applies the rules to samples of the load, which come at least once a second."""
 
     def __init__(self, setting: int | Literal["auto"], cores: float) -> None:
         self._setting = setting
@@ -49,7 +50,9 @@ class WorkerCount:
         too_few, too_many = self._for_load < least, self._for_load > most
         self._too_few_since_s = min(now_s, self._too_few_since_s) if too_few else inf
         self._too_many_since_s = min(now_s, self._too_many_since_s) if too_many else inf
-        if now_s >= self._too_few_since_s + (RISE_S if self._setting == "auto" else 0):
+        is_urgent = not self._for_load and load_cores > URGENT_CORES
+        wait_s = 0 if is_urgent or self._setting != "auto" else RISE_S
+        if now_s >= self._too_few_since_s + wait_s:
             self._for_load, self._too_few_since_s = least, inf
         elif now_s >= self._too_many_since_s + FALL_S:
             self._for_load, self._too_many_since_s = most, inf

@@ -22,6 +22,8 @@ class Order(msgspec.Struct, gc=False):
     cancelled: list[int]
     # The worker's share of the connections that a replica may keep.
     kept_share: float
+    # How many TLS connections all workers together may keep.
+    max_kept_tls: int
 
 
 class Report(msgspec.Struct, gc=False):

@@ -108,12 +108,11 @@ class WorkerPool:
         """Return the processes, including those that start or retire."""
         return [worker.pid for worker in self._workers if worker.pid]
 
-    @property
-    def is_failing(self) -> bool:
-        """True while workers are missing after several failures."""
-        is_recent = time.monotonic() - self._failed_s < FORGET_AFTER_S
-        is_repeated = is_recent and self._pause_s > FIRST_PAUSE_S
-        return is_repeated and len(self._ready) < self._wanted
+    def limit_memory(self, spare_bytes: float, max_kept_tls: int) -> None:
+        """Set what is spare, and how many TLS connections all workers may keep."""
+        self.spare_bytes = spare_bytes
+        for worker in self._workers:
+            worker.max_kept_tls = max_kept_tls
 
     def lag_s(self) -> float:
         """Return how long probes wait here before they begin."""

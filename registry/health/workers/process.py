@@ -12,6 +12,7 @@ from typing import NamedTuple
 import orjson
 import structlog
 
+from registry.health.probes.prober import MAX_KEPT
 from registry.health.workers.messages import Order, Report, framed, receive
 from registry.ports import ProbeResult, ProbeTarget
 
@@ -57,7 +58,7 @@ class WorkerProcess:
         self._reason = ""
         self.pid = 0
         self.is_ready = self.is_leaving = False
-        self.kept_share = 1.0
+        self.kept_share, self.max_kept_tls = 1.0, MAX_KEPT
         self.lag_s = 0.0
 
     def probe(self, number: int, target: ProbeTarget) -> Answer:
@@ -132,7 +133,8 @@ class WorkerProcess:
     def _send(self, cancelled: list[int]) -> None:
         probes, self._unsent = self._unsent, []
         if not self._writer.is_closing():
-            self._writer.write(framed(Order(probes, cancelled, self.kept_share)))
+            order = Order(probes, cancelled, self.kept_share, self.max_kept_tls)
+            self._writer.write(framed(order))
 
     async def _take_reports(self, reader: asyncio.StreamReader) -> None:
         with suppress(EOFError, OSError):

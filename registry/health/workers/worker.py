@@ -2,11 +2,11 @@
 
 import asyncio
 import time
-from collections.abc import Callable
 from functools import partial
 
 from msgspec.structs import replace
 
+from registry.health.probes.kept_connections import KeptConnections
 from registry.health.workers.backlog import Backlog
 from registry.health.workers.messages import Order, Report, framed, receive
 from registry.ports import Prober, ProbeResult, ProbeTarget
@@ -21,12 +21,12 @@ BEAT_S = 0.05
 
 
 class Worker:
-    """``keep_share`` limits the connections that the prober keeps."""
+    """``kept`` has the connections that the prober keeps."""
 
-    def __init__(self, prober: Prober, keep_share: Callable[[float], None]) -> None:
+    def __init__(self, prober: Prober, kept: KeptConnections) -> None:
         self._loop = asyncio.get_running_loop()
         self._prober = prober
-        self._keep_share = keep_share
+        self._kept = kept
         self._backlog = Backlog(BURST)
         self._results: list[tuple[int, ProbeResult | None]] = []
         self._must_report = asyncio.Event()
@@ -53,7 +53,8 @@ class Worker:
             order = await receive(reader, Order)
             if order.kept_share != share:
                 share = order.kept_share
-                self._keep_share(share)
+                self._kept.keep_share(share)
+            self._kept.limit_tls(order.max_kept_tls)
             for number, target in order.probes:
                 self._backlog.add(number, partial(self._probe, number, target))
             for number in order.cancelled:

@@ -136,7 +136,7 @@ async def test_leader_probes_itself_if_no_worker_starts(reason: str) -> None:
             await until(lambda: made.failures > 0)
             assert (await made.pool.probe(service.target())).passed
             if reason == "cannot be started":
-                await until(lambda: made.pool.is_failing)
+                await until(lambda: made.failures >= 2)
                 assert lines[-1]["restart_in_s"] > pool.FIRST_PAUSE_S
 
     assert any(reason in line.get("reason", "") for line in lines), lines

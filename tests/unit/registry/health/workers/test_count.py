@@ -37,7 +37,11 @@ def test_a_steady_load(setting, cores, load, expected) -> None:
 
 
 def test_bursts_start_no_worker() -> None:
-    assert not any(counts([0.9, 0.9, 0.01] * 50))
+    assert not any(counts([0.2, 0.2, 0.01] * 50))
+
+
+def test_a_new_leader_of_a_platform_starts_workers_at_once() -> None:
+    assert counts([0.75]) == [2]
 
 
 def test_a_load_around_the_threshold_keeps_its_worker() -> None:
@@ -60,6 +64,8 @@ def naive_counts(loads, cores, rooms) -> list[int]:
     target, since_change, was_short, found = 0, [], [], [0]
     for load, room in zip(loads, rooms, strict=True):
         since_change.append(load)
+        if target == 0 and load > 0.3:
+            target, since_change = needed(load), []
         if len(since_change) >= 3 and needed(min(since_change[-3:])) > target:
             target, since_change = needed(load), []
         if len(since_change) >= 61 and needed(2 * max(since_change[-61:])) < target:

@@ -1,0 +1,62 @@
+"""Fits the workers and the kept TLS connections of health checks into the memory.
+
+Both only save processor time, so they are gone before memory counts as low. Like the
+caches, connections may take as much as is still spare.
+"""
+
+import os
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+from registry.health.probes.kept_connections import KeptConnections
+from registry.health.probes.prober import KEPT_TLS_BYTES
+from registry.health.workers.count import WORKER_BYTES
+from registry.health.workers.pool import WorkerPool
+
+# Memory is spare below this share of the limit.
+SPARE_BELOW_SHARE = 0.85
+CLOSED_AT_ONCE = 20
+
+
+def private_bytes(pid: int) -> int:
+    """Return a worker's memory, without the libraries that the replica maps, too."""
+    try:
+        resident, shared = Path(f"/proc/{pid}/statm").read_bytes().split()[1:3]
+    except OSError:
+        return WORKER_BYTES
+    return (int(resident) - int(shared)) * os.sysconf("SC_PAGE_SIZE")
+
+
+class CheckMemory:
+    """``kept`` has the connections of the replica's own prober."""
+
+    def __init__(
+        self,
+        pool: WorkerPool,
+        kept: KeptConnections,
+        measure: Callable[[int], int] = private_bytes,
+    ) -> None:
+        self._pool, self._kept, self._measure = pool, kept, measure
+        self.workers_bytes = 0
+
+    def fit(self, limit_bytes: int, replica_bytes: int) -> Iterator[None]:
+        """Measure the workers, and give up in steps what does not fit."""
+        sizes = [self._measure(pid) for pid in self._pool.pids()]
+        self.workers_bytes = sum(sizes)
+        # A worker that is starting will still grow.
+        used_bytes = replica_bytes + sum(max(size, WORKER_BYTES) for size in sizes)
+        spare_bytes = int(SPARE_BELOW_SHARE * limit_bytes) - used_bytes
+        max_tls = max(0, spare_bytes // KEPT_TLS_BYTES)
+        self._pool.limit_memory(spare_bytes, max_tls)
+        yield from self.limit_tls(max_tls)
+
+    def limit_tls(self, count: int) -> Iterator[None]:
+        """Close the replica's own TLS connections beyond this number, in steps."""
+        for left in range(self._kept.tls_count, count, -CLOSED_AT_ONCE):
+            self._kept.limit_tls(left)
+            yield
+        self._kept.limit_tls(count)
+
+    def counters(self) -> dict[str, float]:
+        """Return the values of metrics."""
+        return {"registry_health_worker_memory_bytes": self.workers_bytes}
