@@ -48,12 +48,18 @@ def prober_of(
         rules,
         tls=tls,
         max_kept=kept_connections(read_limit()[0]),
+        max_open=for_checks(read_limit()[0]),
         keep_body_from=health.keep_body_from,
     )
 
 
 def max_probes() -> int:
-    """Return how many probes may run at once: each needs a file descriptor."""
+    """Return how many probes may run at once: a leader's checks, or opinions.
+
+    They get three quarters of the files for checks. The rest is for copies' ports,
+    second tries and name servers. Kept connections give way to probes. Workers raise
+    no limit, since the leader probes by itself if they fail.
+    """
     return min(MAX_AT_ONCE, max(1, for_checks(read_limit()[0]) * 3 // 4))
 
 

@@ -67,9 +67,12 @@ class TableProber:
         tls: ssl.SSLContext,
         keep_s: float = KEPT_S,
         max_kept: int = MAX_KEPT,
+        max_open: int = 2 * MAX_KEPT,
         nameservers: Sequence[str] = (),
         keep_body_from: Sequence[str] = (),
     ) -> None:
+        """Probes close kept connections if both together would exceed ``max_open``."""
+        self._max_kept, self._spare_files = max_kept, max_open
         self._rules = rules
         self._resolver = Resolver(rules, nameservers=nameservers)
         networks = tuple(map(parse_network, keep_body_from))
@@ -86,6 +89,9 @@ class TableProber:
             return failed(NOT_HERE)
         if refusal := self._rules.literal_refusal(target.host):
             return failed(denied(refusal))
+        self._spare_files -= 1
+        if self._spare_files < self._max_kept:
+            self.kept.shrink(self._spare_files)
         timer = asyncio.timeout(target.timeout_s)
         try:
             async with timer:
@@ -96,6 +102,8 @@ class TableProber:
             if self._resolver.holds_up(target.host):
                 return failed(NAME_SERVER_SILENT)
             return timed_out(target.timeout_s)
+        finally:
+            self._spare_files += 1
 
     def keep_share(self, share: float) -> None:
         """Keep only this share of the connections from now on."""
