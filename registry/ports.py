@@ -159,6 +159,8 @@ class ProbeResult(msgspec.Struct, frozen=True, gc=False, array_like=True):
     wrong_status: int = 0
     # How long the probe took in a worker, without the way there and back; else 0.
     took_s: float = 0.0
+    # It is inconclusive only because the registry paused, so another try comes soon.
+    stood_still: bool = False
 
 
 class Prober(Protocol):

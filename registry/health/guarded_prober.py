@@ -72,7 +72,9 @@ class GuardedProber:
         except Exception:
             return self._defect(target)
         if not result.passed and self._clock.now_s() > ends_s + STOOD_STILL_S:
-            return replace(result, cause=STOOD_STILL, is_inconclusive=True)
+            return replace(
+                result, cause=STOOD_STILL, is_inconclusive=True, stood_still=True
+            )
         return result
 
     def _defect(self, target: ProbeTarget) -> ProbeResult:

@@ -91,9 +91,14 @@ class HealthMonitor(Listener):
         settings: CheckSettings,
         max_probes: int = MAX_AT_ONCE,
         renewer: HeartbeatBatcher | None = None,
+        since_s: Callable[[int], float] = lambda _: 0.0,
     ) -> None:
-        """``renewer`` is that of the replica's heartbeats, if it takes any."""
+        """``renewer`` is that of the replica's heartbeats, if it takes any.
+
+        ``since_s`` returns the lease time that has passed since a position.
+        """
         self._context = context
+        self.since_s = since_s
         self.renewer = renewer or HeartbeatBatcher(context)
         self.prober = prober
         self.settings = settings
@@ -260,6 +265,8 @@ class Leadership:
             return
         now_s = self._clock.now_s()
         for checked in self._begin(slot, partial(Judgement, begun_s=now_s)):
+            renewed_at = self._catalog.instances.newest_lease(slot).renewed_at
+            checked.judgement.last_renewed(now_s - self._monitor.since_s(renewed_at))
             plan = checked.plan
             # It may have never been probed, and its interval may be an hour.
             is_waiting = plan.is_strict and checked.judgement.status is Status.STARTING

@@ -28,7 +28,9 @@ probe every second what the others reach.
 If the lease would end before the next probe, the other replicas are asked before
 `failures` is reached: their success may be the instance's only proof of life. This
 happens when thousands of targets hang at once. A probe that says nothing about the
-instance (`is_inconclusive`) does not count, and is repeated after at most 10 s.
+instance (`is_inconclusive`) does not count, and is repeated after at most 10 s. If
+the registry only stood still, the quick pace applies: while thousands of targets hang,
+each short pause hits some of them.
 """
 
 import math
@@ -72,6 +74,9 @@ class Result(Protocol):
 
     @property
     def is_inconclusive(self) -> bool: ...
+
+    @property
+    def stood_still(self) -> bool: ...
 
 
 class Action(Enum):
@@ -142,7 +147,7 @@ class Judgement:
         # When the last probe ended.
         self._seen_s: float | None = None
         # The last proof of life: a passed probe, or the answer of the others. At first
-        # the one that the former leader put into the log, which is no older than this.
+        # the one that the former leader put into the log, usually no older than this.
         self._life_s = begun_s - max(plan.lease_s / 3, plan.interval_s)
         self._changes_s: tuple[float, ...] = ()
         self._passing_since_s: float | None = None
@@ -201,6 +206,10 @@ class Judgement:
         if result.is_inconclusive:
             return self._unknown(result, is_ending=is_ending)
         return self._failed(result, now_s, is_ending=is_ending)
+
+    def last_renewed(self, at_s: float) -> None:
+        """The lease is older than usual if the former leader's probes failed, too."""
+        self._life_s = min(self._life_s, at_s)
 
     def others_disagreed(self, now_s: float) -> None:
         """Note that the others disagreed: ask them again after as many failures.
@@ -266,6 +275,8 @@ class Judgement:
 
     def _unknown(self, result: Result, *, is_ending: bool) -> Step:
         delay_s = min(OURS_PACE_S, self._plan.interval_s)
+        if result.stood_still and self.status is not Status.UNHEALTHY:
+            delay_s = min(delay_s, self.soon_s)
         if self.status is Status.UNHEALTHY or not is_ending:
             return Step(Action.NOTHING, "", delay_s)
         cause = cause_texts.check_failed_elsewhere(result.cause)

@@ -71,7 +71,12 @@ class Duties(Listener):
         self._locks = LockExpiry(context, self._apply_times, self._sure_time_s)
         self.heartbeats = HeartbeatBatcher(context, self._expiry.spare_s)
         self.monitor = HealthMonitor(
-            context, check_prober or prober, settings, max_probes, self.heartbeats
+            context,
+            check_prober or prober,
+            settings,
+            max_probes,
+            self.heartbeats,
+            self._expiry.since_s,
         )
         self._ports = OpenPorts(context, prober, max(1, max_probes // NEW_SHARE))
         self._silent_syncs = SilentSyncs(

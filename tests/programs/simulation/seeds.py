@@ -72,7 +72,14 @@ def _replica(
     return Replica(config, machine, surroundings)
 
 
-def lease_stage(make_duties: Callable[..., Duties] = Duties) -> Stage:
+def _uneven_duties(context, prober, settings) -> Duties:
+    """Every second replica has so few files that two probes crowd its scheduler."""
+    if ord(context.view().node_id[-1]) % 2:
+        return Duties(context, prober, settings)
+    return Duties(context, prober, settings, max_probes=3)
+
+
+def lease_stage(make_duties: Callable[..., Duties] = _uneven_duties) -> Stage:
     """Make the stage of one run with duties; they may be broken ones."""
     parts = LeaseStage(make_duties)
     return Stage(parts.machine, parts.workload, parts.replica, SCHEMA, draw_for_leases)

@@ -54,6 +54,7 @@ def test_failure_does_not_count_if_the_process_stood_still(
         await asyncio.sleep(0)
         _stand_still(stood_still_s)
         assert (await probing).is_inconclusive
+        assert (await probing).stood_still
 
     probe()
 

@@ -148,11 +148,25 @@ async def test_new_leader_unlists_the_zone_in_twice_the_time(fields, alone_s):
 async def test_short_leases_outlast_leaders_that_are_cut_off(fields, alone_s):
     async with Platform().running(ttl_seconds=1.0, **fields) as p:
         p.hang(at="a")
-        await p.watch(alone_s + 10.0)
+        await p.watch(alone_s - 12.0)  # The others have not been asked yet.
         await p.elect()
-        await p.watch(40.0)
+        await p.watch(50.0)
 
     assert p.ever_unlisted == set()
+
+
+@virtually
+async def test_short_pause_of_the_leader_costs_a_time_out_and_no_interval():
+    async with Platform().running() as p:
+        p.hang()
+        await p.watch(11.0)
+        missed = replace(TIMED_OUT, is_inconclusive=True, stood_still=True)
+        p.prober.answers = dict.fromkeys(ZONE, missed)
+        await p.watch(0.5)
+        p.hang()
+        await p.watch(25.0)
+
+    assert p.unlisted == ZONE
 
 
 @virtually
