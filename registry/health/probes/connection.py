@@ -22,10 +22,11 @@ from registry.health.probes.tls import bad_certificate
 
 # The most that one read returns.
 SLICE_BYTES = 16 * 1024
-# The handshakes of one prober that keep their state while they wait.
+# The handshakes of one prober that keep their state (45 kB each) while they wait.
 MAX_HANDSHAKES = 1024
 # The head start of each address of a name (RFC 8305).
 NEXT_ADDRESS_AFTER_S = 0.25
+GOODBYE_S = 0.01
 
 # The connections that are in a handshake, oldest first.
 Handshakes = OrderedDict["Connection", None]
@@ -135,7 +136,11 @@ class Connection(asyncio.Protocol):
             with suppress(ssl.SSLError):
                 self._tls.unwrap()
             self._send(self._outgoing.read())
-        self.transport.abort()
+        if self._tls is not None and self.transport.get_write_buffer_size():
+            # Some versions of uvloop write only at the end of the loop's turn.
+            self._loop.call_later(GOODBYE_S, self.transport.abort)
+        else:
+            self.transport.abort()
         self._wake()
         if self.on_close is not None:
             self.on_close(self)
@@ -164,7 +169,8 @@ class Connection(asyncio.Protocol):
         if not self._received and not self.is_closed:
             self._waiter = self._loop.create_future()
             await self._waiter
-        data, self._received = self._received, self._received[SLICE_BYTES:]
+        data = self._received
+        self._received = data[SLICE_BYTES:]
         if 0 < len(self._received) <= SLICE_BYTES and not self.transport.is_closing():
             self.transport.resume_reading()
         return data[:SLICE_BYTES]

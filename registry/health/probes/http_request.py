@@ -91,7 +91,7 @@ class Request(msgspec.Struct, frozen=True, gc=False):
             sent += [pair for pair in self.headers if pair[0].lower() != "host"]
             lines = "".join(f"{name}: {value}\r\n" for name, value in sent)
             given += "".join(map("".join, self.headers))
-        if _CONTROL.search(given):
+        if not given.isprintable() and _CONTROL.search(given):
             raise ValueError("control character in a request")
         if self.body or self.method not in _BODILESS:
             lines += f"Content-Length: {len(self.body)}\r\n"
@@ -106,7 +106,9 @@ def first_request(target: ProbeTarget, alias: str = "") -> Request:
 
     If the target's path is a URL, its host and port are ignored.
     """
-    scheme, path, query = _PARTS.findall(target.path)[0]
+    scheme, path, query = "", target.path, ""
+    if not path.startswith("/") or "?" in path or "#" in path:
+        scheme, path, query = _PARTS.findall(path)[0]
     scheme, host = scheme.lower() or "http", target.host.strip("[]")
     # A name of digits alone may be the id of a container.
     is_odd = _is_old_form_of_address(host) and not host.removesuffix(".").isdigit()
@@ -165,4 +167,4 @@ def redirected(
 
 def _is_old_form_of_address(host: str) -> bool:
     """True for the likes of 127.1, which programs read in different ways."""
-    return (":" in host or host.replace(".", "").isdigit()) and not packed(host)
+    return not packed(host) and (":" in host or host.replace(".", "").isdigit())
