@@ -73,9 +73,16 @@ class Connection(asyncio.Protocol):
         return not (self.is_closed or self._received or has_records)
 
     async def shake_hands(
-        self, context: ssl.SSLContext, name: str, under_way: Handshakes
+        self,
+        context: ssl.SSLContext,
+        name: str,
+        under_way: Handshakes,
+        *,
+        if_closed: str = "",
     ) -> None:
         """Begin TLS, or close the connection and raise NotReached.
+
+        ``if_closed`` replaces the cause for a peer that ends the connection.
 
         If too many handshakes wait, the oldest one gives up its state, but waits on.
         So a peer that hangs still times out. If it answers, the failure is ours.
@@ -88,7 +95,7 @@ class Connection(asyncio.Protocol):
             self._tls = context.wrap_bio(self._incoming, self._outgoing, False, name)
             while not self._advance_handshake():
                 if not (data := await self._receive()):
-                    raise NotReached(self.failure or causes.RESET)
+                    raise NotReached(if_closed or self.failure or causes.RESET)
                 self._incoming.write(data)
         except BaseException:
             self._tls = None

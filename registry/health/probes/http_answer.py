@@ -3,6 +3,8 @@
 It accepts what aiohttp's client accepts, with which earlier versions probed.
 """
 
+import re
+
 from httptools import HttpParserError, HttpParserUpgrade, HttpResponseParser
 
 from registry.catalog.limits import MAX_BODY_LENGTH
@@ -16,6 +18,9 @@ MAX_HEADER_BYTES = 8190
 MAX_HEADER_BYTES_OF_NAMED = 64 * 1024
 # So much of a body is stored. A character has up to four bytes.
 MAX_READ_BYTES = 4 * MAX_BODY_LENGTH
+
+# The parser refuses an empty Transfer-Encoding, so it gets another name.
+_EMPTY_CODING = re.compile(rb"\n(?i:transfer-encoding)(?=:[ \t]*\r?\n(?![ \t]))")
 
 
 class Answer:
@@ -33,6 +38,8 @@ class Answer:
         self._is_to_head = is_to_head
         self._max_bytes = MAX_HEADER_BYTES_OF_NAMED if is_named else MAX_HEADER_BYTES
         self._headers: list[tuple[bytes, bytes]] = []
+        # The final answer's headers, without its trailers.
+        self._head: list[tuple[bytes, bytes]] = []
         self._fed_bytes = self._line_bytes = self._reason_bytes = self._interim = 0
         self._parser = HttpResponseParser(self)
         self._parser.set_dangerous_leniencies(
@@ -53,7 +60,7 @@ class Answer:
 
     def header(self, name: bytes) -> str:
         """Return the first value of a header, whose name is given in lower case."""
-        values = (value for key, value in self._headers if key.lower() == name)
+        values = (value for key, value in self._head if key.lower() == name)
         return next(values, b"").rstrip(b" \t").decode(errors="surrogateescape")
 
     def feed(self, data: bytes) -> None:
@@ -63,12 +70,12 @@ class Answer:
             self.is_broken = True
             self.is_complete = not data and not self._has_framing()
             return
+        if self.status is None:
+            data = _EMPTY_CODING.sub(b"\nIgnored-Empty-One", data)
         try:
             self._parser.feed_data(data)
-        except HttpParserUpgrade:
-            pass
-        except HttpParserError:
-            self.is_broken = True
+        except (HttpParserError, HttpParserUpgrade):
+            self.is_broken |= self.status != 101  # The parser stops at any 101.
         if self.status is None:
             # The parser reports a header only when it has ended.
             _, newline, rest = data.rpartition(b"\n")
@@ -100,7 +107,7 @@ class Answer:
             self._interim += 1
             self.is_broken |= self._interim > MAX_INTERIM_ANSWERS
         else:
-            self.status = status
+            self.status, self._head = status, self._headers.copy()
             self._keeps_alive = status != 101 and self._parser.should_keep_alive()
             self.is_complete = self._is_to_head or status in (101, 204, 304)
 
@@ -116,6 +123,6 @@ class Answer:
 
     def _has_framing(self) -> bool:
         """False if the body ends with the connection."""
-        codings = [v for k, v in self._headers if k.lower() == b"transfer-encoding"]
+        codings = [v for k, v in self._head if k.lower() == b"transfer-encoding"]
         last = b",".join(codings).rpartition(b",")[2].strip().lower()
         return last == b"chunked" or bool(self.header(b"content-length"))

@@ -11,7 +11,6 @@ from registry.health.probes import tls
 from registry.health.probes.causes import (
     HANDSHAKE_FAILED,
     REFUSED,
-    RESET,
     NotReached,
     connect_failed,
 )
@@ -41,11 +40,9 @@ async def reach(target: ProbeTarget, tools: Tools) -> tuple[str, bytes | None]:
     with closing(await _connect_in_turn(addresses, target)) as connection:
         if tls.uses_tls(target):
             context, name = tls.context_for(target, tools.tls), tls.server_name(target)
-            try:
-                await connection.shake_hands(context, name, tools.handshakes)
-            except NotReached as error:
-                cause = HANDSHAKE_FAILED if error.cause == RESET else error.cause
-                raise NotReached(cause) from None
+            await connection.shake_hands(
+                context, name, tools.handshakes, if_closed=HANDSHAKE_FAILED
+            )
         return connection.address, connection.certificate()
 
 

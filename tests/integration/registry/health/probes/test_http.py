@@ -47,6 +47,10 @@ def _status(line: str, *headers: str) -> bytes:
         (_status("302 Found", "Location: /x"), 302, True, "302"),
         (_status("302 Found"), 0, False, "302 with a bad Location"),
         (_status("302 Found", "Location: /again"), 0, False, "more than 3 redirects"),
+        (b"HTTP/1.1 302 Found\r\nTransfer-Encoding: chunked\r\n\r\n"
+         b"0\r\nLocation: /trailer\r\n\r\n", 0, False, "302 with a bad Location"),
+        (_status("101 Switching"), 101, True, "101"),
+        (OK.replace(b"OK", b"OK\r\nTransfer-Encoding: "), 0, True, "200"),
         (b"SSH-2.0-OpenSSH_9.9\r\n\r\n", 0, False, "not HTTP"),
         (b"HTTP/1.1 200 OK\r\nContent-Length: 9999999\r\n\r\n" + b"x" * 70_000, 0,
          False, "body over 64 KiB"),
