@@ -239,3 +239,22 @@ async def test_worker_has_the_authorities_and_the_code_of_the_start(
         result = await made.pool.probe(service.target(url, host="localhost"))
 
     assert result.passed, result
+
+
+@pytest.mark.before_release
+async def test_target_stays_with_one_worker_and_its_share_of_connections() -> None:
+    program = beginning_with(
+        "import logging\n"
+        "from registry.health.probes.kept_connections import KeptConnections\n"
+        "KeptConnections.keep_share = lambda _, share: logging.error(f'Share {share}')"
+    )
+    with capture_logs() as lines:
+        async with (
+            servers.answering(servers.OK) as running,
+            staffed(2, program) as made,
+        ):
+            for _ in range(3):
+                assert (await made.pool.probe(servers.target(running.port))).passed
+            await until(lambda: any(line["event"] == "Share 0.5" for line in lines))
+
+    assert running.connections == 1
