@@ -30,7 +30,7 @@ MAX_KEPT = 2000
 # How long an idle connection is kept: longer than most check intervals.
 KEPT_S = 90.0
 # The resident memory of a kept TLS connection.
-KEPT_TLS_BYTES = 40_000
+KEPT_TLS_BYTES = 50_000
 
 
 def available(kind: str) -> bool:
