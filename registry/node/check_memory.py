@@ -8,14 +8,13 @@ import os
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from registry.health.probes.kept_connections import KeptConnections
+from registry.health.probes.kept_connections import CLOSED_AT_ONCE, KeptConnections
 from registry.health.probes.prober import KEPT_TLS_BYTES
 from registry.health.workers.count import WORKER_BYTES
 from registry.health.workers.pool import WorkerPool
 
 # Memory is spare below this share of the limit.
 SPARE_BELOW_SHARE = 0.85
-CLOSED_AT_ONCE = 20
 
 
 def private_bytes(pid: int) -> int:

@@ -19,7 +19,6 @@ from pathlib import Path
 import msgspec
 
 from registry.config.settings import HealthCheckConfig
-from registry.health.guarded_prober import GuardedProber
 from registry.health.workers.messages import framed, receive
 from registry.health.workers.process import Program
 from registry.health.workers.worker import Worker
@@ -28,7 +27,7 @@ from registry.node.event_loop import LoopClock, RepairedUvloop
 from registry.outbound import client_tls
 from registry.telemetry import logs
 
-# How the variables begin that Python, OpenSSL, c-ares, gRPC and the C library read.
+# Prefixes of the variables that Python, OpenSSL, c-ares, gRPC and the C library read.
 # Others may hold secrets.
 INHERITED = (
     "PYTHON", "LD_", "DYLD_", "MALLOC_", "LANG", "LC_", "HOME", "SSL_CERT_", "OPENSSL_",
@@ -82,9 +81,9 @@ async def _work() -> None:
         sys.exit("The installed package has changed: restart this replica")
     rules = health_checks.rules_of(setup.health)
     prober = health_checks.prober_of(setup.health, rules, _tls_of(setup))
-    guarded = GuardedProber(prober, LoopClock(asyncio.get_running_loop()))
+    clock = LoopClock(asyncio.get_running_loop())
     garbage.tune()
-    await Worker(guarded, prober.kept).run(reader, writer)
+    await Worker(prober, clock).run(reader, writer)
     await prober.close()
 
 

@@ -258,7 +258,8 @@ class RegistryNode:
         guarded = GuardedProber(self.prober, shared.clock)
         self.workers = WorkerPool(
             guarded,
-            self.prober.keep_share,
+            self.prober.kept.keep_share,
+            self.prober.resolver,
             worker_program,
             WorkerCount(config.health_check.workers, cgroups.cores()),
         )

@@ -57,7 +57,7 @@ class GrpcProbe:
         self._messages: Any = None
 
     async def probe(self, target: ProbeTarget) -> ProbeResult:
-        await self._import()
+        await self.load()
         try:
             address, certificate = await reach(target, self._tools)
         except OSError as error:
@@ -93,7 +93,8 @@ class GrpcProbe:
             return ProbeResult(passed=True, cause=status)
         return failed(status)
 
-    async def _import(self) -> None:
+    async def load(self) -> None:
+        """Import the library once, in a thread."""
         async with self._imported:
             if self._grpc is None:
                 load = importlib.import_module

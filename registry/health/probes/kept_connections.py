@@ -17,6 +17,8 @@ from registry.health.probes.connection import Connection
 # nothing listens there any more, or the name has moved to another address. A new one
 # finds out.
 MAX_USES = 5
+# In one turn of the loop. Closing a TLS connection takes about 0.15 ms.
+CLOSED_AT_ONCE = 20
 
 # Host, port, and for TLS the settings and the server name. So a connection never serves
 # a check that verifies in another way.
@@ -106,9 +108,14 @@ class KeptConnections:
             self._evict(self._tls)
 
     def keep_share(self, share: float) -> None:
-        """Free all places, and from now on use only this share of them."""
+        """Free all places soon, and from now on use only this share of them."""
         self._share = share
-        self.shrink(0)
+        self._free_in_steps(len(self._places))
+
+    def _free_in_steps(self, count: int) -> None:
+        self.shrink(left := count - CLOSED_AT_ONCE)
+        if left > 0:
+            self._loop.call_soon(self._free_in_steps, left)
 
     def _evict(self, among: dict[Connection, None]) -> None:
         """A connection that is in use closes after its answer."""

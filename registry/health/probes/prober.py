@@ -6,6 +6,7 @@ A replica has one prober, which keeps connections and resolved names.
 import asyncio
 import ssl
 from collections.abc import Sequence
+from contextlib import suppress
 
 from registry.health.networks import NetworkRules, parse_network
 from registry.health.probes import PROBES
@@ -17,6 +18,7 @@ from registry.health.probes.causes import (
     failure_of,
     timed_out,
 )
+from registry.health.probes.grpc import GrpcProbe
 from registry.health.probes.kept_connections import KeptConnections
 from registry.health.probes.kind import Tools
 from registry.health.probes.resolver import Resolver
@@ -74,10 +76,10 @@ class TableProber:
         """Probes close kept connections if both together would exceed ``max_open``."""
         self._max_kept, self._spare_files = max_kept, max_open
         self._rules = rules
-        self._resolver = Resolver(rules, nameservers=nameservers)
+        self.resolver = Resolver(rules, nameservers=nameservers)
         networks = tuple(map(parse_network, keep_body_from))
         self.kept = KeptConnections(max_kept=max_kept, idle_s=keep_s)
-        tools = Tools(self._resolver, tls, self.kept, networks)
+        tools = Tools(self.resolver, tls, self.kept, networks)
         self._probes = {
             kind: line.make(tools) for kind, line in PROBES.items() if line.is_available
         }
@@ -99,17 +101,20 @@ class TableProber:
         except Exception as error:
             if not timer.expired():
                 return failure_of(error)
-            if self._resolver.holds_up(target.host):
+            if self.resolver.holds_up(target.host):
                 return failed(NAME_SERVER_SILENT)
             return timed_out(target.timeout_s)
         finally:
             self._spare_files += 1
 
-    def keep_share(self, share: float) -> None:
-        """Keep only this share of the connections from now on."""
-        self.kept.keep_share(share)
+    async def load_grpc(self) -> None:
+        """Import the library now. If that fails, each gRPC probe will say why."""
+        if isinstance(probe := self._probes.get("grpc"), GrpcProbe):
+            with suppress(Exception):
+                await probe.load()
 
     async def close(self) -> None:
+        self.kept.shrink(0)
         self.kept.keep_share(0)
         await asyncio.sleep(0)  # The sockets close in the next turn of the loop.
-        await self._resolver.close()
+        await self.resolver.close()

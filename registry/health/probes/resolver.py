@@ -16,12 +16,13 @@ import math
 import socket
 import time
 from collections import OrderedDict, deque
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TypeVar
 
 import aiodns
+import msgspec
 import pycares
+from msgspec.structs import replace
 
 from registry.health.networks import NetworkRules, packed
 from registry.health.probes.causes import (
@@ -31,14 +32,14 @@ from registry.health.probes.causes import (
     denied,
 )
 
-# Remembered names. The least recently used one is dropped first.
-MAX_NAMES = 4096
+# Remembered names; each instance may have its own. The least recently used goes first.
+MAX_NAMES = 100_000
 # Look-ups at the same time, of new names and those that were answered last time.
 MAX_LOOKUPS = 384
 # Look-ups at the same time, of names that were not answered last time. So a dead name
 # server does not use up the places of others.
 MAX_SLOW_LOOKUPS = 128
-# Look-ups that run or wait. More fail at once.
+# Look-ups that run or wait. More get the old answer, or fail at once.
 MAX_WAITING = 8192
 # The addresses that are used of one name.
 MAX_ADDRESSES = 16
@@ -66,9 +67,8 @@ _NOT_FOUND = frozenset(
 )
 
 
-@dataclass(frozen=True, slots=True)
-class _Resolution:
-    """The result of a look-up. ``cause`` says why there are no addresses."""
+class Resolution(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """The result of a look-up. ``failure`` says why there are no addresses."""
 
     addresses: tuple[str, ...]
     failure: str
@@ -106,11 +106,13 @@ class Resolver:
         self._renewed_s = -math.inf
         # Replaced channels, in which look-ups may still be under way.
         self._former_channels: deque[aiodns.DNSResolver] = deque()
-        self._answers: OrderedDict[str, _Resolution] = OrderedDict()
-        self._lookups: dict[str, asyncio.Task[_Resolution]] = {}
+        self._answers: OrderedDict[str, Resolution] = OrderedDict()
+        self._lookups: dict[str, asyncio.Task[Resolution]] = {}
         self._turns = asyncio.Semaphore(MAX_LOOKUPS)
         self._slow_turns = asyncio.Semaphore(MAX_SLOW_LOOKUPS)
         self._silent: OrderedDict[str, None] = OrderedDict()
+        # Called with each name that a look-up has answered.
+        self.on_answer: Callable[[str, Resolution], None] = lambda _name, _answer: None
 
     async def addresses(self, host: str) -> tuple[str, ...]:
         """Return the allowed addresses of a host, the best one first.
@@ -122,7 +124,7 @@ class Resolver:
             if refusal := self._rules.literal_refusal(bare):
                 raise NotReached(denied(refusal))
             return (bare,)
-        found = await self._find(bare.rstrip(".").lower())
+        found = await self._find(_name(bare))
         refusals = [self._rules.refusal(address) for address in found]
         allowed = tuple(a for a, r in zip(found, refusals, strict=True) if not r)
         if not allowed:
@@ -131,7 +133,7 @@ class Resolver:
 
     def expire(self, host: str) -> None:
         """Have the next use look the host up again; its answer counts as an old one."""
-        name = host.rstrip(".").lower()
+        name = _name(host)
         if (known := self._answers.get(name)) is not None:
             until_s = min(known.until_s, self._now_s())
             self._answers[name] = replace(known, until_s=until_s)
@@ -139,8 +141,21 @@ class Resolver:
 
     def holds_up(self, host: str) -> bool:
         """Tell if checks of this host must wait for a look-up."""
-        name = host.rstrip(".").lower()
+        name = _name(host)
         return name in self._lookups and not self._old(name)
+
+    def known(self, hosts: Iterable[str]) -> dict[str, Resolution]:
+        """Return the answers for these hosts, for another process to ``learn``."""
+        if not (answers := self._answers):
+            return {}
+        return {name: answers[name] for name in map(_name, hosts) if name in answers}
+
+    def learn(self, answers: Mapping[str, Resolution]) -> None:
+        """Take over the newer answers of a resolver that has the same clock."""
+        for name, answer in answers.items():
+            known = self._answers.get(name)
+            if known is None or known.until_s < answer.until_s:
+                self._remember(name, answer)
 
     async def close(self) -> None:
         under_way = list(self._lookups.values())
@@ -176,12 +191,12 @@ class Resolver:
             if self._now_s() < known.until_s:
                 return _taken(known)
         lookup = self._lookups.get(name)
+        old = self._old(name)
         if lookup is None:
             if len(self._lookups) >= MAX_WAITING:
-                raise NotReached(NAME_SERVER_SILENT)
+                return _taken(Resolution(old, NAME_SERVER_SILENT, 0.0))
             lookup = asyncio.create_task(self._look_up(name))
             self._lookups[name] = lookup
-        old = self._old(name)
         # The look-up continues if this check ends before, as the next check can use it.
         await asyncio.wait((lookup,), timeout=STALE_AFTER_S if old else None)
         if lookup.done() and not lookup.cancelled():
@@ -199,7 +214,7 @@ class Resolver:
             return ()
         return known.addresses
 
-    async def _look_up(self, name: str) -> _Resolution:
+    async def _look_up(self, name: str) -> Resolution:
         try:
             # The file is read within the call. A deadline could only discard the answer
             # after a pause of the process, and leave the name to the name server.
@@ -215,32 +230,44 @@ class Resolver:
             del self._lookups[name]
         # While the name server is silent, its last answer stays.
         if answer.addresses or answer.failure == NAME_NOT_FOUND:
-            self._silent.pop(name, None)
-            _put(self._answers, name, answer, max_names=self._max_names)
+            self._remember(name, answer)
+            self.on_answer(name, answer)
         else:
             _put(self._silent, name, None, max_names=self._max_names)
         return answer
 
+    def _remember(self, name: str, answer: Resolution) -> None:
+        """Also drop a useless answer, so names that come and go do not pile up."""
+        oldest = next(iter(self._answers.values()), None)
+        if oldest is not None and self._now_s() >= oldest.until_s + STALE_KEPT_S:
+            self._answers.popitem(last=False)
+        self._silent.pop(name, None)
+        _put(self._answers, name, answer, max_names=self._max_names)
+
     async def _ask(
         self, dns: aiodns.DNSResolver, name: str, *, limit_s: float | None
-    ) -> _Resolution:
+    ) -> Resolution:
         try:
             async with asyncio.timeout(limit_s):
                 found = await dns.getaddrinfo(name, type=socket.SOCK_STREAM)
         except TimeoutError:
-            return _Resolution((), NAME_SERVER_SILENT, 0.0)
+            return Resolution((), NAME_SERVER_SILENT, 0.0)
         except aiodns.error.DNSError as error:
             if error.args and error.args[0] in _NOT_FOUND:
                 until_s = self._now_s() + NOT_FOUND_KEPT_S
-                return _Resolution((), NAME_NOT_FOUND, until_s)
-            return _Resolution((), NAME_SERVER_SILENT, 0.0)
+                return Resolution((), NAME_NOT_FOUND, until_s)
+            return Resolution((), NAME_SERVER_SILENT, 0.0)
         except UnicodeError:
-            return _Resolution((), NAME_NOT_FOUND, self._now_s() + NOT_FOUND_KEPT_S)
+            return Resolution((), NAME_NOT_FOUND, self._now_s() + NOT_FOUND_KEPT_S)
         nodes = found.nodes[:MAX_ADDRESSES]
         ttl_s = min((node.ttl for node in nodes), default=0)
         kept_s = min(MAX_KEPT_S, max(LEAST_KEPT_S, float(ttl_s)))
         addresses = tuple(dict.fromkeys(_address(node.addr) for node in nodes))
-        return _Resolution(addresses, NAME_NOT_FOUND, self._now_s() + kept_s)
+        return Resolution(addresses, NAME_NOT_FOUND, self._now_s() + kept_s)
+
+
+def _name(host: str) -> str:
+    return host.rstrip(".").lower()
 
 
 def _put(places: OrderedDict[str, _T], name: str, value: _T, *, max_names: int) -> None:
@@ -250,7 +277,7 @@ def _put(places: OrderedDict[str, _T], name: str, value: _T, *, max_names: int) 
         places.popitem(last=False)
 
 
-def _taken(answer: _Resolution) -> tuple[str, ...]:
+def _taken(answer: Resolution) -> tuple[str, ...]:
     if not answer.addresses:
         raise NotReached(answer.failure)
     return answer.addresses

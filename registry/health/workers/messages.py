@@ -8,6 +8,7 @@ from typing import TypeVar
 
 import msgspec
 
+from registry.health.probes.resolver import Resolution
 from registry.ports import ProbeResult, ProbeTarget
 
 _LENGTH_BYTES = 4
@@ -20,6 +21,8 @@ class Order(msgspec.Struct, gc=False):
 
     probes: list[tuple[int, ProbeTarget]]
     cancelled: list[int]
+    # The last answers of the name server for the hosts of these probes.
+    names: dict[str, Resolution]
     # The worker's share of the connections that a replica may keep.
     kept_share: float
     # How many TLS connections all workers together may keep.
@@ -31,6 +34,8 @@ class Report(msgspec.Struct, gc=False):
 
     # None: the probe failed, but that may be the worker's fault.
     results: list[tuple[int, ProbeResult | None]]
+    # The answers of the name server since the last report.
+    names: dict[str, Resolution]
     # The processor time since the last report.
     cpu_s: float
     # How long the oldest probe that has not begun has waited.

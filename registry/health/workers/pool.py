@@ -6,6 +6,8 @@
 3. If a worker loses a probe, the leader repeats it, so no probe is lost twice. A
    request that must not be repeated is inconclusive instead, and the leader makes that
    check's next probe: a second inconclusive result would raise an alert.
+4. The leader collects the answers of the name server, and sends them with the probes.
+   So a check that moves to another process during a DNS outage keeps its old answer.
 """
 
 import asyncio
@@ -18,6 +20,7 @@ from math import inf
 
 import structlog
 
+from registry.health.probes.resolver import Resolver
 from registry.health.scheduler import MAX_AT_ONCE
 from registry.health.workers.backlog import Backlog
 from registry.health.workers.count import WorkerCount
@@ -49,12 +52,13 @@ class WorkerPool:
         self,
         local: Prober,
         keep_share: Callable[[float], None],
+        resolver: Resolver,
         program: Program,
         rule: WorkerCount,
     ) -> None:
-        """``keep_share`` limits the connections that ``local`` keeps."""
+        """``keep_share`` and ``resolver`` belong to ``local``."""
         self._local, self._keep_share = local, keep_share
-        self._program = program
+        self._resolver, self._program = resolver, program
         self._rule, self._wanted = rule, 0
         # The memory that the replica and its workers leave.
         self.spare_bytes = inf
@@ -148,7 +152,9 @@ class WorkerPool:
                 self._workers[worker].cancel()
         # One in each tick, as a start blocks the loop for about a millisecond.
         if len(staying) < wanted and time.monotonic() >= self._failed_s + self._pause_s:
-            worker = WorkerProcess(self._share_out, self._recover, self._used_cpu)
+            worker = WorkerProcess(
+                self._resolver, self._share_out, self._recover, self._used_cpu
+            )
             task = self._workers[worker] = asyncio.create_task(self._employ(worker))
             task.add_done_callback(lambda _: self._workers.pop(worker))
 

@@ -13,6 +13,7 @@ import orjson
 import structlog
 
 from registry.health.probes.prober import MAX_KEPT
+from registry.health.probes.resolver import Resolver
 from registry.health.workers.messages import Order, Report, framed, receive
 from registry.ports import ProbeResult, ProbeTarget
 
@@ -43,12 +44,14 @@ class WorkerProcess:
 
     def __init__(
         self,
+        resolver: Resolver,
         changed: Callable[[], None],
         lost: Callable[[int, ProbeTarget, Answer], None],
         used_cpu: Callable[[float], None],
     ) -> None:
         """``changed`` is called when ``is_ready`` may have changed."""
         self._loop = asyncio.get_running_loop()
+        self._resolver = resolver
         self._changed, self._lost, self._used_cpu = changed, lost, used_cpu
         self._probes: dict[int, tuple[ProbeTarget, Answer]] = {}
         self._unsent: list[tuple[int, ProbeTarget]] = []
@@ -72,6 +75,10 @@ class WorkerProcess:
 
     def retire(self) -> None:
         """Take no more probes, and end after those in flight."""
+        if self.is_ready:
+            # Some servers serve one connection at a time, so the idle ones must close.
+            self.kept_share = 0.0
+            self._send([])
         self.is_ready, self.is_leaving = False, True
         self._ticks_left = min(self._ticks_left, SILENT_TICKS)
         self._changed()
@@ -133,7 +140,8 @@ class WorkerProcess:
     def _send(self, cancelled: list[int]) -> None:
         probes, self._unsent = self._unsent, []
         if not self._writer.is_closing():
-            order = Order(probes, cancelled, self.kept_share, self.max_kept_tls)
+            names = self._resolver.known(target.host for _, target in probes)
+            order = Order(probes, cancelled, names, self.kept_share, self.max_kept_tls)
             self._writer.write(framed(order))
 
     async def _take_reports(self, reader: asyncio.StreamReader) -> None:
@@ -144,6 +152,7 @@ class WorkerProcess:
             while True:
                 self.lag_s, self._ticks_left = report.lag_s, SILENT_TICKS
                 self._used_cpu(report.cpu_s)
+                self._resolver.learn(report.names)
                 await self._hand_over(report)
                 report = await receive(reader, Report)
 

@@ -6,10 +6,12 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from registry.health.probes.kept_connections import KeptConnections
+from registry.health.guarded_prober import GuardedProber
+from registry.health.probes.prober import TableProber
+from registry.health.probes.resolver import Resolution
 from registry.health.workers.backlog import Backlog
 from registry.health.workers.messages import Order, Report, framed, receive
-from registry.ports import Prober, ProbeResult, ProbeTarget
+from registry.ports import Clock, ProbeResult, ProbeTarget
 
 BURST = 32
 # A result waits so long for those of other probes, so that the leader wakes up once.
@@ -21,12 +23,14 @@ BEAT_S = 0.05
 
 
 class Worker:
-    """``kept`` has the connections that the prober keeps."""
+    """It must be created in a running loop."""
 
-    def __init__(self, prober: Prober, kept: KeptConnections) -> None:
+    def __init__(self, prober: TableProber, clock: Clock) -> None:
         self._loop = asyncio.get_running_loop()
         self._prober = prober
-        self._kept = kept
+        self._guarded = GuardedProber(prober, clock)
+        self._names: dict[str, Resolution] = {}
+        prober.resolver.on_answer = self._names.__setitem__
         self._backlog = Backlog(BURST)
         self._results: list[tuple[int, ProbeResult | None]] = []
         self._must_report = asyncio.Event()
@@ -53,16 +57,19 @@ class Worker:
             order = await receive(reader, Order)
             if order.kept_share != share:
                 share = order.kept_share
-                self._kept.keep_share(share)
-            self._kept.limit_tls(order.max_kept_tls)
+                self._prober.kept.keep_share(share)
+            self._prober.kept.limit_tls(order.max_kept_tls)
+            self._prober.resolver.learn(order.names)
             for number, target in order.probes:
                 self._backlog.add(number, partial(self._probe, number, target))
             for number in order.cancelled:
                 self._backlog.cancel(number)
 
     async def _probe(self, number: int, target: ProbeTarget) -> None:
+        if target.kind == "grpc":  # The import must not use up the time-out.
+            await self._prober.load_grpc()
         began_s, stalled_s = self._note_time(), self._stalled_s
-        result = await self._prober.probe(target)
+        result = await self._guarded.probe(target)
         result = replace(result, took_s=self._note_time() - began_s)
         # A stall takes time from the target even if it ends before the time-out.
         has_stalled = self._stalled_s - stalled_s > target.timeout_s / 4
@@ -95,7 +102,8 @@ class Worker:
             results, self._results, self._gathering = self._results, [], None
             before_s, cpu_s = cpu_s, time.process_time()
             self._reported_s = now_s = time.monotonic()
-            report = Report(results, cpu_s - before_s, self._backlog.lag_s, now_s)
-            writer.write(framed(report))
+            used_s, lag_s = cpu_s - before_s, self._backlog.lag_s
+            writer.write(framed(Report(results, self._names, used_s, lag_s, now_s)))
+            self._names.clear()
             await writer.drain()
             await self._must_report.wait()

@@ -16,6 +16,7 @@ from registry.health.probes.resolver import (
     LEAST_KEPT_S,
     RENEW_EVERY_S,
     STALE_KEPT_S,
+    Resolution,
     Resolver,
 )
 from tests.integration.registry.health.probes import servers
@@ -171,3 +172,35 @@ def test_hosts_file_is_read_whatever_becomes_of_freed_memory() -> None:
     )
 
     assert run.returncode == 0, run.stdout
+
+
+async def test_old_answers_of_a_whole_platform_serve_while_look_ups_pile_up(
+    monkeypatch,
+) -> None:
+    monkeypatch.setattr(resolver, "MAX_WAITING", 0)
+    clock = FakeClock()
+    async with NameServer(is_silent=True) as names:
+        found = Resolver(OPEN, nameservers=names.at, now_s=clock.now_s)
+        old = Resolution(("127.0.0.1",), "", clock.now_s())
+        found.learn({f"n{i}.example": old for i in range(30_000)})
+
+        assert await found.addresses("n0.example") == old.addresses
+        with pytest.raises(NotReached, match="does not answer"):
+            await found.addresses("new.example")
+        await found.close()
+
+
+async def test_newest_answer_is_learned_and_useless_ones_are_dropped() -> None:
+    clock = FakeClock()
+    async with NameServer() as names:
+        found = Resolver(OPEN, nameservers=names.at, now_s=clock.now_s)
+        old, new = (
+            Resolution((f"127.0.0.{i}",), "", clock.now_s() + i) for i in (1, 2)
+        )
+        for answer in (old, new, old):
+            found.learn({"a": answer})
+        assert found.known(["A.", "b"]) == {"a": new}
+        clock.advance(2 * STALE_KEPT_S)
+        found.learn({"b": new})
+        assert not found.known(["a"])
+        await found.close()

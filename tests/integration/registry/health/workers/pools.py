@@ -13,6 +13,12 @@ from registry.node.check_worker import program_of
 from tests.integration.registry.health.probes import servers
 from tests.support.until import until
 
+WITH_NAME_SERVERS = """
+from functools import partial
+from registry.node import health_checks
+health_checks.TableProber = partial(health_checks.TableProber, nameservers={!r})
+"""
+
 
 class Staffed:
     """Stands in for the pool's rule, and notes what the pool tells it."""
@@ -49,7 +55,9 @@ async def staffed(
     made, program = Staffed(size), program or program_of(HealthCheckConfig())
     async with servers.prober(**of_local) as local:
         guarded = GuardedProber(local, LoopClock())
-        made.pool = WorkerPool(guarded, made.local_shares.append, program, made)
+        made.pool = WorkerPool(
+            guarded, made.local_shares.append, local.resolver, program, made
+        )
         made.leading = asyncio.create_task(made.pool.run())
         try:
             if waits:

@@ -11,15 +11,13 @@ from registry.config.settings import HealthCheckConfig
 from registry.ports import ProbeResult, ProbeTarget
 from tests.integration.registry.health.probes import contract, servers
 from tests.integration.registry.health.probes.grpc_server import grpc_serving
-from tests.integration.registry.health.workers.pools import beginning_with, staffed
+from tests.integration.registry.health.workers.pools import (
+    WITH_NAME_SERVERS,
+    beginning_with,
+    staffed,
+)
 
 pytestmark = [pytest.mark.slow, pytest.mark.before_release]
-
-WITH_NAME_SERVERS = """
-from functools import partial
-from registry.node import health_checks
-health_checks.TableProber = partial(health_checks.TableProber, nameservers={!r})
-"""
 
 
 @asynccontextmanager

@@ -22,7 +22,12 @@ from registry.health.workers.pool import LOST
 from registry.model import NamedCheck
 from registry.node.check_worker import program_of
 from tests.integration.registry.health.probes import servers
-from tests.integration.registry.health.workers.pools import beginning_with, staffed
+from tests.integration.registry.health.probes.names import NameServer
+from tests.integration.registry.health.workers.pools import (
+    WITH_NAME_SERVERS,
+    beginning_with,
+    staffed,
+)
 from tests.support.until import until
 
 pytestmark = pytest.mark.slow
@@ -258,3 +263,48 @@ async def test_target_stays_with_one_worker_and_its_share_of_connections() -> No
             await until(lambda: any(line["event"] == "Share 0.5" for line in lines))
 
     assert running.connections == 1
+
+
+async def test_resolved_names_outlive_a_worker_during_a_dns_outage() -> None:
+    async with NameServer({"web.example": "127.0.0.1"}) as names, serving() as service:
+        program = beginning_with(WITH_NAME_SERVERS.format(names.at))
+        target = service.target(host="Web.example")
+        service.open.set()
+        async with staffed(1, program, nameservers=names.at) as made:
+            assert (await made.pool.probe(target)).passed
+            names.is_silent, made.size = True, 0
+            os.kill(made.pool.pids()[0], signal.SIGKILL)
+            for made.size in (0, 1):
+                await made.ready()
+                assert (await made.pool.probe(target)).cause == "200"
+
+
+@pytest.mark.before_release
+async def test_slow_import_of_grpc_is_no_time_out() -> None:
+    program = beginning_with(
+        "import importlib, time\n"
+        "real = importlib.import_module\n"
+        "importlib.import_module = lambda m: time.sleep(3 * (m == 'grpc')) or real(m)"
+    )
+    async with staffed(1, program) as made:
+        target = servers.target(refusing_port(), "grpc", timeout_s=1.5)
+        assert (await made.pool.probe(target)).cause == "connect refused"
+
+
+@pytest.mark.before_release
+async def test_retiring_worker_closes_idle_connections_before_it_ends() -> None:
+    closed = asyncio.Event()
+
+    async def keep(reader: servers.Reader, writer: servers.Writer) -> None:
+        with suppress(OSError):
+            while await reader.read(4_096):
+                writer.write(servers.OK)
+        closed.set()
+
+    async with servers.serving(keep) as running, serving() as slow, staffed() as made:
+        assert (await made.pool.probe(servers.target(running.port))).passed
+        hanging = asyncio.ensure_future(made.pool.probe(slow.target(timeout_s=3_600.0)))
+        assert not closed.is_set()
+        made.size = 0
+        await until(closed.is_set)
+        hanging.cancel()
