@@ -6,6 +6,7 @@ import re
 import time
 import tomllib
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +14,7 @@ import pytest
 from testcontainers.core.container import DockerContainer
 
 from bench.launchers.deadlines import expect_within
-from bench.launchers.http import try_ask
+from bench.launchers.http import metric, try_ask
 from bench.launchers.ports import LOOPBACK, ReservedPorts
 from bench.launchers.waiting import wait_until
 from bench.runs import interpreter
@@ -51,16 +52,15 @@ class Lone:
         wait_until(is_ready, "a ready replica")
 
 
-@pytest.fixture(scope="module")
-def lone() -> Iterator[Lone]:
-    """Run it for the tests of this module."""
+@contextmanager
+def running(**options: Any) -> Iterator[Lone]:
     container_engine.build_images()
     run = f"registry-{os.urandom(4).hex()}"
     ports = ReservedPorts()
     port = ports.take()
     made = DockerContainer(container_engine.IMAGE).with_name(run)
     made.ports[f"{HTTP_PORT}/tcp"] = (LOOPBACK, port)  # type: ignore[assignment]
-    harden(made, labels=container_engine.labels(run))
+    harden(made, labels=container_engine.labels(run), **options)
     try:
         made.start()
         alone = Lone(made.get_wrapped_container(), f"http://{LOOPBACK}:{port}")
@@ -69,6 +69,12 @@ def lone() -> Iterator[Lone]:
     finally:
         made.stop()
         ports.close()
+
+
+@pytest.fixture(scope="module")
+def lone() -> Iterator[Lone]:
+    with running() as alone:
+        yield alone
 
 
 def test_the_engine_finds_it_healthy(lone: Lone) -> None:
@@ -206,3 +212,31 @@ def test_the_image_has_the_manual(lone: Lone) -> None:
 
     assert code == 0, found
     assert "docs/operations/recovery.md#restore-a-snapshot" in found
+
+
+@pytest.mark.before_release
+@pytest.mark.parametrize("cores", [1, 2])
+def test_many_checks_start_a_worker_if_there_is_a_second_core(cores: int) -> None:
+    with running(nano_cpus=cores * 10**9, memory="512m") as one:
+
+        def value(name: str) -> float:
+            return metric(one.url, f"registry_health_{name}")
+
+        def children() -> list[str]:
+            return one.run("cat", "/proc/1/task/1/children")[1].split()
+
+        check = {"interval_seconds": 0.1, "timeout_seconds": 5}
+        for number in range(50):
+            register(one.url, f"web{number}", LOOPBACK, HTTP_PORT, check=check)
+        wait_until(lambda: value("checks_total") > 4_000, "checks", deadline_s=60)
+        assert len(children()) == cores - 1
+        for pid in children():
+            wait_until(lambda: value("worker_cpu_seconds_total") > 0.2, "its work")
+            one.run("sh", "-c", f"kill -KILL {pid}")
+            wait_until(lambda: value("worker_failures_total") == 1, "its end")
+            wait_until(lambda: value("workers") == 1, "another worker")
+            assert pid not in children()
+
+        assert value("check_failures_total") == 0
+        one.container.stop(timeout=30)
+        assert one.container.wait()["StatusCode"] == 0

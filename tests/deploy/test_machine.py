@@ -1,17 +1,21 @@
 """The systemd unit, on a machine that the commands of deployment.md set up."""
 
+import shlex
+import subprocess
 from collections.abc import Iterator
 
 import pytest
 
+from bench.launchers.releases import LAST_RELEASE, RELEASES
 from bench.launchers.waiting import wait_until
 from tests.deploy.booting import CREDENTIALS, SETTINGS, Machine, booted
-from tests.support.pages import replaced, steps
+from tests.support.pages import TOP, replaced, steps
 
 pytestmark = [pytest.mark.docker, pytest.mark.before_release]
 
 # After so many starts systemd gives up by default.
 GIVEN_UP_AFTER = 5
+UNIT = "/etc/systemd/system/service-registry.service"
 
 
 @pytest.fixture(scope="module")
@@ -141,3 +145,69 @@ def test_the_service_stops_cleanly(machine: Machine) -> None:
     assert set(machine.run(result).split()) == {"success", "inactive"}
     machine.run("systemctl start service-registry")
     wait_until(machine.is_well, "its return")
+
+
+def shown(machine: Machine, name: str) -> str:
+    return machine.run(f"systemctl show --value service-registry -p {name}").strip()
+
+
+def test_the_unit_is_set_to_go_on_if_the_kernel_kills_a_worker(
+    machine: Machine,
+) -> None:
+    assert shown(machine, "OOMPolicy") == "continue"
+
+
+@pytest.fixture(params=["own unit", "released unit"])
+def with_worker(machine: Machine, request: pytest.FixtureRequest) -> Iterator[Machine]:
+    unit = own = machine.run(f"cat {UNIT}")
+    if request.param == "released unit":
+        file = f"{RELEASES[LAST_RELEASE]}:deploy/service-registry.service"
+        unit = subprocess.check_output(["git", "show", file], cwd=TOP, text=True)
+
+    def restart(text: str) -> None:
+        machine.run(f"printf %s {shlex.quote(text)} > {UNIT}; systemctl daemon-reload")
+        machine.run("systemctl restart service-registry")
+        wait_until(machine.is_well, "its return")
+
+    machine.run(f"echo HEALTH_CHECK_WORKERS=1 >> {SETTINGS}")
+    restart(unit)
+    check = "--check tcp --interval 0.1s --timeout 5s"
+    machine.run(f"registry register web host1 8100 --id web {check}")
+    yield machine
+    machine.run(f"sed -i '$d' {SETTINGS}")
+    restart(own)
+    machine.run("registry deregister web")
+
+
+def test_a_worker_is_replaced_and_ends_with_the_unit(with_worker: Machine) -> None:
+    machine, pid = with_worker, shown(with_worker, "MainPID")
+    limit = "systemctl set-property --runtime service-registry TasksMax"
+    token = f'-H "Authorization: Bearer $(cat {CREDENTIALS}/ops.token)"'
+    scrape = (
+        f"curl -sf {token} --cacert {CREDENTIALS}/ca.pem https://host1:8100/metrics"
+    )
+
+    def value(name: str) -> float:
+        line = machine.run(f"{scrape} | grep '^registry_health_{name} '")
+        return float(line.split()[1])
+
+    def go_on_checking() -> None:
+        before = value("checks_total")
+        wait_until(lambda: value("checks_total") > before + 5, "checks")
+
+    def worker() -> int:
+        wait_until(lambda: value("workers") == 1, "a worker")
+        go_on_checking()
+        return int(machine.run(f"cat /proc/{pid}/task/{pid}/children"))
+
+    first = worker()
+    assert machine.run(f"cat /proc/{first}/oom_score_adj") == "1000\n"
+    machine.run(f"systemctl reload service-registry; {limit}=1; kill -KILL {first}")
+    wait_until(lambda: value("worker_failures_total") >= 2, "a refused start")
+    go_on_checking()
+    machine.run(f"{limit}=infinity")
+    second = worker()
+
+    assert (shown(machine, "MainPID"), value("check_failures_total")) == (pid, 0)
+    machine.run(f"systemctl stop service-registry; test ! -e /proc/{second}")
+    assert shown(machine, "Result") == "success"

@@ -3,7 +3,7 @@ ARG IMAGE
 FROM ${IMAGE}
 USER root
 RUN apt-get update \
- && apt-get install -y --no-install-recommends systemd systemd-sysv \
+ && apt-get install -y --no-install-recommends procps systemd systemd-sysv \
  && rm -rf /var/lib/apt/lists/* \
  && install -d /opt/service-registry \
  && ln -s /opt/venv /opt/service-registry/.venv

@@ -20,14 +20,14 @@ NO_QUOTA = -1
 MEMORY = "1g"
 
 
-def harden(container: DockerContainer, **more: Any) -> None:
+def harden(container: DockerContainer, memory: str = MEMORY, **more: Any) -> None:
     """Take from a container all that the image must do without; add what is given."""
     container.with_tmpfs_mount("/tmp", "size=16m")
     container.with_kwargs(
         read_only=True,
         cap_drop=["ALL"],
         security_opt=["no-new-privileges"],
-        mem_limit=MEMORY,
+        mem_limit=memory,
         pids_limit=256,
         **more,
     )
