@@ -77,3 +77,15 @@ def test_address_rule_is_warn_or_replace(tmp_path: Path) -> None:
     told = load_in(tmp_path, {name: "Replace"}).config
     assert told.registration.exclusive_address == "replace"
     assert "warn, replace" in mistakes_in(tmp_path, {name: "x"})[0]
+
+
+def test_workers_are_automatic_or_a_number(tmp_path: Path) -> None:
+    def workers(**env: str) -> object:
+        return load_in(tmp_path, env).config.health_check.workers
+
+    assert (workers(), workers(HEALTH_CHECK_WORKERS="3")) == ("auto", 3)
+    write_file(tmp_path, {"health_check": {"workers": 0}})
+    assert (workers(), workers(HEALTH_CHECK_WORKERS="Auto")) == (0, "auto")
+    for wrong in ("-1", "17", "1.5", "many"):
+        (mistake,) = mistakes_in(tmp_path, {"HEALTH_CHECK_WORKERS": wrong})
+        assert "must be auto, or a whole number from 0 to 16" in mistake
