@@ -30,6 +30,9 @@ FAILED_ONCE = {
     "a cluster that shrank to one needs no second opinion": (
         "--start 4600000 --workload moving --seconds 15"
     ),
+    "a heartbeat may wait beyond its TTL if a check lengthens the lease": (
+        "--start 104 --workload leases"
+    ),
 }
 
 

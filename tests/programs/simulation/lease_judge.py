@@ -152,7 +152,7 @@ class LeaseJudge:
         claim = self._claims.get(service_id)
         if claim is None or (service := self.services.get(claim.key)) is None:
             return
-        left_s = service.traits.lease_s - (self._now_s() - claim.proof_s)
+        left_s = service.traits.full_lease_s - (self._now_s() - claim.proof_s)
         if 0 < left_s < wait_s:
             self._judge.violated(
                 f"a heartbeat of {service_id} waits {wait_s:.3f} s, but its lease ends "

@@ -83,6 +83,15 @@ class Traits:
         return max(self.ttl_s, 2 * check.interval_seconds + check.timeout_seconds)
 
     @property
+    def full_lease_s(self) -> float:
+        """``lease_s``, with the time that a check adds for failures and opinions."""
+        check = self.check
+        if check is None or self.ttl_s == 0 or self.is_lenient:
+            return self.ttl_s
+        failing_s = max(2, check.failures) * check.interval_seconds
+        return max(self.ttl_s, failing_s + 2 * check.timeout_seconds + 3.0)
+
+    @property
     def check_takes_s(self) -> float:
         """How long its check may take to find it dead: a bound, opinions included."""
         if self.check is None:
