@@ -13,8 +13,9 @@ begins over many short turns of the loop, so that requests need not wait for it.
 There are two lanes. Ailing checks get at most seven eighths of the room, so
 thousands of targets that hang until their time-outs delay each other, but not the
 rest. (Rejected: half. A leader that reaches nothing has ailing checks
-only, and must have probed them all before their leases end.) Each lane keeps the order
-in which checks fell due. A check is in one place only, so everything here is
+only, and must have probed them all before their leases end.) Otherwise checks begin in
+the order in which they fell due: if the ailing ones went last, an overloaded leader
+would never confirm a failure. A check is in one place only, so everything here is
 bounded by their number.
 """
 
@@ -216,17 +217,22 @@ class Scheduler(Generic[Key]):
     def _start(self) -> bool:
         """Start probes while there is room; False if more can start next turn."""
         budget = HURRIED_TURN_WORK if self.lag_s > HURRY_AFTER_S else TURN_WORK
-        for is_ailing, lane in enumerate(self._lanes):
-            while lane and self._has_room(is_ailing):
-                if budget <= 0:
-                    return False
-                budget -= self._begin(lane.popitem(last=False)[0], is_ailing)
+        while (lane := self._next_lane()) is not None:
+            if budget <= 0:
+                return False
+            budget -= self._begin(self._lanes[lane].popitem(last=False)[0], lane)
         return True
 
-    def _has_room(self, is_ailing: int) -> bool:
-        if is_ailing and self._running[1] >= self._max_ailing:
-            return False
-        return sum(self._running) < self._max_at_once
+    def _next_lane(self) -> int | None:
+        """Return the lane whose check has waited longest, among those with room."""
+        others, ailing = self._lanes
+        if sum(self._running) >= self._max_at_once:
+            return None
+        if not ailing or self._running[1] >= self._max_ailing:
+            return 0 if others else None
+        if not others:
+            return 1
+        return int(next(iter(ailing.values())) < next(iter(others.values())))
 
     def _begin(self, key: Key, lane: int) -> int:
         """Start a probe, and return how much work that is for this loop."""

@@ -165,6 +165,19 @@ async def test_ailing_instances_leave_an_eighth_of_the_room_to_others() -> None:
 
 
 @virtually
+async def test_overload_does_not_starve_an_ailing_instance() -> None:
+    checks = Checks(max_at_once=2, again_s=1.0)
+    for port in range(6):
+        checks.prober.delays_s[port] = 1.0
+        checks.enter(port, 0.0)
+    checks.enter(1000, 0.5, is_ailing=True)
+    async with checks.running():
+        await asyncio.sleep(3.5)
+
+    assert checks.prober.times(1000) == [3.0]
+
+
+@virtually
 async def test_many_due_instances_do_not_block_the_loop() -> None:
     checks = Checks()
     for port in range(5_000):
