@@ -172,7 +172,7 @@ class WorkerPool:
         log.warning(
             "Health check worker failed",
             reason=reason,
-            effect="the others probe" if self._ready else "the leader probes itself",
+            effect="the others probe" if self._ready else "the leader probes",
             restart_in_s=self._pause_s,
         )
 
