@@ -25,6 +25,7 @@ NO_PORT = "no local port left in the registry"
 NOT_HERE = "this kind cannot be checked here"
 ONLY_READS_AT_LOOPBACK = "a check from elsewhere sends only GET or HEAD to loopback"
 HANDSHAKE_FAILED = "TLS handshake failed"
+TLS_ERROR = "TLS error after the handshake"
 REDIRECTED = "redirected to"
 MAX_CAUSE_CHARS = 120
 

@@ -127,8 +127,8 @@ class Connection(asyncio.Protocol):
                 self._send(self._outgoing.read())
             except ssl.SSLZeroReturnError:
                 return b""
-            except ssl.SSLError as error:
-                self.failure = causes.failure_of(error).cause
+            except ssl.SSLError:
+                self.failure = causes.TLS_ERROR
                 return b""
             if not (data := await self._receive()):
                 return b""

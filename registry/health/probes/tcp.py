@@ -5,7 +5,7 @@ The connection is closed at once.
 
 import asyncio
 import socket
-from contextlib import closing, suppress
+from contextlib import closing
 
 from registry.health.probes import tls
 from registry.health.probes.causes import (
@@ -50,11 +50,19 @@ async def _connect_in_turn(
     addresses: tuple[str, ...], target: ProbeTarget
 ) -> Connection:
     """Each address gets its share of the time, in case it drops packets."""
+    own_fault = ""
     for address in addresses[:-1]:
-        with suppress(OSError):
+        try:
             async with asyncio.timeout(target.timeout_s / len(addresses)):
                 return await _connect_to_listener(address, target.port)
-    return await _connect_to_listener(addresses[-1], target.port)
+        except OSError as error:
+            if (failure := connect_failed(error)).is_inconclusive:
+                own_fault = failure.cause
+    try:
+        return await _connect_to_listener(addresses[-1], target.port)
+    except NotReached as error:
+        # The instance may listen at the address that we could not try.
+        raise NotReached(own_fault or error.cause) from None
 
 
 async def _connect_to_listener(address: str, port: int) -> Connection:

@@ -7,7 +7,7 @@ import ssl
 import subprocess
 import sys
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -17,6 +17,7 @@ from bench.launchers.certificates import Authority
 from bench.launchers.ports import refusing_port
 from registry.health.probes import causes, connection
 from registry.health.probes.kept_connections import MAX_USES, KeptConnections
+from registry.health.probes.resolver import Resolver
 from registry.model import NamedCheck
 from registry.ports import ProbeTarget
 from tests.integration.registry.health.probes import servers
@@ -184,3 +185,39 @@ def test_prober_does_not_load_aiohttp() -> None:
     )
 
     subprocess.run([sys.executable, "-c", code], check=True)
+
+
+@pytest.mark.parametrize("kind", ["http", "tcp"])
+async def test_refusal_of_a_second_address_does_not_hide_a_lack_of_ports(
+    kind: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    async def both(*_: object) -> tuple[str, ...]:
+        return "127.0.0.1", "::1"
+
+    async def fail(_: object, address: str, port: int) -> None:
+        raise OSError(errno.ECONNREFUSED if ":" in address else errno.EADDRNOTAVAIL, "")
+
+    monkeypatch.setattr(Resolver, "addresses", both)
+    monkeypatch.setattr(asyncio.get_running_loop(), "create_connection", fail)
+    async with servers.prober() as prober:
+        result = await prober.probe(servers.target(refusing_port(), kind))
+
+    assert (result.cause, result.is_inconclusive) == (causes.NO_PORT, True)
+
+
+async def test_alert_after_the_handshake_is_a_tls_error(tmp_path: Path) -> None:
+    files = Authority(tmp_path).issue("server")
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    context.load_cert_chain(files.cert_file, files.key_file)
+    context.verify_mode = ssl.CERT_REQUIRED
+
+    async def demand_certificate(reader: Reader, writer: Writer) -> None:
+        incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        server = context.wrap_bio(incoming, outgoing, server_side=True)
+        while incoming.write(await reader.read(4096)):
+            with suppress(ssl.SSLError):
+                server.do_handshake()
+            writer.write(outgoing.read())
+
+    async with servers.serving(demand_certificate) as web, servers.prober() as prober:
+        assert (await prober.probe(https(web.port))).cause == causes.TLS_ERROR
