@@ -31,7 +31,13 @@ from registry.client.asking.transport import (
     Transport,
 )
 from registry.client.decoding import UNREADABLE, decode
-from registry.client.errors import Refused, Unavailable, problem_of, refusal
+from registry.client.errors import (
+    ClientClosed,
+    Refused,
+    Unavailable,
+    problem_of,
+    refusal,
+)
 
 # Time limit of one try at one replica; longer than an election.
 TRY_S = 3.0
@@ -199,9 +205,7 @@ class Asker:
         url = to or self.replicas.choose(now_s())[0]
         for left in reversed(range(1 + len(self.replicas))):
             try:
-                answer = await self._transport.exchange(
-                    url, "POST", path, body, within_s=TRY_S
-                )
+                answer = await self._exchange(url, "POST", path, body, TRY_S)
                 break
             except FAILURES as error:
                 self.replicas.failed(url, now_s())
@@ -276,9 +280,7 @@ class Asker:
         """Return the answer of one replica; None if another one must be tried."""
         kind, is_busy = _kind(path), False
         try:
-            answer = await self._transport.exchange(
-                url, method, path, body, within_s=within_s
-            )
+            answer = await self._exchange(url, method, path, body, within_s)
         except FAILURES as error:
             # The last attempt may have had too little time to learn anything.
             says_nothing = is_cut_short and isinstance(error, TimeoutError)
@@ -299,6 +301,41 @@ class Asker:
             is_busy = problem.code in BUSY or answer.status == 429
         self.replicas.failed(url, now_s(), busy_with=kind if is_busy else "")
         return None
+
+    async def _exchange(
+        self, url: str, method: str, path: str, body: object, within_s: float
+    ) -> ReplicaResponse:
+        """Send one request, and look ahead while its time runs out."""
+        looks: list[asyncio.Task[None]] = []
+        timer = asyncio.get_running_loop().call_later(
+            max(within_s / 2, within_s - _CHECK_S),
+            lambda: looks.append(asyncio.create_task(self.look_ahead(url))),
+        )
+        try:
+            return await self._transport.exchange(
+                url, method, path, body, within_s=within_s
+            )
+        except TimeoutError:
+            self.replicas.mark_silent(url, now_s())
+            raise
+        finally:
+            timer.cancel()
+            for look in looks:
+                look.cancel()
+
+    async def look_ahead(self, silent_url: str) -> None:
+        """Find out if the next replicas hang, too, so that a retry can skip them."""
+
+        async def test(url: str) -> None:
+            self.replicas.mark_silent(url, now_s())
+            with suppress(*FAILURES, ClientClosed):
+                await self._transport.exchange(
+                    url, "GET", "/ready", None, within_s=_CHECK_S
+                )
+                self.replicas.heard(url)
+
+        urls = self.replicas.next_to_test(silent_url, now_s())
+        await asyncio.gather(*map(test, urls))
 
     async def is_new_cluster(self, url: str, index: int) -> bool:
         """Tell if a replica lacks this index because its cluster began again.

@@ -12,6 +12,9 @@ same time do not return at the same time.
 An overloaded replica refuses the most expensive kind of request first (``services``,
 ``events``, ``heartbeat`` ...). It is paused for that kind only. A client that held back
 its heartbeats because lists are refused would soon lose its registrations.
+
+A replica that hangs costs a whole time-out, and three of seven may hang at once. So
+replicas that were silent come last, and a slow request tests the next ones in advance.
 """
 
 from collections.abc import Callable, Sequence
@@ -23,8 +26,9 @@ LONGEST_PAUSE_S = 1.0
 # For overloaded replicas, which more requests do not help.
 FIRST_BUSY_S = 1.0
 LONGEST_BUSY_S = 15.0
-# For so long, a replica that hears no leader is used only if there is no other.
+# For so long, a replica that is silent or hears no leader comes after the others.
 STALE_S = 30.0
+LOOK_AHEAD_EVERY_S = 1.0
 _MAX_DOUBLED = 16
 
 
@@ -50,6 +54,8 @@ class Replicas:
         # By address and kind of request; an empty kind means all requests.
         self._pauses: dict[tuple[str, str], _Pause] = {}
         self._stale: dict[str, float] = {}
+        self._silent: dict[str, float] = {}
+        self._next_look_s = 0.0
 
     def __len__(self) -> int:
         return len(self.urls)
@@ -57,6 +63,8 @@ class Replicas:
     def choose(self, now_s: float, kind: str = "") -> tuple[str, float]:
         """Return the replica to ask, and how many seconds to wait before, usually 0."""
         turn = [*self.urls[self._at :], *self.urls[: self._at]]
+        if self._silent:
+            turn.sort(key=lambda url: self._silent.get(url, 0.0) > now_s)
         first = min(turn, key=lambda url: self._rank(url, now_s, kind))
         self._at = self.urls.index(first)
         return first, max(0.0, self._until_s(first, kind) - now_s)
@@ -69,6 +77,24 @@ class Replicas:
         """Record that a replica answered."""
         self._pauses.pop((url, ""), None)
         self._pauses.pop((url, kind), None)
+        self.heard(url)
+
+    def heard(self, url: str) -> None:
+        """Record that a replica does not hang, whatever it has answered."""
+        self._silent.pop(url, None)
+
+    def mark_silent(self, url: str, now_s: float) -> None:
+        """Prefer other replicas for a while, or until this one is heard."""
+        if url in self.urls:
+            self._silent[url] = now_s + STALE_S
+
+    def next_to_test(self, url: str, now_s: float) -> tuple[str, ...]:
+        """Return the next replicas, as many as a cluster can lose beside this one."""
+        if url not in self.urls or now_s < self._next_look_s:
+            return ()
+        self._next_look_s = now_s + LOOK_AHEAD_EVERY_S
+        at = self.urls.index(url)
+        return (self.urls * 2)[at + 1 : at + len(self.urls) // 2]
 
     def failed(self, url: str, now_s: float, *, busy_with: str = "") -> None:
         """Record that a replica gave no answer, or is overloaded by a kind of request.

@@ -226,7 +226,7 @@ class Feed:
             self._freshness.replica_age_s = 0.0
             is_polled = now_s() < self._polled_until_s
             span = asyncio.timeout_at(self._polled_until_s if is_polled else None)
-            self._span = span
+            self._span, is_silent = span, False
             self._freshness.connecting()
             try:
                 async with span:
@@ -241,6 +241,7 @@ class Feed:
                     pause_s = 0.0  # We ended the stream ourselves.
                 else:
                     self._on_lost(url, error)
+                    is_silent = isinstance(error, TimeoutError)
             except Exception as error:
                 # A defect must not end this task, or the views would no longer change.
                 _log.exception("Following events failed unexpectedly")
@@ -249,6 +250,9 @@ class Feed:
                 if self._span is span:  # Otherwise another task has replaced this one.
                     self._span = None
                     self._mirror.discard_block()
+            if is_silent:
+                self._asker.replicas.mark_silent(url, now_s())
+                await self._asker.look_ahead(url)
 
     async def _poll(self) -> None:
         self._read_s = dict.fromkeys(self._views, now_s() - self._freshness.age_s)

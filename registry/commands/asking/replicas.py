@@ -14,7 +14,7 @@ from dataclasses import replace
 from functools import partial, wraps
 from http import HTTPStatus
 from http.client import HTTPResponse
-from typing import cast
+from typing import Any, cast
 
 import click
 
@@ -275,6 +275,9 @@ def ask(
 
     If a replica hears no leader, its list may be old. Then the others are asked, too;
     if they know no better, the user is told.
+
+    A replica that has timed out comes last for the rest of the command. A cluster of
+    more than three can lose several, so one short look finds the other silent ones.
     """
     tried: list[dict[str, object]] = []
     old: list[JsonAnswer] = []
@@ -299,7 +302,10 @@ def ask(
             timeout_s=min(timeout_s, BETTER_ANSWER_S) if old else timeout_s,
         )  # fmt: skip
 
-    for url in urls:
+    silent: set[str] = _command_memory().setdefault(SILENT, set())
+    left = list(urls)
+    while left:
+        left.remove(url := min(left, key=lambda one: one in silent))
         try:
             with waiting_for(partial(_cause, [url], urls, f"{what} from {url}")):
                 status, content = send(url)
@@ -308,6 +314,9 @@ def ask(
         except FAILURES as error:
             tried.append({"url": url, "detail": reason(error, url)})
             repeated = repeated or not isinstance(error, ConnectionRefusedError)
+            if isinstance(error, TimeoutError) and url not in silent:
+                found = _look_at(left, urls) if len(left) > 2 else {}
+                silent |= {url, *(one for one in found if found[one] == SILENT)}
             continue
         answer = JsonAnswer.of(status, content, repeated=repeated, age_ms=age_ms)
         answer = replace(answer, url=url)
@@ -340,7 +349,7 @@ def ask(
             f" then; {login_files.to_copy('doctor')} says why",
         )
         return newest
-    raise no_answer(urls, tried)
+    raise no_answer(urls, sorted(tried, key=lambda one: urls.index(str(one["url"]))))
 
 
 def ask_upgraded(
@@ -379,10 +388,14 @@ def _milliseconds(response: HTTPResponse, header: str) -> int:
     return int(value) if value.isascii() and value.isdigit() else 0
 
 
+def _command_memory() -> dict[str, Any]:
+    context = click.get_current_context(silent=True)
+    return {} if context is None else context.meta
+
+
 def _say_once(topic: str, warning: str) -> None:
     """A command may ask several times."""
-    context = click.get_current_context(silent=True)
-    warned = {} if context is None else context.meta
+    warned = _command_memory()
     if not warned.get(topic):
         warned[topic] = True
         say(f"registry: {warning}", err=True)

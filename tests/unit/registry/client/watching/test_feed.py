@@ -332,3 +332,34 @@ async def test_the_former_stream_does_not_empty_a_service_that_was_just_added() 
     await feed.close()
 
     assert added[0].instances == (one,)
+
+
+class Frozen:
+    """A transport to replicas that hang."""
+
+    def __init__(self) -> None:
+        self.urls: list[str] = []
+
+    async def exchange(self, url: str, *_: object, within_s: float) -> None:
+        await asyncio.sleep(within_s)
+        raise TimeoutError
+
+    @asynccontextmanager
+    async def stream(self, url: str, *_: object, **__: object) -> AsyncIterator[None]:
+        self.urls.append(url)
+        await asyncio.Event().wait()
+        yield
+
+
+@virtually
+async def test_stream_skips_the_other_frozen_replicas() -> None:
+    transport: Any = Frozen()
+    asker = Asker(list("abcdefg"), transport, timeout_s=1.0, random=lambda: 0.0)
+    feed = Feed(asker, transport, on_new_cluster=lambda: None)
+    feed.add("web", Listing((), 1))
+    await asyncio.sleep(10.5)
+    feed.add("shop", Listing((), 1))  # While it tests b and c.
+    await asyncio.sleep(2.0)
+    await feed.close()
+
+    assert transport.urls == ["a", "d"]

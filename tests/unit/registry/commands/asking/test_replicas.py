@@ -4,14 +4,16 @@ from errno import EADDRNOTAVAIL
 from pathlib import Path
 from ssl import SSLCertVerificationError
 
+import click
 import pytest
 from click.testing import CliRunner
 
 from registry.client.asking.addresses import DEFAULT_URL, path_of
 from registry.client.asking.reasons import OPENSSL_SETTING, UNKNOWN_AUTHORITY, reason
 from registry.client.credentials import FILE_SETTING
+from registry.commands.asking import replicas
 from registry.commands.asking.replicas import no_answer, parse_urls
-from registry.commands.failures import WrongSetting
+from registry.commands.failures import Unavailable, WrongSetting
 from registry.commands.root import root
 
 HINT = "name others with --url or SERVICE_REGISTRY_URL"
@@ -148,3 +150,27 @@ def test_bad_token_is_noticed_before_the_program_is_started(tmp_path: Path) -> N
 def test_a_path_quotes_its_segments_and_leaves_out_missing_options() -> None:
     assert path_of("services", "a/b c", status=None) == "/services/a%2Fb%20c"
     assert path_of("why", q="a&b", after="", stale=1) == "/why?q=a%26b&after=&stale=1"
+
+
+def test_command_waits_for_only_one_of_three_frozen_replicas(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    urls, frozen, asked = list("abcdefg"), "abc", []
+
+    def request(url: str, _method: str, path: str, *_: object, **__: object) -> object:
+        if path == "/x":
+            asked.append(url)
+        if url in frozen:
+            raise TimeoutError
+        return 200, b"{}"
+
+    monkeypatch.setattr(replicas, "request", request)
+    with click.Context(root):
+        for _ in range(2):
+            replicas.ask(urls, "GET", "/x")
+        assert asked == ["a", "d", "d"]
+
+        frozen = "abcdefg"
+        with pytest.raises(Unavailable) as failed:
+            replicas.ask(urls, "GET", "/x")
+    assert [one["url"] for one in failed.value.problem["tried"]] == urls
