@@ -8,6 +8,7 @@ from collections import Counter
 from collections.abc import Iterator
 from contextlib import suppress
 from http.client import HTTPException, HTTPResponse
+from pathlib import Path
 from threading import Thread
 
 import orjson
@@ -39,6 +40,13 @@ FEW = 30
 KILLED_AFTER = 1.5
 LONGEST_S = 100.0
 LOOK_EACH_S = 0.05
+# A firewall, such as docker's, remembers each connection for two minutes. With a full
+# table it drops new connections of the whole machine.
+TRACKED = 500_000
+NO_ROOM = (
+    f"room for new connections: raise net.netfilter.nf_conntrack_max to {TRACKED}, or "
+    "run this within `unshare -rn`, after `ip link set lo up`"
+)
 
 AGREED = 'registry_opinions_total{result="agreed"}'
 TERM = "registry_raft_term"
@@ -50,8 +58,18 @@ def run(stage: Stage) -> Outcome:
         fake_instances() as fakes,
         secured(setting(stage, ALL_CORES), names="*") as mine,
     ):
+        if not stage.quick and _would_fill_tracking():
+            return Outcome(NAME, WORKLOAD, absent=(NO_ROOM,))
         figures = tuple(_Platform(stage, mine, fakes).measure())
     return Outcome(NAME, WORKLOAD, figures=figures)
+
+
+def _would_fill_tracking() -> bool:
+    folder = Path("/proc/sys/net/netfilter")
+    with suppress(OSError):
+        if int((folder / "nf_conntrack_count").read_text()):
+            return int((folder / "nf_conntrack_max").read_text()) < TRACKED
+    return False
 
 
 class _Lists:
