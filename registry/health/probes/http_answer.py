@@ -71,7 +71,8 @@ class Answer:
             self.is_complete = not data and not self._has_framing()
             return
         if self.status is None:
-            data = _EMPTY_CODING.sub(b"\nIgnored-Empty-One", data)
+            # Some servers send each line by itself.
+            data = _EMPTY_CODING.sub(b"\nIgnored-Empty-One", b"\n" + data)[1:]
         try:
             self._parser.feed_data(data)
         except (HttpParserError, HttpParserUpgrade):
