@@ -173,11 +173,15 @@ def _for_connections(case, at, old, new, has_drifted):
         if "hangs" in probe.host or _is_unreliable(probe):
             yield {"time"}
         # A kept connection leads to a second try, which gets the next script.
-        if (
-            _is_unreliable(probe)
-            and _aspects(old)["requests"] != _aspects(new)["requests"]
-        ):
+        if _is_unreliable(probe) and _asked(old) != _asked(new):
             yield _ALL
+
+
+def _asked(outcome):
+    """Return the place, first line and Host of each request."""
+    return [
+        (place, text.lower().split("\r")[:2]) for _, place, text in outcome.requests
+    ]
 
 
 def _sent(probe, old, new):
@@ -199,7 +203,9 @@ def _is_unreliable(probe):
     """True if the server ends a connection, or lets the prober wait."""
     return any(
         not all(isinstance(step, bytes) for step in script)
-        or not re.search(rb" [2-9]\d\d.*\n\r?\n.", _bytes_of(script), re.DOTALL)
+        or not re.search(
+            rb" [2-9]\d\d.*(\n\r?\n.|Length: 0\r)", _bytes_of(script), re.DOTALL
+        )
         or b"silent.test" in _bytes_of(script)
         for script in probe.scripts
     )
