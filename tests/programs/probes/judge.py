@@ -109,6 +109,9 @@ def _for_answers(probe, old, new):
     # only if that line arrives in one piece.
     if any(map(_splits_empty_coding, probe.scripts)):
         yield _ALL
+    # OpenSSL's error 1 was taken for that of the operating system.
+    if was == "not permitted to connect" and "TLS" in now:
+        yield {"result"} if new.result == {**old.result, "cause": now} else set()
     # aiohttp took this length for none.
     if b"%d" % (2**64 - 1) in sent:
         yield _ALL
