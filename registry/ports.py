@@ -141,6 +141,15 @@ class ProbeTarget(msgspec.Struct, frozen=True, gc=False, array_like=True):
         """True if the probe changes nothing at the target."""
         return self.check is None or self.check.method.upper() in ("", "GET", "HEAD")
 
+    @property
+    def work(self) -> int:
+        """Roughly how many plain probes it costs. gRPC costs about as much as TLS."""
+        if self.kind == "http":
+            is_costly = self.path.startswith("https:")
+        else:
+            is_costly = self.kind == "grpc" or bool(self.check and self.check.uses_tls)
+        return 4 if is_costly else 1
+
 
 class ProbeResult(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """What one probe came to; ``cause`` is short, for people, and never empty."""

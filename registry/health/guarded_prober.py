@@ -15,6 +15,7 @@ import structlog
 from msgspec.structs import replace
 
 from registry.catalog.limits import MAX_CAUSE_LENGTH
+from registry.health.deadlines import Deadline, Deadlines
 from registry.ports import Clock, Prober, ProbeResult, ProbeTarget
 
 # A probe that exceeds its own time-out by this is stopped from outside.
@@ -38,6 +39,7 @@ class GuardedProber:
     def __init__(self, prober: Prober, clock: Clock) -> None:
         self._prober = prober
         self._clock = clock
+        self._deadlines = Deadlines()
         self._logged_s = -LOGGED_EACH_S
 
     def probe(self, target: ProbeTarget) -> Coroutine[None, None, ProbeResult]:
@@ -59,7 +61,7 @@ class GuardedProber:
         """Probe once, for at most the target's time-out and ``GRACE_S``."""
         ends_s = self._clock.now_s() + target.timeout_s
         try:
-            async with asyncio.timeout(target.timeout_s + GRACE_S):
+            with Deadline(self._deadlines, target.timeout_s + GRACE_S):
                 result = await self._prober.probe(target)
         except TimeoutError:
             ends_s += GRACE_S

@@ -51,7 +51,7 @@ from registry.health.check_writes import (
 from registry.health.lenient_checks import LenientChecks
 from registry.health.plan import CheckSettings, Plan, plans_of
 from registry.health.running_check import CheckStatus, RunningCheck, stored_status
-from registry.health.scheduler import MAX_AT_ONCE, Scheduler
+from registry.health.scheduler import BASE_AT_ONCE, MAX_AT_ONCE, Scheduler
 from registry.health.second_opinion import SecondOpinion
 from registry.health.thresholds import SOON_S, Action, Judgement, Step
 from registry.leases.heartbeats import HeartbeatBatcher
@@ -102,7 +102,7 @@ class HealthMonitor(Listener):
         self.renewer = renewer or HeartbeatBatcher(context)
         self.prober = prober
         self.settings = settings
-        self.max_probes = max_probes
+        self.max_probes = self.fitting_probes = max_probes
         # Called for each check that an instance passes. It must not block or raise.
         self.on_passed: Callable[[Key], None] = lambda _: None
         # How long probes wait in the prober, after the scheduler has begun them.
@@ -133,6 +133,12 @@ class HealthMonitor(Listener):
         """Check an address at once if this replica leads and there is a check."""
         if self._leadership is not None:
             self._leadership.check_soon(key)
+
+    def limit_memory(self, spare_probes: int) -> None:
+        """See ``Duties.limit_memory``."""
+        self.fitting_probes = min(self.max_probes, BASE_AT_ONCE + spare_probes)
+        if self._leadership is not None:
+            self._leadership.scheduler.limit(self.fitting_probes)
 
     def counters(self) -> dict[str, float]:
         """Return the values of metrics; zeros while this replica does not lead."""
@@ -199,7 +205,7 @@ class Leadership:
         self._missed: set[RunningCheck] = set()
         self.lenient = LenientChecks(self._clock)
         self.scheduler: Scheduler[RunningCheck] = Scheduler(
-            self, monitor.prober, self._clock, monitor.max_probes
+            self, monitor.prober, self._clock, monitor.fitting_probes
         )
         self.opinions = SecondOpinion(context, self, monitor.max_probes)
         self._statuses = StatusChanges(context, self._checks, failed=self.undecided)

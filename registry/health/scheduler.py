@@ -7,8 +7,8 @@ there are. (Rejected: a heap of checks, in which moved ones would stay until the
 comes.)
 
 Waking up costs more than a probe, so checks begin in groups. To join one, a check moves
-forward by up to 1 % of its delay, or by 5 ms. It is never moved back. A group
-begins over many short turns of the loop, so that requests need not wait for it.
+forward by up to 1.1 % of its delay, or by 5 ms. It is never moved back. A group begins
+over many short turns of the loop, so that requests need not wait for it.
 
 There are two lanes. Ailing checks get at most seven eighths of the room, so
 thousands of targets that hang until their time-outs delay each other, but not the
@@ -33,11 +33,13 @@ TICKS_PER_S = 200
 # Groups are so many ticks apart. Each distance divides the one before, and a second.
 GROUP_TICKS = (20, 10, 2)
 # A check may move by so many ticks for each second of its delay.
-SPARE_TICKS_PER_S = TICKS_PER_S / 100
+SPARE_TICKS_PER_S = TICKS_PER_S / 90
 # A check does not move to join a group of this size.
 MAX_GROUP = 64
 # 10,000 targets that hang for 2 s of every 10 s need 2,000.
 MAX_AT_ONCE = 3_072
+# More probes than these need spare memory.
+BASE_AT_ONCE = 1_024
 # The work that is started in one turn of the loop. A probe in a worker counts as 1. One
 # on this loop does its work in later turns, where the pacer cannot time it.
 TURN_WORK, LOCAL_WORK = 32, 16
@@ -74,8 +76,6 @@ class Scheduler(Generic[Key]):
         self._owner = owner
         self._prober = prober
         self._clock = clock
-        self._max_at_once = max_at_once
-        self._max_ailing = max(1, max_at_once * 7 // 8)
         # Tick -> checks due then, and whether they are ailing.
         self._buckets: dict[int, dict[Key, bool]] = {}
         # A heap of the ticks that have a bucket, each once.
@@ -94,6 +94,12 @@ class Scheduler(Generic[Key]):
         self._running = [0, 0]
         self._wake = asyncio.Event()
         self._wakes_at_tick: float = 0
+        self.limit(max_at_once)
+
+    def limit(self, max_at_once: int) -> None:
+        """Change the room. Probes in flight go on."""
+        self._max_at_once = max_at_once
+        self._max_ailing = max(1, max_at_once * 7 // 8)
 
     def enter(self, key: Key, due_s: float, *, is_ailing: bool) -> None:
         """Probe a check at ``due_s``, and no longer at the time given before.
@@ -243,7 +249,7 @@ class Scheduler(Generic[Key]):
         probe = self._probes[key] = asyncio.ensure_future(probing)
         self._running[lane] += 1
         probe.add_done_callback(partial(self._ended, key, lane, self._clock.now_s()))
-        return 1 if type(probing) is asyncio.Future else LOCAL_WORK
+        return 1 if type(probing) is asyncio.Future else LOCAL_WORK * target.work
 
     def _ended(
         self, key: Key, lane: int, started_s: float, probe: asyncio.Future[ProbeResult]

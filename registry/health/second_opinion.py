@@ -16,7 +16,8 @@ all checks of an instance together, and such an answer counts for each of them.
 
 Only as many questions are open as each connected replica answers at once: more would be
 answered too late. The rest waits, once per check. That number depends on a replica's
-version and open files, so each Opinion states it. Until then the leader assumes 256.
+version, open files and spare memory, so each Opinion states it. Without a recent one,
+the leader assumes 256.
 
 **The other replicas** probe each suspected check once. The ports of copies have a queue
 of their own, since another duty of the leader asks about them: in one queue, more
@@ -159,6 +160,8 @@ class SecondOpinion:
 
     def ask(self, checked: RunningCheck) -> None:
         """Ask soon, unless a question about the check is open."""
+        if not self._open and not self._waiting:
+            self._max_open_of.clear()
         if checked not in self._open:
             self._waiting[checked] = None
             self._wake.set()
@@ -329,13 +332,17 @@ class OpinionGiver(Listener):
         self._ports = ports
         self._settings = settings
         self._lane = context.pacer.lane("opinions")
-        self._max_open = max(LEAST_OPEN, max_probes)
+        self._max_open = self._fitting = max(LEAST_OPEN, max_probes)
         queue = WorkQueue[_AskedId, _Asked]
         self._of_checks = queue(capacity=WAITING_PER_OPEN * self._max_open)
         self._of_ports = queue(capacity=WAITING_PER_OPEN * LEAST_OPEN)
         # The opinions to send, each with the position of its Suspect.
         self._opinions: WorkQueue[_AskedId, tuple[int, ProbeOpinion]] = WorkQueue()
         context.listen(self)
+
+    def limit_memory(self, spare_probes: int) -> None:
+        """See ``Duties.limit_memory``."""
+        self._fitting = min(self._max_open, LEAST_OPEN + spare_probes)
 
     def restored(self) -> None:
         """Each question is compared with the catalog just before its probe."""
@@ -420,7 +427,7 @@ class OpinionGiver(Listener):
             replica=self._node_id,
             suspect=position,
             at_ms=self._clock.wall_ms(),
-            max_open=self._max_open,
+            max_open=self._fitting,
         )
         try:
             await self._context.propose(command)

@@ -1,7 +1,8 @@
 """Fits the workers and the kept TLS connections of health checks into the memory.
 
 Both only save processor time, so they are gone before memory counts as low. Like the
-caches, connections may take as much as is still spare.
+caches, connections may take as much as is still spare. So may the probes in flight,
+each of which can hang on a TLS connection.
 """
 
 import os
@@ -33,9 +34,11 @@ class CheckMemory:
         self,
         pool: WorkerPool,
         kept: KeptConnections,
+        limit_probes: Callable[[int], None],
         measure: Callable[[int], int] = private_bytes,
     ) -> None:
         self._pool, self._kept, self._measure = pool, kept, measure
+        self._limit_probes = limit_probes
         self.workers_bytes = 0
 
     def fit(self, limit_bytes: int, replica_bytes: int) -> Iterator[None]:
@@ -47,6 +50,7 @@ class CheckMemory:
         spare_bytes = int(SPARE_BELOW_SHARE * limit_bytes) - used_bytes
         max_tls = max(0, spare_bytes // KEPT_TLS_BYTES)
         self._pool.limit_memory(spare_bytes, max_tls)
+        self._limit_probes(max_tls)
         yield from self.limit_tls(max_tls)
 
     def limit_tls(self, count: int) -> Iterator[None]:

@@ -35,6 +35,8 @@ INHERITED = (
 )  # fmt: skip
 _START = f"import sys; sys.path[:] = sys.argv[2:]; from {__name__} import main; main()"
 _PR_SET_PDEATHSIG = 1
+# For `ps` and `top`. Linux keeps 15 bytes.
+PROCESS_NAME = "registry-checks"
 FLUSH_S = 1.0
 
 
@@ -66,6 +68,8 @@ def program_of(health: HealthCheckConfig) -> Program:
 def main() -> None:
     """Work for the replica at the other end of stdin."""
     _defer_to_replica()
+    with suppress(OSError):
+        Path("/proc/self/comm").write_text(PROCESS_NAME)
     logs.configure(level="warning", log_format="json", stream=sys.stderr)
     loop = RepairedUvloop() if sys.argv[1] == "uvloop" else asyncio.SelectorEventLoop()
     asyncio.set_event_loop(loop)

@@ -110,6 +110,11 @@ class Duties(Listener):
         """Return how long this replica has kept up with the log without a break."""
         return self._lease_clock.steady_s(self._clock.now_s())
 
+    def limit_memory(self, spare_probes: int) -> None:
+        """Allow only so many more checks and opinions at once than always fit."""
+        self.monitor.limit_memory(spare_probes)
+        self._opinions.limit_memory(spare_probes)
+
     def add_to(self, add_duty: AddDuty) -> None:
         """Register the duties that run while this replica leads."""
         add_duty("leases", self._end_leases)

@@ -297,7 +297,9 @@ class RegistryNode:
         self._callers = CallerReporter(shared, self._context.lookups)
         self.frontends = [make(self._context) for make in PROTOCOLS]
         routing, versions = self.routing, self._context.versions
-        self._check_memory = CheckMemory(self.workers, self.prober.kept)
+        self._check_memory = CheckMemory(
+            self.workers, self.prober.kept, self.duties.limit_memory
+        )
         self._memory = MemoryKeeper(
             shared,
             self.replication.memory_bytes,

@@ -138,6 +138,7 @@ class _Visit:
             if request.host != asked[-1].host:
                 # The cause for a denied or unknown host does not name the redirect.
                 await self._tools.resolver.addresses(request.host)
+                self._tools.resolver.note_redirect(request.host)
             if len(asked) > max_redirects:
                 return failed(f"more than {max_redirects} redirects")
             if request.place == first.place:
@@ -268,6 +269,10 @@ class _Visit:
             # servers serve only one at a time.
             if answer.status >= 400 and (check := self._target.check) and check.alias:
                 is_kept &= request.scheme == "http"
+            # Python's `http.server` may be such a server. It has always worked with
+            # these checks, since versions up to 0.4.0 kept no connections for them.
+            if is_kept and _has_own_tls(self._target):
+                is_kept = " Python/" not in answer.header(b"server")
             return await self._judged(answer.status, answer, connection)
         finally:
             answer.close()

@@ -8,6 +8,7 @@ import ssl
 from collections.abc import Sequence
 from contextlib import suppress
 
+from registry.health.deadlines import Deadline, Deadlines
 from registry.health.networks import NetworkRules, parse_network
 from registry.health.probes import PROBES
 from registry.health.probes.causes import (
@@ -76,6 +77,7 @@ class TableProber:
         """Probes close kept connections if both together would exceed ``max_open``."""
         self._max_kept, self._spare_files = max_kept, max_open
         self._rules = rules
+        self._deadlines = Deadlines()
         self.resolver = Resolver(rules, nameservers=nameservers)
         networks = tuple(map(parse_network, keep_body_from))
         self.kept = KeptConnections(max_kept=max_kept, idle_s=keep_s)
@@ -94,12 +96,12 @@ class TableProber:
         self._spare_files -= 1
         if self._spare_files < self._max_kept:
             self.kept.shrink(self._spare_files)
-        timer = asyncio.timeout(target.timeout_s)
+        deadline = Deadline(self._deadlines, target.timeout_s)
         try:
-            async with timer:
+            with deadline:
                 return await probe.probe(target)
         except Exception as error:
-            if not timer.expired():
+            if not deadline.has_expired:
                 return failure_of(error)
             if self.resolver.holds_up(target.host):
                 return failed(NAME_SERVER_SILENT)

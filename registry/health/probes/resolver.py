@@ -34,6 +34,7 @@ from registry.health.probes.causes import (
 
 # Remembered names; each instance may have its own. The least recently used goes first.
 MAX_NAMES = 100_000
+MAX_OF_REDIRECTS = 1_024
 # Look-ups at the same time, of new names and those that were answered last time.
 MAX_LOOKUPS = 384
 # Look-ups at the same time, of names that were not answered last time. So a dead name
@@ -75,6 +76,7 @@ class Resolution(msgspec.Struct, frozen=True, gc=False, array_like=True):
     until_s: float
     # True if c-ares keeps the result, too; False if it came from the hosts file.
     is_in_channel: bool = False
+    is_of_redirect: bool = False
 
 
 class Resolver:
@@ -111,6 +113,8 @@ class Resolver:
         self._turns = asyncio.Semaphore(MAX_LOOKUPS)
         self._slow_turns = asyncio.Semaphore(MAX_SLOW_LOOKUPS)
         self._silent: OrderedDict[str, None] = OrderedDict()
+        # The names to which checks were redirected. No registration shows them.
+        self.of_redirects: OrderedDict[str, None] = OrderedDict()
         # Called with each name that a look-up has answered.
         self.on_answer: Callable[[str, Resolution], None] = lambda _name, _answer: None
 
@@ -130,6 +134,13 @@ class Resolver:
         if not allowed:
             raise NotReached(denied(refusals[0]))
         return allowed
+
+    def note_redirect(self, host: str) -> None:
+        """Put a resolved name into ``of_redirects``, also where it is learned."""
+        known = self._answers.get(name := _name(host))
+        if known is not None and not known.is_of_redirect:
+            self._remember(name, known := replace(known, is_of_redirect=True))
+            self.on_answer(name, known)
 
     def expire(self, host: str) -> None:
         """Have the next use look the host up again; its answer counts as an old one."""
@@ -154,7 +165,7 @@ class Resolver:
         """Take over the newer answers of a resolver that has the same clock."""
         for name, answer in answers.items():
             known = self._answers.get(name)
-            if known is None or known.until_s < answer.until_s:
+            if known is None or (known.until_s <= answer.until_s and known != answer):
                 self._remember(name, answer)
 
     async def close(self) -> None:
@@ -243,6 +254,8 @@ class Resolver:
             self._answers.popitem(last=False)
         self._silent.pop(name, None)
         _put(self._answers, name, answer, max_names=self._max_names)
+        if answer.is_of_redirect:
+            _put(self.of_redirects, name, None, max_names=MAX_OF_REDIRECTS)
 
     async def _ask(
         self, dns: aiodns.DNSResolver, name: str, *, limit_s: float | None

@@ -27,7 +27,8 @@ class WorkerCount:
     def __init__(self, setting: int | Literal["auto"], cores: float) -> None:
         self._setting = setting
         self._most = min(MAX_WORKERS, max(0, int(cores) - 1))
-        self._for_load = 0
+        # The number without rule 5.
+        self.for_load = 0
         self._too_few_since_s = self._too_many_since_s = inf
         self._short_at_s = -inf
 
@@ -43,19 +44,19 @@ class WorkerCount:
             fitting = running
         else:
             fitting = running + spare_bytes / (2 * WORKER_BYTES)
-        return int(min(self._for_load, fitting))
+        return int(min(self.for_load, fitting))
 
     def _follow(self, now_s: float, load_cores: float) -> None:
         least, most = self._needed(load_cores), self._needed(HEADROOM * load_cores)
-        too_few, too_many = self._for_load < least, self._for_load > most
+        too_few, too_many = self.for_load < least, self.for_load > most
         self._too_few_since_s = min(now_s, self._too_few_since_s) if too_few else inf
         self._too_many_since_s = min(now_s, self._too_many_since_s) if too_many else inf
-        is_urgent = not self._for_load and load_cores > URGENT_CORES
+        is_urgent = not self.for_load and load_cores > URGENT_CORES
         wait_s = 0 if is_urgent or self._setting != "auto" else RISE_S
         if now_s >= self._too_few_since_s + wait_s:
-            self._for_load, self._too_few_since_s = least, inf
+            self.for_load, self._too_few_since_s = least, inf
         elif now_s >= self._too_many_since_s + FALL_S:
-            self._for_load, self._too_many_since_s = most, inf
+            self.for_load, self._too_many_since_s = most, inf
 
     def _needed(self, load_cores: float) -> int:
         if self._setting != "auto":

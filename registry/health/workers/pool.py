@@ -33,11 +33,11 @@ REPEAT_BURST = 8
 # The pause before a restart doubles with each failure, until none has come for a while.
 FIRST_PAUSE_S, MAX_PAUSE_S, FORGET_AFTER_S = 0.5, 60.0, 120.0
 REAP_WITHIN_S = 1.0
+WARN_EACH_S = 3_600.0
 
 # The leader's own probes cannot be timed, as their steps mix with all other work. So
-# the load is work times cost. A plain probe is one unit of work.
-TLS_WORK = 4
-# The processor time of a unit, until workers have measured it over so many units.
+# the load is `ProbeTarget.work` times the processor time of one unit. That time is
+# assumed until workers have measured it over so many units.
 FIRST_COST_S, MEASURED_WORK = 0.000_25, 1_000
 # The load is the mean of so many ticks.
 LOAD_TICKS = 4
@@ -76,7 +76,7 @@ class WorkerPool:
         self._cost_s = FIRST_COST_S
 
     def probe(self, target: ProbeTarget) -> Awaitable[ProbeResult]:
-        self._work += TLS_WORK if _is_costly(target) else 1
+        self._work += target.work
         if self._lost and target in self._lost:
             self._lost.remove(target)
         elif ready := self._ready:
@@ -88,7 +88,7 @@ class WorkerPool:
         """Follow the load until cancelled; then the workers retire."""
         # The first mean covers a whole window, too: a short burst is no load.
         first = time.monotonic() - LOAD_TICKS * TICK_S, self._work
-        samples = deque([first], LOAD_TICKS)
+        samples, warn_at_s = deque([first], LOAD_TICKS), -inf
         try:
             while True:
                 self._measure_cost()
@@ -97,6 +97,13 @@ class WorkerPool:
                 cores = (self._work - work) * self._cost_s / (now_s - since_s)
                 running = len(self._workers)
                 self._resize(self._rule.wanted(now_s, cores, running, self.spare_bytes))
+                if self._rule.for_load > self._wanted and now_s >= warn_at_s:
+                    warn_at_s = now_s + WARN_EACH_S
+                    log.warning(
+                        "Too little memory for health check workers",
+                        workers=self._wanted,
+                        needed=self._rule.for_load,
+                    )
                 await asyncio.sleep(TICK_S)
         finally:
             self._resize(0)
@@ -150,7 +157,7 @@ class WorkerPool:
             worker.retire()
             if self.spare_bytes < 0:
                 self._workers[worker].cancel()
-        # One in each tick, as a start blocks the loop for about a millisecond.
+        # One in each tick, as a start briefly blocks the loop.
         if len(staying) < wanted and time.monotonic() >= self._failed_s + self._pause_s:
             worker = WorkerProcess(
                 self._resolver, self._share_out, self._recover, self._used_cpu
@@ -184,6 +191,7 @@ class WorkerPool:
         self._ready = ready
         for worker in ready:
             worker.kept_share = 1 / len(ready)
+            worker.unsent_hosts = list(self._resolver.of_redirects)
 
     def _recover(self, number: int, target: ProbeTarget, answer: Answer) -> None:
         if answer.done():
@@ -201,10 +209,3 @@ class WorkerPool:
         result = await self._local.probe(target)
         if not answer.done():
             answer.set_result(result)
-
-
-def _is_costly(target: ProbeTarget) -> bool:
-    """True for TLS, and for gRPC, which costs about as much."""
-    if target.kind == "http":
-        return target.path.startswith("https:")
-    return target.kind == "grpc" or (target.check is not None and target.check.uses_tls)

@@ -1,6 +1,7 @@
 """One worker process as the leader sees it, from its start until it is reaped."""
 
 import asyncio
+import os
 import signal
 import socket
 import subprocess
@@ -24,6 +25,9 @@ SILENT_TICKS, STARTING_TICKS = 8, 120
 # The results that are handed over in one turn of the loop, and more once they are late.
 SLICE, HURRIED_SLICE, HURRY_AFTER_S = 16, 256, 0.02
 REAP_EACH_S = 0.01
+# If processor time is short, a worker gets a third as much as its leader. A starved
+# leader would cause an election, and the next one would start workers again.
+NICER = 5
 MAX_TRACEBACK_CHARS = 2_000
 
 Answer = asyncio.Future[ProbeResult]
@@ -63,6 +67,8 @@ class WorkerProcess:
         self.is_ready = self.is_leaving = False
         self.kept_share, self.max_kept_tls = 1.0, MAX_KEPT
         self.lag_s = 0.0
+        # The next order carries their addresses, beside those of its probes.
+        self.unsent_hosts: list[str] = []
 
     def probe(self, number: int, target: ProbeTarget) -> Answer:
         """Order a probe. Those of one turn of the loop go into one message."""
@@ -94,6 +100,8 @@ class WorkerProcess:
             except OSError as error:
                 return f"it cannot be started: {error}"
             self.pid = process.pid
+            with suppress(OSError):
+                os.setpriority(os.PRIO_PROCESS, self.pid, os.nice(0) + NICER)
             try:
                 self._writer.write(program.setup)
                 await self._attend(reader, lines)
@@ -141,6 +149,8 @@ class WorkerProcess:
         probes, self._unsent = self._unsent, []
         if not self._writer.is_closing():
             names = self._resolver.known(target.host for _, target in probes)
+            names |= self._resolver.known(self.unsent_hosts)
+            self.unsent_hosts = []
             order = Order(probes, cancelled, names, self.kept_share, self.max_kept_tls)
             self._writer.write(framed(order))
 

@@ -12,7 +12,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from registry.catalog.machine import Listener
-from registry.health import second_opinion
+from registry.health import monitor, second_opinion
 from registry.health.plan import CheckSettings
 from registry.health.scheduler import MAX_AT_ONCE
 from registry.model import NamedCheck, Status
@@ -43,6 +43,7 @@ each_kind = pytest.mark.parametrize(
 def scaled_limits(monkeypatch):
     least_open = second_opinion.LEAST_OPEN // SCALE
     monkeypatch.setattr(second_opinion, "LEAST_OPEN", least_open)
+    monkeypatch.setattr(monitor, "BASE_AT_ONCE", monitor.BASE_AT_ONCE // SCALE)
 
 
 class Platform(World, Listener):
@@ -195,3 +196,16 @@ async def test_replica_with_little_room_is_asked_no_more_than_it_answers(is_olde
         await p.watch(90.0)
 
     assert p.unlisted == p.probed_by("c") == ZONE
+
+
+@virtually
+async def test_little_spare_memory_means_fewer_probes_at_once_but_all_opinions():
+    async with Platform().running() as p:
+        p.duties.limit_memory(1)
+        p.givers["b"].limit_memory(1)
+        p.hang()
+        await asyncio.sleep(150.0)
+
+    assert p.prober.max_under_way == monitor.BASE_AT_ONCE + 1
+    assert p.probers["b"].max_under_way == second_opinion.LEAST_OPEN + 1
+    assert p.unlisted == p.probed_by("b") == ZONE

@@ -25,11 +25,16 @@ class Checks:
             replica.traffic,
             (),
             measure=lambda: replica_mib * MIB,
-            checks=CheckMemory(self, self, lambda pid: workers_mib[pid] * MIB),
+            checks=CheckMemory(
+                self, self, self.limit_probes, lambda pid: workers_mib[pid] * MIB
+            ),
         )
 
     def limit_memory(self, spare_bytes: int, max_kept_tls: int) -> None:
         self.spare_mib, self.max_kept_tls = spare_bytes // MIB, max_kept_tls
+
+    def limit_probes(self, count):
+        self.spare_probes = count
 
     def limit_tls(self, count: int) -> None:
         assert self.tls_count - count <= CLOSED_AT_ONCE
@@ -48,7 +53,7 @@ async def test_workers_and_connections_go_before_memory_is_low() -> None:
     await checks.keeper.look()
 
     assert checks.spare_mib < 0
-    assert (checks.max_kept_tls, checks.tls_count) == (0, 0)
+    assert (checks.max_kept_tls, checks.tls_count, checks.spare_probes) == (0, 0, 0)
     assert checks.keeper.problems() == ()
 
 

@@ -23,6 +23,7 @@ health_checks.TableProber = partial(health_checks.TableProber, nameservers={!r})
 class Staffed:
     """Stands in for the pool's rule, and notes what the pool tells it."""
 
+    for_load = 0
     pool: WorkerPool
     leading: asyncio.Task[None]
 

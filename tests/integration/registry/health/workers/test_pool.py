@@ -266,9 +266,16 @@ async def test_target_stays_with_one_worker_and_its_share_of_connections() -> No
 
 
 async def test_resolved_names_outlive_a_worker_during_a_dns_outage() -> None:
-    async with NameServer({"web.example": "127.0.0.1"}) as names, serving() as service:
+    moved = b"HTTP/1.1 302 Found\r\nLocation: http://next.example:%d/200\r\n\r\n"
+    async with (
+        NameServer({"web.example": "127.0.0.1", "next.example": "127.0.0.1"}) as names,
+        serving() as service,
+        servers.answering(moved % service.target().port) as first,
+    ):
         program = beginning_with(WITH_NAME_SERVERS.format(names.at))
-        target = service.target(host="Web.example")
+        target = servers.target(
+            first.port, host="Web.example", check=NamedCheck(id="c")
+        )
         service.open.set()
         async with staffed(1, program, nameservers=names.at) as made:
             assert (await made.pool.probe(target)).passed
@@ -308,3 +315,18 @@ async def test_retiring_worker_closes_idle_connections_before_it_ends() -> None:
         made.size = 0
         await until(closed.is_set)
         hanging.cancel()
+
+
+async def test_worker_gives_way_to_its_leader():
+    async with staffed(1) as made:
+        (pid,) = made.pool.pids()
+        assert os.getpriority(os.PRIO_PROCESS, pid) >= min(19, os.nice(0) + 5)
+
+
+async def test_lack_of_memory_for_workers_is_logged_once():
+    with capture_logs() as lines:
+        async with staffed(0) as made:
+            made.for_load = 2
+            await until(lambda: len(made.loads) > 2)
+
+    assert [(line["workers"], line["needed"]) for line in lines] == [(0, 2)]
