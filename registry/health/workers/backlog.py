@@ -16,12 +16,12 @@ Probing = Callable[[], Coroutine[None, None, None]]
 
 
 class Backlog:
-    """Starts ``burst`` probes, pauses, and so on. The scheduler bounds their number."""
+    """Starts a ``burst`` of work, pauses, and so on. The scheduler bounds it."""
 
     def __init__(self, burst: int) -> None:
         self._loop = asyncio.get_running_loop()
         self._burst = burst
-        self._waiting: OrderedDict[int, tuple[float, Probing]] = OrderedDict()
+        self._waiting: OrderedDict[int, tuple[float, int, Probing]] = OrderedDict()
         self._running: dict[int, asyncio.Task[None]] = {}
         self._is_starting = False
 
@@ -34,10 +34,10 @@ class Backlog:
         first = next(iter(self._waiting.values()), None)
         return 0.0 if first is None else self._loop.time() - first[0]
 
-    def add(self, number: int, probing: Probing) -> None:
+    def add(self, number: int, work: int, probing: Probing) -> None:
         """Run ``probing`` when its turn comes."""
         now_s = self._loop.time()
-        self._waiting[number] = now_s, probing
+        self._waiting[number] = now_s, work, probing
         if not self._is_starting:
             self._is_starting = True
             self._loop.call_soon(self._start, now_s)
@@ -50,11 +50,12 @@ class Backlog:
 
     def _start(self, paused_s: float) -> None:
         now_s = self._loop.time()
-        self._is_starting = bool(self._waiting)
         burst = 1 if now_s - paused_s > BUSY_S else self._burst
-        for _ in range(min(burst, len(self._waiting))):
-            number, (_, probing) = self._waiting.popitem(last=False)
+        while burst > 0 and self._waiting:
+            number, (_, work, probing) = self._waiting.popitem(last=False)
+            burst -= work
             self._running[number] = self._loop.create_task(self._run(number, probing))
+        self._is_starting = burst <= 0
         if self._is_starting:
             self._loop.call_later(PAUSE_S, self._start, now_s)
 

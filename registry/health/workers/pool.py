@@ -197,7 +197,9 @@ class WorkerPool:
         if answer.done():
             return
         if target.may_be_repeated:
-            self._repeats.add(number, partial(self._repeat, target, answer))
+            self._repeats.add(
+                number, target.work, partial(self._repeat, target, answer)
+            )
             answer.add_done_callback(lambda _: self._repeats.cancel(number))
             return
         if len(self._lost) >= MAX_LOST:

@@ -13,9 +13,9 @@ from registry.health.workers.backlog import Backlog
 from registry.health.workers.messages import Order, Report, framed, receive
 from registry.ports import Clock, ProbeResult, ProbeTarget
 
-BURST = 32
+BURST = 64
 # A result waits so long for those of other probes, so that the leader wakes up once.
-GATHER_S = 0.01
+GATHER_S = 0.025
 # Without results, a report tells the leader that the worker is alive.
 REPORT_EACH_S = 0.5
 # The loop has stood still if it misses two beats.
@@ -35,8 +35,9 @@ class Worker:
         self._results: list[tuple[int, ProbeResult | None]] = []
         self._must_report = asyncio.Event()
         self._gathering: asyncio.TimerHandle | None = None
-        self._awake_s = self._reported_s = time.monotonic()
-        # How long the loop has stood still altogether.
+        self._beating: asyncio.TimerHandle | None = None
+        self._awake_s = time.monotonic()
+        # How long the loop has stood still or was idle altogether.
         self._stalled_s = 0.0
 
     async def run(
@@ -46,7 +47,6 @@ class Worker:
         try:
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._report(writer))
-                group.create_task(self._beat())
                 await self._take_orders(reader)
         except* (EOFError, OSError):
             pass
@@ -61,13 +61,17 @@ class Worker:
             self._prober.kept.limit_tls(order.max_kept_tls)
             self._prober.resolver.learn(order.names)
             for number, target in order.probes:
-                self._backlog.add(number, partial(self._probe, number, target))
+                self._backlog.add(
+                    number, target.work, partial(self._probe, number, target)
+                )
             for number in order.cancelled:
                 self._backlog.cancel(number)
 
     async def _probe(self, number: int, target: ProbeTarget) -> None:
         if target.kind == "grpc":  # The import must not use up the time-out.
             await self._prober.load_grpc()
+        if self._beating is None:
+            self._beat()
         began_s, stalled_s = self._note_time(), self._stalled_s
         result = await self._guarded.probe(target)
         result = replace(result, took_s=self._note_time() - began_s)
@@ -76,6 +80,7 @@ class Worker:
         is_valid = result.passed or not (has_stalled or result.is_inconclusive)
         self._results.append((number, result if is_valid else None))
         if len(self._backlog) == 1:  # This was the last probe of its group.
+            self._stop_beating()
             self._must_report.set()
         elif self._gathering is None:
             self._gathering = self._loop.call_later(GATHER_S, self._must_report.set)
@@ -87,11 +92,16 @@ class Worker:
         self._awake_s = now_s
         return now_s
 
-    async def _beat(self) -> None:
-        while True:
-            await asyncio.sleep(BEAT_S)
-            if self._note_time() - self._reported_s >= REPORT_EACH_S:
-                self._must_report.set()
+    def _stop_beating(self) -> None:
+        if self._beating is not None:
+            self._beating.cancel()
+            self._beating = None
+
+    def _beat(self) -> None:
+        """Watch for stalls only while probes run, since waking up is costly."""
+        self._note_time()
+        is_needed = len(self._backlog) > 0
+        self._beating = self._loop.call_later(BEAT_S, self._beat) if is_needed else None
 
     async def _report(self, writer: asyncio.StreamWriter) -> None:
         cpu_s = time.process_time()
@@ -101,9 +111,11 @@ class Worker:
                 self._gathering.cancel()
             results, self._results, self._gathering = self._results, [], None
             before_s, cpu_s = cpu_s, time.process_time()
-            self._reported_s = now_s = time.monotonic()
+            now_s = time.monotonic()
             used_s, lag_s = cpu_s - before_s, self._backlog.lag_s
             writer.write(framed(Report(results, self._names, used_s, lag_s, now_s)))
             self._names.clear()
             await writer.drain()
+            alive = self._loop.call_later(REPORT_EACH_S, self._must_report.set)
             await self._must_report.wait()
+            alive.cancel()
