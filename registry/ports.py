@@ -6,7 +6,6 @@ from typing import Protocol
 
 import msgspec
 
-from cluster.members import MAX_MEMBERS as MAX_MEMBERS
 from cluster.state_machine import LEFT_OUT as LEFT_OUT
 from cluster.state_machine import Applied as Applied
 from cluster.state_machine import ChunkEdit as ChunkEdit

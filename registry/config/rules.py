@@ -19,9 +19,10 @@ from registry.config.settings import Address, ClusterSettings, Config, TlsConfig
 from registry.config.table import BY_NAME, default_of, value_of
 from registry.names.addresses import canonical_host, is_loopback, is_wildcard
 from registry.parsing.placeholders import placeholder_in
-from registry.ports import MAX_MEMBERS
 
 LONE_NODE_ID = "registry"
+# As in `cluster.members`, which the command line must not load.
+MAX_MEMBERS = 7
 MEMBER_COUNTS = range(1, MAX_MEMBERS + 1, 2)
 _TLS = ("raft_tls_cert_file", "raft_tls_key_file", "raft_tls_ca_file")
 

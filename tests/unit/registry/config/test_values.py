@@ -6,6 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from cluster.members import MAX_MEMBERS
 from registry.config.parsers import (
     address,
     count,
@@ -21,6 +22,7 @@ from registry.config.parsers import (
     parse_web_url,
     seconds,
 )
+from registry.config.rules import MEMBER_COUNTS
 from registry.config.settings import Address
 from registry.config.table import SETTINGS
 
@@ -225,3 +227,7 @@ def test_parsers_raise_nothing_but_value_error(value: object) -> None:
     for setting in SETTINGS:
         with suppress(ValueError):
             setting.parse(value)
+
+
+def test_settings_allow_as_many_members_as_the_cluster():
+    assert max(MEMBER_COUNTS) == MAX_MEMBERS
