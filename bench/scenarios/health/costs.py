@@ -23,7 +23,7 @@ from bench.scenarios.health.checking import Meter, Period, Use
 from bench.scenarios.stage import Stage
 from cluster.transport.settings import Tls
 
-# Of one interval each: two rounds of renewals.
+# Each period lasts one interval, so six cover two rounds of renewals.
 PERIODS = 6
 NOTHING = Use(0.0, 0.0, 0.0)
 

@@ -1,15 +1,18 @@
 """A real replica checks through a worker, replaces it, and takes it along."""
 
 import os
+import shutil
 import signal
 from pathlib import Path
 
 import pytest
 
 from bench.launchers.cluster import ALONE, process_cluster
-from bench.launchers.http import metric
+from bench.launchers.http import ask, metric
 from bench.launchers.waiting import wait_until
+from tests.support.command_line import run
 from tests.support.processes.duties import listed, register
+from tests.support.processes.releasing import secured_cluster
 from tests.support.services.small import LOOPBACK, SmallServices
 
 pytestmark = [
@@ -53,3 +56,55 @@ def test_worker_checks_is_replaced_and_dies_with_its_replica(tmp_path: Path) -> 
         os.kill(worker, signal.SIGSTOP)
         replica.send(signal.SIGKILL)
         wait_until(lambda: has_ended(worker), "the end of the worker")
+
+
+@pytest.mark.before_release
+def test_worker_causes_a_failover_after_a_restore_and_an_election(
+    tmp_path, monkeypatch
+):
+    rights = {"team": 'register = ["web", "spare"]\ndiscover = ["web", "spare"]'}
+    with (
+        secured_cluster(
+            tmp_path, monkeypatch, [], rights, lambda _: SETTINGS
+        ) as cluster,
+        SmallServices(LOOPBACK, LOOPBACK) as (web, spare),
+    ):
+        living, backup = list(cluster), tmp_path / "backup"
+
+        def asked(path, token="team", **more):
+            headers = {"Authorization": f"Bearer {token}"}
+            return ask(living[0].url, path, headers=headers, **more)
+
+        def with_worker():
+            line = b"\nregistry_health_workers 1"
+            return [
+                r
+                for r in living
+                if line in ask(r.url, "/metrics", headers=r.headers).body
+            ]
+
+        def leads_to(service):
+            return b'"port":%d' % service.port in asked("/route/web").body
+
+        for name, one in (("web", web), ("spare", spare)):
+            body = {"name": name, "host": one.host, "port": one.port}
+            asked(
+                "/register", method="POST", body=body | {"health_endpoint": "/health"}
+            )
+        asked("/services/web/policy", "ops", method="PUT", body={"failover": ["spare"]})
+        backup.write_bytes(asked("/snapshot", "ops").body)
+        for replica in cluster:
+            replica.kill()
+            shutil.rmtree(data := replica.settings["SERVICE_REGISTRY_DATA_DIR"])
+        done = run(replica.url, "snapshot", "restore", str(backup), "--data-dir", data)
+        assert done.exit_code == 0, done.output
+        cluster.start()
+
+        wait_until(with_worker, "a worker after the restore")
+        leader = with_worker()[0]
+        living.remove(leader)
+        leader.kill()
+        wait_until(with_worker, "a worker of the next leader")
+        assert leads_to(web)
+        web.status = 500
+        wait_until(lambda: leads_to(spare), "the failover")

@@ -150,7 +150,7 @@ def _for_connections(case, at, old, new, has_drifted):
         return
     probe, earlier = case.probes[at], case.probes[:at]
     check, sent = probe.check or {}, _sent(probe, old, new)
-    # An answer that nobody had asked for counted as that to the next request.
+    # 0.4.0 took an unasked answer for the answer to its next request.
     if (
         any(b"okHTTP" in _bytes_of(s) for one in earlier for s in one.scripts)
         and has_drifted
