@@ -253,15 +253,20 @@ class Replica:
         So it does not wait for the commands that this replica has yet to propose.
         """
         await self._started(deadline_s)
+        now_s = asyncio.get_running_loop().time()
+        until_s = min(deadline_s, now_s + 2 * self._config.timing.append_period_s)
+        index = await self.catch_up(deadline_s=until_s)
+        return await self.barrier(deadline_s=deadline_s) if index is None else index
+
+    async def catch_up(self, *, deadline_s: float) -> int | None:
+        """Like ``read_barrier``, but it returns None where that would write."""
         if (asking := self._running().read_index.begin()) is not None:
-            now_s = asyncio.get_running_loop().time()
-            until_s = min(deadline_s, now_s + 2 * self._config.timing.append_period_s)
             with suppress(TimeoutError):
-                async with asyncio.timeout_at(until_s):
+                async with asyncio.timeout_at(deadline_s):
                     index = await asking
-                if await self.wait_applied(index, deadline_s=until_s):
+                if await self.wait_applied(index, deadline_s=deadline_s):
                     return index
-        return await self.barrier(deadline_s=deadline_s)
+        return None
 
     async def finalize(self, *, deadline_s: float) -> int:
         """End an upgrade: see `SchemaAgreement`. Raises as ``propose`` does."""

@@ -74,6 +74,7 @@
     |  +- Removed                  this replica was removed from the cluster
     +- NotCaughtUp            503  this replica cannot answer yet; a retry is safe
     +- KeysMissing            503  this replica cannot check the token's signature yet
+    +- TokenUnconfirmed       503  the token may be newer than this replica's state
     +- NoAvailableInstance    503  the service has instances, but none may be picked
     +- DiskFailed             503  this replica's disk has failed; ask another one
     +- TooManyWatchers        503  too many clients watch this replica; ask another one
@@ -701,6 +702,16 @@ class KeysMissing(RegistryError):
     status = 503
     code = "keys_missing"
     title = "This replica cannot check the token yet"
+    retry_safe = True
+    retry_after_s = 1
+
+
+class TokenUnconfirmed(RegistryError):
+    """This replica may be behind, so it cannot tell whether the token is valid."""
+
+    status = 503
+    code = "token_unconfirmed"
+    title = "This replica cannot check the token now"
     retry_safe = True
     retry_after_s = 1
 

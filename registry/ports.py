@@ -57,6 +57,9 @@ class Consensus(Protocol):
     async def read_barrier(self, *, deadline_s: float) -> int:
         """Like ``barrier``, but cheaper: this replica's waiting commands may follow."""
 
+    async def catch_up(self, *, deadline_s: float) -> bool:
+        """Like ``read_barrier``, but it never writes; False if it does not succeed."""
+
     async def wait_applied(self, index: int, *, deadline_s: float) -> bool:
         """Return True once ``index`` is applied here; False at the deadline."""
 

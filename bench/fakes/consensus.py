@@ -233,6 +233,10 @@ class FakeConsensus:
         """There is no log, so the two kinds of barrier are alike."""
         return await self.barrier(deadline_s=deadline_s)
 
+    async def catch_up(self, *, deadline_s: float) -> bool:
+        """Succeed while there is a leader."""
+        return self._view.leader is not None and self._view.caught_up
+
     async def add_member(self, node_id: str, *, deadline_s: float) -> Roster:
         """Have one more member."""
         await self._wait_for_leader(deadline_s)

@@ -16,6 +16,7 @@ import msgspec
 
 from registry.catalog.policies.policy import Policy
 from registry.catalog.policies.policy_history import Release
+from registry.catalog.tokens.entries import StoredToken
 from registry.model import (
     BreakerState,
     CheckFinding,
@@ -54,7 +55,8 @@ BRINGS = {
     " a failover also replaces cut-off instances, and avoids vacated addresses;"
     " callers that a failover does not serve make a service down;"
     " a lead ends when its id registers at another address;"
-    " `registry canary --unlist`; seven replicas",
+    " `registry canary --unlist`; seven replicas;"
+    " tokens in the cluster, and the last use of each token",
 }
 # The schemas that commands and stored records need. What the catalog does once a schema
 # is agreed stands in ``rules``.
@@ -79,6 +81,7 @@ LINKS = 12
 FLAPS = 13
 VACATED_ADDRESSES = 13
 SEVEN_REPLICAS = 13
+TOKENS = 13
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
 
@@ -741,6 +744,34 @@ class NoteVersions(Command, frozen=True, gc=False, tag="note_versions", kw_only=
     at_ms: int
 
 
+class SetToken(Command, frozen=True, gc=False, tag="set_token", kw_only=True):
+    """Replace all entries of a name among the cluster's tokens; none removes it."""
+
+    schema: int = TOKENS
+    name: str
+    # The position at which they were last set; 0: the name has no entries.
+    expected: int
+    tokens: tuple[StoredToken, ...]
+    at_ms: int
+
+
+class NoteTokenUse(Command, frozen=True, gc=False, tag="note_token_use", kw_only=True):
+    """A replica has admitted clients by these entries, of the cluster or its file."""
+
+    schema: int = TOKENS
+    ids: tuple[str, ...]
+    at_ms: int
+
+
+class MarkTokens(Command, frozen=True, gc=False, tag="mark_tokens", kw_only=True):
+    """Set or clear one of the marks that ``tokens.store`` lists."""
+
+    schema: int = TOKENS
+    mark: str
+    is_set: bool = True
+    at_ms: int
+
+
 AnyCommand = (
     Register
     | Deregister
@@ -773,6 +804,9 @@ AnyCommand = (
     | Expect
     | Lapse
     | NoteVersions
+    | SetToken
+    | NoteTokenUse
+    | MarkTokens
 )
 
 

@@ -138,6 +138,10 @@ MAX_DEPENDENCIES = 50_000
 MAX_CALLERS = 500
 MAX_UNKNOWN_DEPENDENCIES = 1_000
 
+# Entries of the cluster's tokens, and as many of each kind of their tombstones.
+MAX_TOKENS = 10_000
+MAX_TOKEN_BYTES = 16 * 1024**2
+
 MAX_DRAINS = 10_000
 # Addresses that failovers avoid although their instances have gone.
 MAX_VACATED = 50_000
@@ -191,6 +195,8 @@ class Limits:
     unknown_dependencies: int = MAX_UNKNOWN_DEPENDENCIES
     left_claims: int = MAX_LEFT_CLAIMS
     left_tags_of_service: int = MAX_LEFT_TAGS_OF_SERVICE
+    tokens: int = MAX_TOKENS
+    token_bytes: int = MAX_TOKEN_BYTES
 
 
 LIMITS = Limits()

@@ -40,6 +40,7 @@ from registry.catalog.snapshots import snapshot
 from registry.catalog.state import State
 from registry.catalog.stores import STORES
 from registry.catalog.syncs import sync_handlers
+from registry.catalog.tokens.entries import TokenEntry
 from registry.catalog.views import Catalog
 from registry.model import MARK, LockEnd, ServiceName, Status
 
@@ -73,12 +74,12 @@ class Listener(ABC):
         within an entry      renewed, suspected, opined, heard, counted
         after an entry       policy_changed, vacated_changed, changed,
                              instances_changed, outputs_changed, instances_failed,
-                             applied
+                             tokens_changed, applied
         after a snapshot     restored
 
     1. These calls announce every change that a reader can see, except the time of the
        last heartbeat, bodies of checks, the reports and reserved names of syncs,
-       callers, outages, setbacks and expectations.
+       callers, outages, setbacks, expectations, and the use and marks of tokens.
     2. A listener reads the catalog and never another listener, so the order of
        ``CatalogMachine.listeners`` does not matter. Within an entry it must not read
        the catalog either.
@@ -129,6 +130,10 @@ class Listener(ABC):
 
     def instances_failed(self, failures: list[InstanceFailure]) -> None:
         """These instances have crashed or failed, by the rules of ``setbacks``."""
+        return
+
+    def tokens_changed(self, entries: list[TokenEntry]) -> None:
+        """These entries of the cluster's tokens came, changed or went."""
         return
 
     def applied(self, index: int, events: list[CatalogEvent]) -> None:
@@ -295,6 +300,10 @@ class CatalogMachine:
             state.setbacks.fresh = []
             for listener in self.listeners:
                 listener.instances_failed(failures)
+        if entries := state.tokens.changed:
+            state.tokens.changed = []
+            for listener in self.listeners:
+                listener.tokens_changed(entries)
         events, state.events.fresh = state.events.fresh, []
         for listener in self._on_applied:
             listener.applied(index, events)
@@ -386,6 +395,7 @@ class CatalogMachine:
         """
         state = self._state
         state.index = state.instances.removal_index = index
+        state.tokens.begin_cluster_at(index << POSITION_BITS)
         empty = [failover.empty for failover in state.failovers.entries.values()]
         for service in (*state.services.values(), *empty):
             service.index = index

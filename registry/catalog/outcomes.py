@@ -67,6 +67,14 @@ class Code(IntEnum):
     # The service does not list the instance that wants to lead it.
     NOT_LISTED = 35
 
+    # The entries of this name are not those that the proposer has seen.
+    TOKEN_CHANGED = 36
+    # Another entry has this secret or certificate.
+    TOKEN_TAKEN = 37
+    # A removed secret may have leaked, so it never returns.
+    TOKEN_REMOVED = 38
+    TOO_MANY_TOKENS = 39
+
 
 class Outcome(
     msgspec.Struct, frozen=True, gc=False, array_like=True, omit_defaults=True

@@ -110,6 +110,8 @@ class SchemaRules:
         self.rounds_without_calls: Final = schema >= 13
         # A rollback can take its version off the lists.
         self.unlisting: Final = schema >= 13
+        # The cluster can store tokens, and their last use.
+        self.tokens: Final = schema >= 13
 
 
 rules_of = lru_cache(maxsize=64)(SchemaRules)

@@ -31,6 +31,7 @@ from registry.catalog.store import Store
 from registry.catalog.syncs.copies import Copies
 from registry.catalog.syncs.reservations import Reservations
 from registry.catalog.syncs.syncs import Syncs
+from registry.catalog.tokens.store import StoredTokens
 
 
 class Stores:
@@ -60,6 +61,7 @@ class Stores:
         self.expectations = Expectations(limits.expectations)
         self.vacated_addresses = VacatedAddresses(limits.vacated)
         self.unlistings = Unlistings()
+        self.tokens = StoredTokens(limits)
 
     def stores(self) -> list[Store]:
         """Return the stores, in the order in which they were made."""

@@ -10,6 +10,7 @@ from registry.diagnosis.new_cluster import NewCluster
 from registry.diagnosis.refusals import Refusals
 from registry.discovery.reads import PLAIN, Consistency, Discovery, Provenance
 from registry.errors import BodyTooLarge
+from registry.http.access.admission import Admission
 from registry.http.access.gate import Gate
 from registry.http.connections.request_queue import SHARES, Priority, RequestQueues
 from registry.http.connections.turn_queue import Share
@@ -19,6 +20,7 @@ from registry.http.reading.large_bodies import LargeBodies
 from registry.http.refusal_log import RefusalLog
 from registry.http.request import PlainRequest, Request
 from registry.http.watchers import Watchers
+from registry.ports import Operated
 from registry.registration.registrar import Registrar
 from registry.registration.short_ids import ShortIds
 from registry.replication.context import ReplicaContext
@@ -36,6 +38,7 @@ class ServerContext(ReplicaContext):
     metrics: Metrics
     discovery: Discovery
     registrar: Registrar
+    consensus: Operated
     gate: Gate
     refusals: Refusals
     body_within_s: float = 10.0
@@ -50,6 +53,11 @@ class ServerContext(ReplicaContext):
     def node_id(self) -> str:
         """The name of this replica."""
         return self.config.cluster.node_id
+
+    @cached_property
+    def admission(self) -> Admission:
+        """Admits new requests and streams."""
+        return Admission(self.gate, self, self.consensus)
 
     @cached_property
     def queues(self) -> RequestQueues:

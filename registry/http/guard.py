@@ -23,6 +23,7 @@ from registry.errors import (
     UnknownServiceId,
 )
 from registry.http.access import pages
+from registry.http.access.admission import Admit
 from registry.http.access.audit import Audit
 from registry.http.access.certificates import caller_at
 from registry.http.access.forwarded import FORWARDED
@@ -61,6 +62,7 @@ class Guard:
     def __init__(self, context: ServerContext) -> None:
         self._context = context
         self._audit = Audit(context.clock)
+        self._admit = context.admission.admit
 
     async def run(
         self, request: Request, route: Route, owner: Mount, handler: RouteHandler
@@ -74,16 +76,17 @@ class Guard:
         )
         if rule.right is None or (gate.is_open and not rule.is_local and not by_page):
             return await handler(request)
-        is_logged = not rule.is_routine and request.method not in pages.READS
+        is_read = request.method in pages.READS
+        is_logged = not rule.is_routine and not is_read
         try:
             token = _token(request, owner.authorization(request))
             why = _against_page(request, gate) if by_page else ""
+            admit: Admit = gate.admit
             if rule.is_optional:
-                grant = self._admit_optional(request, rule.right, token, why)
+                admit = partial(self._admit_optional, request, rule.right, why)
             elif why:
                 raise SentByPage(why)
-            else:
-                grant = gate.admit(caller_of(request), token)
+            grant = await self._admit(admit, caller_of(request), token, is_read=is_read)
             if grant is STRANGER:
                 is_logged = False
             elif grant is not None:
@@ -107,10 +110,15 @@ class Guard:
         return answer
 
     def _admit_optional(
-        self, request: Request, right: Right, token: str | None, against_page: str
+        self,
+        request: Request,
+        right: Right,
+        against_page: str,
+        caller: Caller,
+        token: str | None,
     ) -> Grant | None:
         """Like ``Gate.admit_optional``, but it also judges pages and held queries."""
-        gate, caller = self._context.gate, caller_of(request)
+        gate = self._context.gate
         grant = gate.admit_optional(caller, token, right)
         if grant is STRANGER:
             if (former := judged_grant(request)) is not None and former is not STRANGER:

@@ -12,6 +12,7 @@ from registry.errors import (
     NotOffered,
     Overloaded,
     RegistryError,
+    TokenUnconfirmed,
     Unauthenticated,
     UnknownServiceId,
 )
@@ -25,7 +26,7 @@ from registry.telemetry.metrics import Metrics
 _READS = frozenset(("GET", "HEAD", "OPTIONS"))
 _HEARTBEAT = "/heartbeat/{service_id}"
 # Errors that come by the thousand: from clients without a valid token, and in a flood.
-FREQUENT = (Unauthenticated, KeysMissing, Overloaded)
+FREQUENT = (Unauthenticated, KeysMissing, TokenUnconfirmed, Overloaded)
 # At most one new warning is logged in this time. The others are only kept.
 LOGGED_EACH_S = 1.0
 

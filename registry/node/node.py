@@ -247,6 +247,7 @@ class RegistryNode:
             observer=self._metrics,
             random=Random().random,
         )
+        self.protection.gate.follow(shared)
         self._freezer = garbage.Freezer(lambda: machine.records)
 
         # Health checks, leases, routing, and the duties of the leader.

@@ -21,7 +21,6 @@ from registry.keys.writes import KeyWrites
 from registry.locks.requests import Locks
 from registry.locks.usage import LockMeter
 from registry.locks.watches import LockWatches
-from registry.ports import Operated
 from registry.protocols.host_addresses import HostAddresses
 from registry.registration.drains import Drains
 from registry.routing.breakers.control import BreakerControl
@@ -54,7 +53,6 @@ class Context(ServerContext):
     last_hour: LastHour
     why: Why
     activity: Activity
-    consensus: Operated
     vitals: Callable[[], Vitals]
     # Returns the codes of problems outside of the cluster, for ``degraded``.
     problems: Callable[[], tuple[str, ...]]

@@ -115,6 +115,15 @@ class ReplicaConsensus:
         self._look_again_if_behind()
         return index
 
+    async def catch_up(self, *, deadline_s: float) -> bool:
+        """The same, or else False; see ``Consensus``."""
+        try:
+            index = await self._replica.catch_up(deadline_s=deadline_s)
+        except cluster_errors.ClusterError:
+            return False
+        self._look_again_if_behind()
+        return index is not None
+
     async def add_member(self, node_id: str, *, deadline_s: float) -> Roster:
         """Let a replica join; see ``Operated``."""
         roster = await self._changed(self._replica.add_member, node_id, deadline_s)

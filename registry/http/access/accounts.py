@@ -1,4 +1,4 @@
-"""The entries of the tokens file that name accounts of an issuer. Pure.
+"""The entries that name accounts of an issuer. Pure.
 
 An account is a ServiceAccount of Kubernetes, or another subject of an OIDC issuer. It
 gets the rights of all entries that match it.
@@ -8,10 +8,11 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import NamedTuple
+from typing import Generic, NamedTuple, TypeVar
 
 import msgspec
 
+from registry.catalog.tokens.entries import TokenEntry
 from registry.http.access.grants import Grant, RateLimit, Right
 from registry.http.access.patterns import Patterns
 
@@ -27,6 +28,8 @@ _HTTPS = re.compile(r"https://[^\s/@?#]+(/\S*)?")
 # A namespace contains none of . _ : ~, so these characters show where it ends.
 _NAMESPACE_FIRST = re.compile(r"[^{]*\{namespace\}[a-z0-9-]*([._:~].*)?")
 _NAMESPACE_LAST = re.compile(r".*[._:~][a-z0-9-]*\{namespace\}[^{*]*")
+
+T = TypeVar("T")
 
 
 class KeySource(NamedTuple):
@@ -114,26 +117,31 @@ class AccountEntry:
     grant: Grant
 
 
-class AccountIndex:
+class AccountIndex(Generic[T]):
     """Finds the entries that match an account, however many others there are."""
 
-    def __init__(self, entries: Sequence[AccountEntry]) -> None:
-        self._entries = entries
+    def __init__(self) -> None:
+        self._values: list[T] = []
         # By issuer, and by whether they are for ServiceAccounts.
-        patterns: defaultdict[tuple[str, bool], Patterns] = defaultdict(Patterns)
-        for number, entry in enumerate(entries):
-            of_its_kind = patterns[entry.issuer, entry.is_for_service_accounts]
-            for pattern in entry.patterns:
-                of_its_kind.add(pattern, number)
-        self._patterns = dict(patterns)
+        self._patterns: defaultdict[tuple[str, bool], Patterns] = defaultdict(Patterns)
 
-    def grants(self, issuers: Iterable[str], account: Account) -> list[Grant]:
-        """Return the grants of the matching entries, in the order of the file."""
+    def __len__(self) -> int:
+        return len(self._values)
+
+    def add(self, entry: TokenEntry, value: T) -> None:
+        """Add an entry, for which ``matching`` returns ``value``."""
+        kind = entry.issuer or KUBERNETES, bool(entry.service_account)
+        for pattern in entry.accounts:
+            self._patterns[kind].add(pattern, len(self._values))
+        self._values.append(value)
+
+    def matching(self, issuers: Iterable[str], account: Account) -> list[T]:
+        """Return the values of the matching entries, in the order of ``add``."""
         numbers: set[int] = set()
         for issuer in issuers:
             if patterns := self._patterns.get((issuer, bool(account.namespace))):
                 numbers.update(patterns.matching(str(account)))
-        return [self._entries[number].grant for number in sorted(numbers)]
+        return [self._values[number] for number in sorted(numbers)]
 
 
 def is_confined(pattern: str) -> bool:
@@ -157,4 +165,6 @@ def joined(client: str, account: Account, grants: Sequence[Grant]) -> Grant:
         {right: services(right) for right in grants[0].services},
         is_admin=any(grant.is_admin for grant in grants),
         rate_limit=RateLimit(max(limits)) if limits else None,
+        entry_ids=tuple(one for grant in grants for one in grant.entry_ids),
+        is_of_cluster=any(grant.is_of_cluster for grant in grants),
     )

@@ -3,16 +3,20 @@
 Without a file of tokens, every client may register and read services. Only clients on
 this machine may do more. With such a file, every client needs a token or a certificate,
 except on the socket in the data directory: the directory's permissions protect it.
+
+The cluster's tokens count only beside a file. If both know a secret or a certificate,
+the file decides. An account gets the rights of both.
 """
 
 import base64
 import threading
 import time
 from collections.abc import Callable
-from contextlib import suppress
 from copy import copy
 from itertools import islice
+from typing import NoReturn
 
+from registry.catalog.tokens.entries import BY_SECRET
 from registry.errors import (
     KeysMissing,
     LocalOnly,
@@ -21,6 +25,8 @@ from registry.errors import (
     Unauthenticated,
     UnknownToken,
 )
+from registry.http.access.cluster_tokens import ClusterTokens, identities_of
+from registry.http.access.entries import CLUSTER_PREFIX, KEYS_PREFIX
 from registry.http.access.grants import (
     EVERY,
     PER_KEY,
@@ -31,9 +37,10 @@ from registry.http.access.grants import (
 )
 from registry.http.access.key_patterns import covering
 from registry.http.access.logins import Logins, is_signed
-from registry.http.access.token_file import KEYS_PREFIX, MAX_HOLDERS, Tokens, digest_of
+from registry.http.access.token_file import MAX_HOLDERS, Tokens, digest_of
 from registry.http.request import Caller
 from registry.parsing.text_files import toml_texts
+from registry.replication.context import ReplicaContext
 
 LOCAL = Grant("this machine", {}, is_admin=True)
 MAX_TOKEN_CHARS = 4_096
@@ -58,10 +65,19 @@ class Gate:
         self.tokens = tokens
         self.wall_s = wall_s
         self.logins = Logins()
+        self.cluster: ClusterTokens | None = None
+        # The ``Grant.entry_ids`` of the clients whose use has yet to be recorded.
+        self.used: set[tuple[str, ...]] = set()
+        self._with_accounts: tuple[Tokens, Tokens] | None = None
         self._renewing = threading.Lock()
         # The tokens with rights for keys that were removed while this process runs, by
         # their digests, oldest first.
         self._removed: dict[bytes, Grant] = {}
+
+    def follow(self, context: ReplicaContext) -> None:
+        """Admit the cluster's tokens, too."""
+        self.cluster = ClusterTokens(context, lambda: self.wall_s(), self.renew)
+        self._with_accounts = None
 
     def renew(self, tokens: Tokens | None = None) -> None:
         """Have all clients judged again, by new tokens or new keys; in any thread."""
@@ -99,26 +115,67 @@ class Gate:
     def admit(self, caller: Caller, authorization: str | None) -> Grant | None:
         """Return what the client may do; None: only what needs no token.
 
-        Raises TokenRequired, UnknownToken or KeysMissing.
+        Raises TokenRequired, UnknownToken or KeysMissing. It judges by this replica's
+        state, so a new request needs ``Admission``.
         """
         if caller.is_by_socket:
             return LOCAL
-        tokens = self.tokens
+        tokens, cluster = self.tokens, self.cluster
         if tokens is None:
             return LOCAL if caller.is_local else None
         token = token_of(authorization or "")
-        if (found := tokens.of_token(token)) is not None:
-            return found
+        digest = digest_of(token)
+        grant = (
+            tokens.by_digest.get(digest)
+            or (None if cluster is None else cluster.of_digest(digest))
+            or self._without_secret(caller, token, tokens)
+            or self._refuse(caller, authorization, token)
+        )
+        self.used.add(grant.entry_ids)
+        return grant
+
+    def _without_secret(self, caller: Caller, token: str, file: Tokens) -> Grant | None:
+        if token.startswith(CLUSTER_PREFIX):
+            return None
         # The header may be meant for a proxy, and the certificate for the registry.
-        found = tokens.of_certificate(caller.names)
+        found, tokens = file.of_certificate(caller.names), self.with_accounts(file)
+        if found is None and self.cluster is not None:
+            found = self.cluster.of_certificate(caller.names)
         if _may_be_of_account(token, tokens):
             try:
                 return self.logins.admit(token, tokens, self.wall_s())
             except (UnknownToken, KeysMissing):
                 if found is None:
                     raise
-        if found is not None:
-            return found
+        return found
+
+    def with_accounts(self, file: Tokens) -> Tokens:
+        """Add the cluster's accounts and their issuers to the present ``tokens``."""
+        if self.cluster is None:
+            return file
+        if self._with_accounts is None or self._with_accounts[0] is not file:
+            self._with_accounts = file, self.cluster.with_accounts(file)
+        return self._with_accounts[1]
+
+    def _identities(self, caller: Caller, token: str) -> list[str]:
+        """Return the identities that a client may have, or have had, in the cluster."""
+        found = [BY_SECRET + digest_of(token).hex(), *identities_of(caller.names)]
+        tokens, cluster = self.tokens, self.cluster
+        if tokens is not None and cluster and cluster.accounts and _is_jwt(token):
+            claimed = self.logins.claimed(token, tokens.declared)
+            found += cluster.accounts.matching(*claimed)
+        return found
+
+    def _refuse(
+        self, caller: Caller, authorization: str | None, token: str
+    ) -> NoReturn:
+        # No account is named, as its token is not verified.
+        for one in (BY_SECRET + digest_of(token).hex(), *identities_of(caller.names)):
+            if self.cluster is not None and (ended := self.cluster.why_ended(one)):
+                name, how = ended
+                refusal = UnknownToken(f"the token of {name!r} {how}")
+                refusal.client = name
+                raise refusal
         if len(token) > MAX_TOKEN_CHARS:
             raise UnknownToken(
                 f"the token has {len(token)} characters; the limit is {MAX_TOKEN_CHARS}"
@@ -147,34 +204,51 @@ class Gate:
     ) -> Grant | None:
         """Like ``admit``, but a client that has the right for nothing is ``STRANGER``.
 
-        It raises only for a signed token whose account has the right, for a token
-        that had the right until it was removed, and for an unknown token that was made
-        for keys. Such a client counts on a true answer.
+        The right is one for keys. It raises only for a signed token whose account has
+        the right, for a client that had the right once, and for an unknown token that
+        was made for keys or in the cluster. Such a client counts on a true answer.
         """
-        with suppress(Unauthenticated, KeysMissing):
+        token = token_of(authorization or "")
+        try:
             grant = self.admit(caller, authorization)
+        except (Unauthenticated, KeysMissing):
+            if token.startswith(CLUSTER_PREFIX) or self._has_lost_keys(caller, token):
+                raise
+        else:
             if grant is None or grant.patterns(right):
                 return grant
+            if self._has_lost_keys(caller, token):
+                lost = NotPermitted(f"the client {grant.name!r} has lost its {right}")
+                lost.client = grant.name
+                raise lost
             if grant.expires_s is not None:  # Its signed token is valid.
                 return STRANGER
-        tokens, token = self.tokens, token_of(authorization or "")
-        former = self._removed.get(digest_of(token)) if self._removed else None
-        is_unknown = tokens is not None and tokens.of_token(token) is None
+        assert self.tokens is not None
+        tokens, digest = self.with_accounts(self.tokens), digest_of(token)
+        former = self._removed.get(digest)
+        is_in_cluster = self.cluster is not None and self.cluster.of_digest(digest)
+        is_unknown = digest not in tokens.by_digest and not is_in_cluster
         if former is not None and former.patterns(right) and is_unknown:
             raise UnknownToken(f"the token of {former.name!r} was removed")
         if is_unknown and token.startswith(KEYS_PREFIX):
             raise UnknownToken("the token is wrong, was removed, or is not here yet")
-        if (
-            tokens is not None
-            and _may_be_of_account(token, tokens)
-            and self.logins.claims_right(token, tokens, right)
+        if _may_be_of_account(token, tokens) and self.logins.claims_right(
+            token, tokens, right
         ):
             return self.logins.admit(token, tokens, self.wall_s())
         return STRANGER
 
+    def _has_lost_keys(self, caller: Caller, token: str) -> bool:
+        identities, cluster = self._identities(caller, token), self.cluster
+        return cluster is not None and any(map(cluster.has_lost_keys, identities))
+
+
+def _is_jwt(token: str) -> bool:
+    return len(token) <= MAX_TOKEN_CHARS and is_signed(token)
+
 
 def _may_be_of_account(token: str, tokens: Tokens) -> bool:
-    return bool(tokens.issuers) and len(token) <= MAX_TOKEN_CHARS and is_signed(token)
+    return bool(tokens.issuers) and _is_jwt(token)
 
 
 def demand(

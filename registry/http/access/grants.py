@@ -96,11 +96,14 @@ class Grant:
     is_admin: bool = False
     # None: no limit.
     rate_limit: RateLimit | None = None
-    # When its token expires, in seconds since the epoch; None: never.
+    # When its signed token expires, in seconds since the epoch; None: it has none.
     expires_s: float | None = None
     # It has ``BACKUP`` only because it may discover all services, while no entry has
     # ``backup``. Its snapshots hold no keys.
     backs_up_by_discover: bool = False
+    # The entries that give it, and whether one of them is in the cluster.
+    entry_ids: tuple[str, ...] = ()
+    is_of_cluster: bool = False
 
     def patterns(self, right: Right) -> tuple[str, ...]:
         """Return the services, locks or keys for which it has a right."""

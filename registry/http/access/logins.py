@@ -9,7 +9,7 @@ A login is stored only in this replica's memory.
 import asyncio
 import hashlib
 from collections import defaultdict
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from typing import Annotated, Any, NamedTuple
@@ -168,20 +168,25 @@ class Logins:
         return login.grant
 
     def claims_right(self, token: str, tokens: Tokens, right: Right) -> bool:
-        """True if a token, unverified, names an account that has a right for something.
+        """True if a token, unverified, names an account with a right for something."""
+        grants = tokens.grants_of_account(*self.claimed(token, tokens.issuers))
+        return any(grant.patterns(right) for grant in grants)
+
+    def claimed(
+        self, token: str, issuers: Sequence[Issuer]
+    ) -> tuple[list[str], Account]:
+        """Return the issuers and the account that a token names, unverified.
 
         If it names no known issuer, all count: the tokens file may have a wrong url.
         """
         try:
             claims = jwt.decode(token, options={"verify_signature": False})
         except (jwt.PyJWTError, ValueError, RecursionError):
-            return False
+            claims = {}
         if not isinstance(subject := claims.get("sub"), str):
-            return False
-        named = [one for one in tokens.issuers if self._may_be(one, claims.get("iss"))]
-        issuers = [issuer.name for issuer in named or tokens.issuers]
-        grants = tokens.account_index.grants(issuers, Account.of(subject))
-        return any(grant.patterns(right) for grant in grants)
+            return [], Account.of("")
+        named = [one for one in issuers if self._may_be(one, claims.get("iss"))]
+        return [issuer.name for issuer in named or issuers], Account.of(subject)
 
     def _may_be(self, issuer: Issuer, url: object) -> bool:
         """True if an issuer has this claim `iss`, or has not told its own yet."""
@@ -242,7 +247,7 @@ class Logins:
             return grant
         account = Account.of(subject)
         client = str(account) if KUBERNETES in issuers else f"{issuers[0]}:{account}"
-        grants = tokens.account_index.grants(issuers, account)
+        grants = tokens.grants_of_account(issuers, account)
         if not grants:
             kind = "service_account" if account.namespace else "subject"
             refusal = UnknownToken(

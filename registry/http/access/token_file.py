@@ -33,7 +33,7 @@ such a token.
 import hashlib
 import re
 import secrets
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -41,8 +41,7 @@ from typing import TypeVar
 
 import msgspec
 
-from registry.catalog.limits import NAME_PATTERN
-from registry.http.access import accounts, key_patterns
+from registry.catalog.tokens.entries import TokenEntry
 from registry.http.access.accounts import (
     KUBERNETES,
     Account,
@@ -50,27 +49,25 @@ from registry.http.access.accounts import (
     AccountIndex,
     Issuer,
 )
+from registry.http.access.entries import (
+    CLUSTER_PREFIX,
+    KEYS_PREFIX,
+    TOKEN_PREFIX,
+    certificate_name,
+    grant_for,
+)
+from registry.http.access.entries import mistakes as mistakes_of
 from registry.http.access.grants import (
-    EVERY,
     PER_KEY,
     PER_NAME,
     Grant,
-    RateLimit,
     Right,
-)
-from registry.locks.state.limits import ELECTION_PREFIX
-from registry.names.remote_names import (
-    DATACENTER_PATTERN,
-    DATACENTER_RULE,
-    is_remote,
-    plain_name,
 )
 from registry.parsing.spelling import Names
 from registry.parsing.text_files import decode, parse_toml, toml_texts
 from registry.wording.redaction import HIDDEN, redact
 
 MAX_HOLDERS = 10_000
-MAX_PER_SECOND = 1_000_000
 MAX_ISSUERS = 32
 # The size of a file, or of all files in a folder together.
 MAX_FILE_BYTES = 8 * 1024 * 1024
@@ -78,24 +75,10 @@ MAX_FILES = 100
 # An error shows at most this many mistakes of a file.
 MAX_SHOWN = 20
 TOKEN_BYTES = 32
-# Scanners for leaked secrets find tokens by this prefix.
-TOKEN_PREFIX = "srt_"
-# A token that was made for keys: a replica that does not know it must refuse it.
-KEYS_PREFIX = f"{TOKEN_PREFIX}keys_"
-_DIGEST = re.compile(r"[0-9a-f]{64}")
 # Finds a digest also in the output of sha256sum, openssl and docker.
 _DIGEST_SOMEWHERE = re.compile(r"(?<![0-9a-f])[0-9a-f]{64}(?![0-9a-f])", re.IGNORECASE)
-# A script with an empty variable would write this digest, and every request without a
-# token would match it.
-_DIGEST_OF_NOTHING = hashlib.sha256().hexdigest()
-# A service's name, or the beginning of a name with a star.
-_PATTERN = re.compile(rf"{NAME_PATTERN}\*?|\*")
-_LINK_PATTERN = re.compile(rf"{DATACENTER_PATTERN}\*?|\*")
-# The prefix that OpenSSL prints in front of a name.
-_KIND = re.compile(r"^(DNS|URI):\s*", re.IGNORECASE)
 # The start of each table, with its kind.
 _EACH = re.compile(r"^(?=[ \t]*\[\[[ \t]*(token|issuer)[ \t]*\]\])", re.MULTILINE)
-_NAME = re.compile(r"[^\x00-\x1f\x7f\"\\]{1,100}")
 _ONE_BRACKET = re.compile(r"^[ \t]*\[[ \t]*(token|issuer)[ \t]*\]", re.MULTILINE)
 _BETWEEN = re.compile(r"[,\s]+")
 _FIELD = re.compile(r"`\$\.(\w+)")
@@ -116,40 +99,9 @@ _EXAMPLES = {
 }
 
 
-class _TokenEntry(msgspec.Struct, frozen=True, forbid_unknown_fields=True):
-    name: str
-    sha256: str = ""
-    certificate: str = ""
-    service_account: tuple[str, ...] = ()
-    subject: tuple[str, ...] = ()
-    issuer: str = ""
-    register: tuple[str, ...] = ()
-    discover: tuple[str, ...] = ()
-    report: tuple[str, ...] | None = None
-    policy: tuple[str, ...] = ()
-    lock: tuple[str, ...] = ()
-    link: tuple[str, ...] = ()
-    read_keys: tuple[str, ...] = ()
-    write_keys: tuple[str, ...] = ()
-    backup: bool = False
-    admin: bool = False
-    per_second: float | None = None
-
-    @property
-    def accounts(self) -> tuple[str, ...]:
-        return self.service_account or self.subject
-
-    @property
-    def is_for_strangers(self) -> bool:
-        """True if it matches namespaces that it does not name, or every subject."""
-        namespaces = (each.partition("/")[0] for each in self.service_account)
-        is_for_all = any(not each.strip(EVERY) for each in self.subject)
-        return is_for_all or any(EVERY in namespace for namespace in namespaces)
-
-
-_Table = TypeVar("_Table", _TokenEntry, Issuer)
+_Table = TypeVar("_Table", TokenEntry, Issuer)
 _FIELDS = {
-    _TokenEntry: Names(_TokenEntry.__struct_fields__),
+    TokenEntry: Names(TokenEntry.__struct_fields__),
     Issuer: Names(Issuer.__struct_fields__),
 }
 
@@ -165,11 +117,21 @@ class Tokens:
     # If False, every client that may discover all services gets snapshots.
     has_backup_entry: bool
     by_account: tuple[AccountEntry, ...]
-    account_index: AccountIndex
+    # Takes the names of the issuers that accept the account.
+    grants_of_account: Callable[[Iterable[str], Account], list[Grant]]
     # Only those that an entry needs.
     issuers: tuple[Issuer, ...]
     # Equal for files that differ only in form. No client may see it.
     digest: str
+    # The entries in force, and all issuers that an entry may name.
+    entries: tuple[TokenEntry, ...]
+    declared: tuple[Issuer, ...]
+    has_admin_entry: bool
+
+    @property
+    def allows_cluster_tokens(self) -> bool:
+        """True if an administrator can always get in, and backups hold the tokens."""
+        return self.has_admin_entry and self.has_backup_entry
 
     def __len__(self) -> int:
         return len(self.by_digest) + len(self.by_certificate) + len(self.by_account)
@@ -192,16 +154,6 @@ class Tokens:
         """Return what the first known name permits; None: none is known."""
         found = (self.by_certificate.get(certificate_name(name)) for name in names)
         return next((grant for grant in found if grant is not None), None)
-
-
-def certificate_name(text: str) -> str:
-    """Return one form for all spellings of a DNS name or URI in a certificate.
-
-    >>> certificate_name("DNS:Ops.Example.com.")
-    'ops.example.com'
-    """
-    text = _KIND.sub("", text.strip())
-    return text if "://" in text else text.lower().rstrip(".")
 
 
 class _Document:
@@ -245,11 +197,11 @@ def _read(documents: Sequence[_Document]) -> Tokens:
         if sum(len(document.tables[kind]) for document in documents) > most:
             raise ValueError(f"there may be at most {most} {kind}s")
     issuers = _issuers(documents)
-    entries: list[_TokenEntry] = []
+    entries: list[TokenEntry] = []
     taken: set[tuple[str, str]] = set()
     for document in documents:
-        for number, entry in document.each("token", _TokenEntry):
-            found = [*_mistakes(entry), *_account_mistakes(entry, issuers)]
+        for number, entry in document.each("token", TokenEntry):
+            found = mistakes_of(entry, issuers)
             if (entry.sha256, entry.certificate) in taken:
                 found.append("has the same sha256 or certificate as an earlier one")
             if not found and not entry.accounts:
@@ -275,16 +227,17 @@ def _issuers(documents: Sequence[_Document]) -> dict[str, Issuer]:
     return {KUBERNETES: Issuer()} | issuers
 
 
-def _tokens(entries: Sequence[_TokenEntry], issuers: Mapping[str, Issuer]) -> Tokens:
-    by_certificate: dict[str, _TokenEntry] = {}
+def _tokens(entries: Sequence[TokenEntry], issuers: Mapping[str, Issuer]) -> Tokens:
+    by_certificate: dict[str, TokenEntry] = {}
     for entry in (entry for entry in entries if entry.certificate):
         name = certificate_name(entry.certificate)
         # Version 0.1.0 took several spellings of a name, and the usual spelling won.
         if name == entry.certificate or name not in by_certificate:
-            by_certificate[name] = entry
+            by_certificate[name] = msgspec.structs.replace(entry, certificate=name)
     others = [entry for entry in entries if not entry.certificate]
-    has_backup = any(entry.backup for entry in (*others, *by_certificate.values()))
-    grant = partial(_grant, has_backup_entry=has_backup)
+    in_force = (*others, *by_certificate.values())
+    has_backup = any(entry.backup for entry in in_force)
+    grant = partial(grant_for, has_backup_entry=has_backup)
     by_account = tuple(
         AccountEntry(
             entry.issuer or KUBERNETES,
@@ -295,6 +248,9 @@ def _tokens(entries: Sequence[_TokenEntry], issuers: Mapping[str, Issuer]) -> To
         for entry in others
         if entry.accounts
     )
+    index = AccountIndex[Grant]()
+    for entry, known in zip((e for e in others if e.accounts), by_account, strict=True):
+        index.add(entry, known.grant)
     by_sha256 = {entry.sha256: grant(entry) for entry in others if entry.sha256}
     by_name = {name: grant(entry) for name, entry in by_certificate.items()}
     return Tokens(
@@ -302,9 +258,12 @@ def _tokens(entries: Sequence[_TokenEntry], issuers: Mapping[str, Issuer]) -> To
         by_name,
         has_backup,
         by_account,
-        AccountIndex(by_account),
+        index.matching,
         tuple(dict.fromkeys(issuers[entry.issuer] for entry in by_account)),
         _digest(by_sha256, by_name, by_account, issuers),
+        in_force,
+        tuple(issuers.values()),
+        any(entry.admin for entry in in_force),
     )
 
 
@@ -379,7 +338,7 @@ def _convert(written: Mapping[str, object], struct: type[_Table]) -> _Table:
             digests = _DIGEST_SOMEWHERE.findall(value)
             value = digests[0].lower() if len(digests) == 1 else value
         fields[meant] = value
-    is_token = struct is _TokenEntry
+    is_token = struct is TokenEntry
     if is_token and "name" not in fields:
         raise ValueError("needs a name, for the log")
     try:
@@ -438,12 +397,13 @@ def without(text: str, name: str, *, keeps_last: bool = False) -> str:
 
 def names_in(text: str) -> set[str]:
     """Return the names of the entries in a valid file."""
-    return {_convert(fields, _TokenEntry).name for fields in _tables(text)["token"]}
+    return {_convert(fields, TokenEntry).name for fields in _tables(text)["token"]}
 
 
-def mint(*, for_keys: bool = False) -> tuple[str, str]:
-    """Return a new token of 256 random bits, and its digest for the file."""
+def mint(*, for_keys: bool = False, for_cluster: bool = False) -> tuple[str, str]:
+    """Return a new token of 256 random bits, and its digest."""
     prefix = KEYS_PREFIX if for_keys else TOKEN_PREFIX
+    prefix = CLUSTER_PREFIX if for_cluster else prefix
     token = prefix + secrets.token_urlsafe(TOKEN_BYTES)
     return token, digest_of(token).hex()
 
@@ -451,133 +411,6 @@ def mint(*, for_keys: bool = False) -> tuple[str, str]:
 def digest_of(token: str) -> bytes:
     """Return what ``Tokens.by_digest`` knows a token by."""
     return hashlib.sha256(token.encode("utf-8", "surrogateescape")).digest()
-
-
-def _mistakes(of: _TokenEntry) -> list[str]:
-    found: list[str] = []
-    if _NAME.fullmatch(of.name) is None:
-        found.append("needs a name of 1 to 100 characters, for the log")
-    if sum(map(bool, (of.sha256, of.certificate, of.service_account, of.subject))) != 1:
-        found.append("needs either sha256 or certificate or service_account or subject")
-    elif of.sha256.startswith(TOKEN_PREFIX):
-        found.append(
-            "has the token itself as its sha256: anyone who read this file can use it,"
-            " so remove it and make another one with `registry token create`"
-        )
-    elif of.sha256 and _DIGEST.fullmatch(of.sha256) is None:
-        found.append("has a sha256 that is not 64 hexadecimal digits")
-    elif of.sha256 == _DIGEST_OF_NOTHING:
-        found.append("has the sha256 of an empty text")
-    if of.per_second is not None and not 0 < of.per_second <= MAX_PER_SECOND:
-        found.append(f"needs a per_second above 0 and up to {MAX_PER_SECOND}, or none")
-    for right in PER_NAME:
-        for pattern in getattr(of, right) or ():
-            name = Account("a", "a").fill_in(pattern) if of.service_account else pattern
-            if rule := _broken_rule(right, name):
-                if "{" in name:
-                    rule += "; with service_account also {name} and {namespace}"
-                found.append(f"has {right} = {pattern!r}: {rule}")
-    found += [
-        f"has lock = {pattern!r}: that is an election, which needs only the right to"
-        " register its service"
-        for pattern in of.lock
-        if pattern.lower().startswith(ELECTION_PREFIX)
-    ]
-    for right in PER_KEY:
-        found += key_patterns.mistakes(
-            right, getattr(of, right), has_placeholders=bool(of.service_account)
-        )
-    return found
-
-
-def _broken_rule(right: Right, pattern: str) -> str:
-    """Return what is wrong with a pattern of a right; empty: nothing."""
-    if right is Right.LINK:
-        if _LINK_PATTERN.fullmatch(pattern):
-            return ""
-        return (
-            f"use the name of a datacenter, or the start of one and {EVERY}; a name"
-            f" {DATACENTER_RULE}"
-        )
-    if _PATTERN.fullmatch(pattern):
-        return ""
-    if is_remote(pattern) and right is Right.REGISTER:
-        return "only a link writes the services of a datacenter: name that in link"
-    if is_remote(pattern) and right is not Right.LOCK:
-        plain = plain_name(pattern) or EVERY
-        return f"write {plain!r}, as a right for a service holds in every datacenter"
-    what = "lock" if right is Right.LOCK else "service"
-    return f"use the name of a {what}, or the start of one and {EVERY}"
-
-
-def _account_mistakes(of: _TokenEntry, issuers: Mapping[str, Issuer]) -> Iterator[str]:
-    if of.issuer and not of.accounts:
-        yield "has an issuer, which is only for service_account and subject"
-    elif (of.issuer or of.subject) and of.issuer not in issuers:
-        yield 'needs issuer = "NAME", with the name of an [[issuer]]'
-    for pattern in of.service_account:
-        if not accounts.ACCOUNT_PATTERN.fullmatch(pattern):
-            yield (
-                f"has service_account = {pattern!r}: write NAMESPACE/NAME in lower"
-                f" case; both may contain {EVERY}"
-            )
-    if any(subject.startswith(accounts.ACCOUNT_PREFIX) for subject in of.subject):
-        yield 'names a ServiceAccount: write service_account = "NAMESPACE/NAME"'
-    if not of.is_for_strangers:
-        return
-    who, advice = "every subject", "name the subjects"
-    if of.service_account:
-        who = "accounts of namespaces that it does not name"
-        advice = f'list the namespaces without {EVERY}, as in ["shop/*", "billing/*"]'
-    # With a failover, the copies of any datacenter can take the calls of any service.
-    for right in (Right.ADMIN, Right.BACKUP, Right.LINK):
-        if getattr(of, right):
-            yield f"gives {right} to {who}: {advice}"
-    for right, pattern in key_patterns.unconfined(of.read_keys, of.write_keys):
-        own = ', or give each its own folder, as in "apps/{namespace}/*"'
-        yield (
-            f"gives {right} = {pattern!r} to {who}, so one of them could reach the keys"
-            f" of another: {advice}{own if of.service_account else ''}"
-        )
-    if of.service_account:
-        advice += (
-            ', or set {namespace} apart by a dot, as in "{name}.{namespace}" or'
-            ' "{namespace}.*" (a dash can be part of a namespace)'
-        )
-    for right in (Right.REGISTER, Right.POLICY, Right.LOCK):
-        what = "locks" if right is Right.LOCK else "calls"
-        for pattern in getattr(of, right):
-            if not accounts.is_confined(pattern):
-                yield (
-                    f"gives {right} = {pattern!r} to {who}, so one of them could take"
-                    f" the {what} of another: {advice}"
-                )
-
-
-def _grant(of: _TokenEntry, *, has_backup_entry: bool) -> Grant:
-    by_discover = EVERY in of.discover and not (has_backup_entry or of.accounts)
-    report = of.discover if of.report is None else of.report
-    if of.report is None and of.is_for_strangers:  # Reports can open breakers.
-        report = tuple(filter(accounts.is_confined, report))
-    services = {
-        Right.REGISTER: of.register,
-        Right.DISCOVER: of.discover,
-        Right.REPORT: report,
-        Right.POLICY: of.policy,
-        Right.LOCK: of.lock,
-        Right.LINK: of.link,
-        Right.READ_KEYS: tuple(dict.fromkeys(of.read_keys + of.write_keys)),
-        Right.WRITE_KEYS: of.write_keys,
-        Right.BACKUP: (EVERY,) if of.backup or by_discover else (),
-    }
-    rate_limit = None if of.per_second is None else RateLimit(of.per_second)
-    return Grant(
-        of.name,
-        services,
-        is_admin=of.admin,
-        rate_limit=rate_limit,
-        backs_up_by_discover=by_discover and not of.admin,
-    )
 
 
 def files_in(folder: Path) -> list[Path]:

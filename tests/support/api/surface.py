@@ -69,7 +69,9 @@ def context_of(
         "certificates": None,
     }
     given = {name: value for name, value in fields.items() if value is not None}
-    return Context(config=config, **usual | given)
+    context = Context(config=config, **usual | given)
+    context.gate.follow(context)
+    return context
 
 
 def server_of(

@@ -1,5 +1,9 @@
 """Clients with tokens, for tests of permissions."""
 
+from registry.catalog.commands import SetToken
+from registry.catalog.outcomes import Code
+from registry.catalog.tokens.entries import StoredToken, TokenEntry
+from registry.catalog.tokens.store import NO_HOLDER
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
@@ -23,6 +27,24 @@ def gate_of(*names: str) -> Gate:
     """Return a gate that knows these tokens."""
     entries = [ENTRIES[name] % TOKENS[name][1] for name in names]
     return Gate(token_file.read("".join(entries)))
+
+
+async def set_in_cluster(
+    context, name: str, *entries: TokenEntry, expires_ms=0
+) -> None:
+    """Replace the cluster's entries of a name; without any, remove it."""
+    expected = context.catalog.tokens.holders.get(name, NO_HOLDER).position
+    tokens = tuple(StoredToken(one, 1, expires_ms=expires_ms) for one in entries)
+    command = SetToken(name=name, expected=expected, tokens=tokens, at_ms=1)
+    assert (await context.propose(command)).code is Code.OK
+
+
+async def made_in_cluster(context, name: str, *, expires_ms=0, **rights) -> str:
+    """Return the secret of a new token in the cluster."""
+    secret, sha256 = token_file.mint(for_cluster=True)
+    entry = TokenEntry(name, sha256, **rights)
+    await set_in_cluster(context, name, entry, expires_ms=expires_ms)
+    return secret
 
 
 def by(name: str) -> dict[str, str]:

@@ -16,6 +16,7 @@ from pathlib import Path
 
 from registry.commands.failures import CommandFailed
 from registry.http.access import token_file
+from registry.http.access.entries import TOKEN_PREFIX
 
 LIFETIME = timedelta(days=365)
 # Certificates are renewed this long before they expire, so the doctor never warns.
@@ -84,7 +85,7 @@ class Credentials:
     def _prepare_token(self) -> None:
         kept = self.token_file.read_bytes() if self.token_file.exists() else b""
         token = kept.decode(errors="replace").strip()
-        if not token.startswith(token_file.TOKEN_PREFIX):
+        if not token.startswith(TOKEN_PREFIX):
             token, _ = token_file.mint()
             _write_private(self.token_file, f"{token}\n")
         # Without an entry that has `backup`, no key can be written.

@@ -34,6 +34,7 @@ from registry.errors import (
     ServiceIdTaken,
     SessionRefused,
     TokenRequired,
+    TokenUnconfirmed,
     TooManyBytes,
     TooManyHeldKeys,
     TooManyKeyBytes,
@@ -107,6 +108,7 @@ def of_access(method: str, path: str) -> Problems:
         TokenRequired,
         UnknownToken,
         KeysMissing,
+        TokenUnconfirmed,
         NotPermitted,
         TooManyRequests,
     )

@@ -1,0 +1,1 @@
+"""The tokens that the cluster stores."""

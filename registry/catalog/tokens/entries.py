@@ -1,0 +1,88 @@
+"""One entry of the tokens file, or of the cluster's tokens. Pure; a stored format."""
+
+import hashlib
+
+import msgspec
+
+# An identity begins with one of these.
+BY_SECRET, BY_CERTIFICATE, BY_ACCOUNT = "secret:", "certificate:", "account:"
+
+
+class TokenEntry(
+    msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True
+):
+    """How a client is recognized, and what it may do: a table ``[[token]]``."""
+
+    name: str
+    sha256: str = ""
+    # The cluster stores it in the form of ``certificate_name``.
+    certificate: str = ""
+    service_account: tuple[str, ...] = ()
+    subject: tuple[str, ...] = ()
+    issuer: str = ""
+    register: tuple[str, ...] = ()
+    discover: tuple[str, ...] = ()
+    report: tuple[str, ...] | None = None
+    policy: tuple[str, ...] = ()
+    lock: tuple[str, ...] = ()
+    link: tuple[str, ...] = ()
+    read_keys: tuple[str, ...] = ()
+    write_keys: tuple[str, ...] = ()
+    backup: bool = False
+    admin: bool = False
+    per_second: float | None = None
+
+    @property
+    def accounts(self) -> tuple[str, ...]:
+        return self.service_account or self.subject
+
+    @property
+    def is_for_strangers(self) -> bool:
+        """True if it matches namespaces that it does not name, or every subject."""
+        namespaces = (each.partition("/")[0] for each in self.service_account)
+        is_for_all = any(not each.strip("*") for each in self.subject)
+        return is_for_all or any("*" in namespace for namespace in namespaces)
+
+    @property
+    def has_keys(self) -> bool:
+        """True if it permits reading some key."""
+        return self.admin or bool(self.read_keys or self.write_keys)
+
+    @property
+    def identity(self) -> str:
+        """Tells entries apart, whatever their rights. It may hold the digest."""
+        if self.sha256:
+            return BY_SECRET + self.sha256
+        if self.certificate:
+            return BY_CERTIFICATE + self.certificate
+        parts = self.name, self.issuer, self.service_account, self.subject
+        return BY_ACCOUNT + hashlib.sha256(msgspec.msgpack.encode(parts)).hexdigest()
+
+    @property
+    def id(self) -> str:
+        """A short form of the identity, which administrators may see."""
+        return hashlib.sha256(self.identity.encode(errors="replace")).hexdigest()[:16]
+
+    def without_rights(self) -> "TokenEntry":
+        return TokenEntry(
+            self.name,
+            self.sha256,
+            self.certificate,
+            self.service_account,
+            self.subject,
+            self.issuer,
+        )
+
+
+class StoredToken(
+    msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True
+):
+    """An entry in the cluster. Each replica judges the expiry by its own clock."""
+
+    entry: TokenEntry
+    created_ms: int
+    created_by: str = ""
+    # 0: never.
+    expires_ms: int = 0
+    # When a rotation has replaced this secret; 0: none has.
+    replaced_ms: int = 0

@@ -1,0 +1,162 @@
+"""The cluster's tokens by name, their tombstones and their last use. Pure; schema 13.
+
+A command replaces all entries of a name, if they are still those that its proposer has
+seen. So the rules for rights and rotations are no part of the log.
+"""
+
+from collections import OrderedDict
+from collections.abc import Callable, Iterator
+from typing import Any, ClassVar, TypeVar
+
+import msgspec
+
+from registry.catalog.commands import TOKENS, MarkTokens, NoteTokenUse, SetToken
+from registry.catalog.limits import Limits
+from registry.catalog.outcomes import Code, Outcome
+from registry.catalog.store import Section, Store, free, of_map
+from registry.catalog.tokens.entries import StoredToken, TokenEntry
+
+# The keys of ``marks``. The first two concern *unmarked* entries: certificates,
+# accounts and imported secrets, whose requests do not show that the cluster has them.
+# Unmarked entries may follow, so a replica must be current to refuse any client.
+UNMARKED_ANNOUNCED = "unmarked_announced"
+# Every member has applied that announcement. Only now may such entries be written.
+UNMARKED_ALLOWED = "unmarked_allowed"
+# The tokens come from a backup, and no administrator has reviewed them.
+RESTORED = "restored"
+# The time of the first recorded use.
+COUNTED_SINCE_MS = "counted_since_ms"
+# Uses are kept for the cluster's entries, the file's, and as many former ones.
+USES_PER_TOKEN = 3
+
+V = TypeVar("V")
+
+
+class Holder(msgspec.Struct, frozen=True, array_like=True):
+    """The entries of one name, oldest first."""
+
+    tokens: tuple[StoredToken, ...]
+    # The position of the command that has set them.
+    position: int
+
+
+NO_HOLDER = Holder((), 0)
+
+
+class StoredTokens(Store):
+    """Invariant: no two entries have the same identity."""
+
+    def __init__(self, limits: Limits) -> None:
+        self._limits = limits
+        self.holders: dict[str, Holder] = {}
+        self.by_identity: dict[str, StoredToken] = {}
+        self.size_bytes = 0
+        # Tombstones without rights, by identity: of removed entries, and of those that
+        # had rights for keys and have none now. The oldest make room.
+        self.removed: OrderedDict[str, TokenEntry] = OrderedDict()
+        self.lost_keys: OrderedDict[str, TokenEntry] = OrderedDict()
+        # By ``TokenEntry.id``, also for the entries of the file.
+        self.used_ms: OrderedDict[str, int] = OrderedDict()
+        self.marks: dict[str, int] = {}
+        # The entries that the present log entry has added, changed or removed.
+        self.changed: list[TokenEntry] = []
+
+    def set(self, position: int, command: SetToken) -> Outcome:
+        """Replace the entries of a name."""
+        former = self.holders.get(command.name, NO_HOLDER)
+        if (code := self._judge(former, command)) is not Code.OK:
+            return Outcome(code)
+        self.holders.pop(command.name, None)
+        self.size_bytes -= _size_bytes(former.tokens)
+        for old in former.tokens:
+            del self.by_identity[old.entry.identity]
+        if command.tokens:
+            self._add(command.name, Holder(command.tokens, position))
+        for entry in (old.entry for old in former.tokens):
+            now, most = self.by_identity.get(entry.identity), self._limits.tokens
+            if now is None:
+                _put(self.removed, entry.identity, entry.without_rights(), most)
+            if entry.has_keys and not (now and now.entry.has_keys):
+                _put(self.lost_keys, entry.identity, entry.without_rights(), most)
+        for new in command.tokens:
+            self.removed.pop(new.entry.identity, None)
+            if new.entry.has_keys:
+                self.lost_keys.pop(new.entry.identity, None)
+        self.changed += [one.entry for one in (*former.tokens, *command.tokens)]
+        return Outcome(Code.OK)
+
+    def _judge(self, former: Holder, command: SetToken) -> Code:
+        if former.position != command.expected:
+            return Code.TOKEN_CHANGED
+        entries = {one.entry.identity: one.entry for one in command.tokens}
+        if len(entries) < len(command.tokens):
+            return Code.TOKEN_TAKEN
+        for identity, entry in entries.items():
+            present = self.by_identity.get(identity)
+            if entry.name != command.name:
+                return Code.INTERNAL_REFUSAL
+            if present is not None and present.entry.name != command.name:
+                return Code.TOKEN_TAKEN
+            if entry.sha256 and identity in self.removed:
+                return Code.TOKEN_REMOVED
+        count = len(self.by_identity) + len(entries) - len(former.tokens)
+        more_bytes = _size_bytes(command.tokens) - _size_bytes(former.tokens)
+        is_too_large = self.size_bytes + more_bytes > self._limits.token_bytes
+        if count > self._limits.tokens or is_too_large:
+            return Code.TOO_MANY_TOKENS
+        return Code.OK
+
+    def _add(self, name: str, holder: Holder) -> None:
+        self.holders[name] = holder
+        self.by_identity |= {one.entry.identity: one for one in holder.tokens}
+        self.size_bytes += _size_bytes(holder.tokens)
+
+    def note_use(self, _position: int, command: NoteTokenUse) -> Outcome:
+        """The last command wins, so a clock that was ahead leaves no lasting mark."""
+        self.marks.setdefault(COUNTED_SINCE_MS, command.at_ms)
+        most = USES_PER_TOKEN * self._limits.tokens
+        for entry_id in command.ids:
+            _put(self.used_ms, entry_id, command.at_ms, most)
+        return Outcome(Code.OK)
+
+    def mark(self, position: int, command: MarkTokens) -> Outcome:
+        """Set a mark to this position, unless it is set already; or clear it."""
+        if command.is_set:
+            self.marks.setdefault(command.mark, position)
+        else:
+            self.marks.pop(command.mark, None)
+        return Outcome(Code.OK)
+
+    def begin_cluster_at(self, position: int) -> None:
+        """Ask for a review: tokens that were removed since the backup are back."""
+        if self.holders or self.removed:
+            self.marks[RESTORED] = position
+
+    def sections(self) -> Iterator[Section]:
+        holders, tombstone = self.holders.items, tuple[str, TokenEntry]
+        yield Section("tokens", tuple[str, Holder], TOKENS, holders, self._add)
+        yield of_map("tokens_removed", tombstone, TOKENS, self.removed)
+        yield of_map("tokens_lost_keys", tombstone, TOKENS, self.lost_keys)
+        yield of_map("tokens_used", tuple[str, int], TOKENS, self.used_ms)
+        yield of_map("token_marks", tuple[str, int], TOKENS, self.marks)
+
+    def discard(self, count: int) -> bool:
+        former = self.removed, self.lost_keys, self.used_ms
+        return free(count, self.holders, self.by_identity, *former)
+
+    HANDLERS: ClassVar[dict[type, Callable[..., Any]]] = {
+        SetToken: set,
+        NoteTokenUse: note_use,
+        MarkTokens: mark,
+    }
+
+
+def _size_bytes(tokens: tuple[StoredToken, ...]) -> int:
+    return sum([len(msgspec.msgpack.encode(one)) for one in tokens])
+
+
+def _put(entries: OrderedDict[str, V], key: str, value: V, most: int) -> None:
+    entries[key] = value
+    entries.move_to_end(key)
+    if len(entries) > most:
+        entries.popitem(last=False)

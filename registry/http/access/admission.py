@@ -1,0 +1,89 @@
+"""Admits a new request, although this replica may lack the cluster's newest tokens.
+
+1. Before it refuses a client that the cluster may know, the replica catches up. If it
+   cannot, the client is told to try again.
+2. A known token needs no leader. But the disk of a starting replica may hold tokens
+   that were removed long ago. Until it has caught up, they may only read, and only
+   while no leader is heard.
+"""
+
+from collections.abc import Callable
+
+from registry.catalog.tokens.entries import BY_SECRET
+from registry.catalog.tokens.store import UNMARKED_ANNOUNCED
+from registry.errors import KeysMissing, TokenUnconfirmed, Unauthenticated
+from registry.http.access.entries import CLUSTER_PREFIX
+from registry.http.access.gate import Gate, token_of
+from registry.http.access.grants import STRANGER, Grant
+from registry.http.access.token_file import digest_of
+from registry.http.request import Caller
+from registry.ports import Consensus
+from registry.replication.confirmations import Confirmations
+from registry.replication.context import ReplicaContext
+from registry.replication.readiness import is_leader_silent
+
+# ``Gate.admit``, or a function that answers and raises like it.
+Admit = Callable[[Caller, str | None], Grant | None]
+
+
+class Admission:
+    """The gate, with the waits that the cluster's tokens need."""
+
+    def __init__(
+        self, gate: Gate, context: ReplicaContext, consensus: Consensus
+    ) -> None:
+        self._gate = gate
+        self._context = context
+        self._is_current = Confirmations(consensus).is_current
+
+    async def admit(
+        self, admit: Admit, caller: Caller, authorization: str | None, *, is_read: bool
+    ) -> Grant | None:
+        """Return what ``admit`` says. Also raises TokenUnconfirmed."""
+        try:
+            grant = admit(caller, authorization)
+        except Unauthenticated:
+            if not self._may_be_new(caller, authorization):
+                raise
+            is_needed = True
+        else:
+            if grant is STRANGER:
+                try:
+                    known = self._gate.admit(caller, authorization)
+                except (Unauthenticated, KeysMissing):
+                    known = None
+                if not self._may_be_new(caller, authorization):
+                    return grant
+                # A known client may have just got its rights, but it needs no leader.
+                is_needed = known is None
+            elif grant is None or not grant.is_of_cluster:
+                return grant
+            else:
+                if (view := self._context.view()).caught_up:
+                    return grant
+                is_needed = not (is_read and view.recovered and is_leader_silent(view))
+        if not await self._is_current() and is_needed:
+            raise TokenUnconfirmed(
+                "this replica may lack the cluster's newest tokens; try again, or ask"
+                " another replica"
+            )
+        return admit(caller, authorization)
+
+    def _may_be_new(self, caller: Caller, authorization: str | None) -> bool:
+        """True if an entry that is not applied here yet could admit this client."""
+        file, catalog = self._gate.tokens, self._context.catalog
+        token = token_of(authorization or "")
+        digest = digest_of(token)
+        if file is None or digest in file.by_digest:
+            return False
+        is_removed = BY_SECRET + digest.hex() in catalog.tokens.removed
+        if token.startswith(CLUSTER_PREFIX):
+            return not is_removed
+        if not caller.names and (is_removed or not token):
+            return False
+        if UNMARKED_ANNOUNCED in catalog.tokens.marks:
+            return True
+        # Every member applies that mark in time, but its disk may have been lost since.
+        view = self._context.view()
+        is_older = view.recovered and catalog.rules.schema and not catalog.rules.tokens
+        return file.allows_cluster_tokens and not view.caught_up and not is_older

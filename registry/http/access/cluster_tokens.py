@@ -1,0 +1,156 @@
+"""The grants of the tokens that the cluster stores.
+
+A grant is made at its first use, so a snapshot with many tokens stalls nothing. If an
+entry in use changes or expires, the gate judges all clients again.
+"""
+
+import asyncio
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+from math import inf
+
+from registry.catalog.machine import Listener
+from registry.catalog.tokens.entries import (
+    BY_CERTIFICATE,
+    BY_SECRET,
+    StoredToken,
+    TokenEntry,
+)
+from registry.catalog.tokens.store import StoredTokens
+from registry.http.access.accounts import KUBERNETES, Account, AccountIndex
+from registry.http.access.entries import certificate_name, grant_for
+from registry.http.access.grants import Grant
+from registry.http.access.token_file import Tokens
+from registry.replication.context import ReplicaContext
+
+# The wall clock may be set, so an expiry is polled for.
+CHECK_EVERY_S = 0.2
+
+
+class ClusterTokens(Listener):
+    """Invariant: each of ``_grants`` is that of a present entry before its expiry."""
+
+    def __init__(
+        self,
+        context: ReplicaContext,
+        wall_s: Callable[[], float],
+        renew: Callable[[], None],
+    ) -> None:
+        """``renew`` is called when a grant that was given out has become invalid."""
+        self._catalog = context.catalog
+        self._wall_s = wall_s
+        self._renew = renew
+        # By identity.
+        self._grants: dict[str, Grant] = {}
+        # The first expiry among ``_grants``, and the timer that waits for it.
+        self._ends_s = inf
+        self._timer: asyncio.TimerHandle | None = None
+        self._index_accounts()
+        context.listen(self)
+
+    @property
+    def store(self) -> StoredTokens:
+        return self._catalog.tokens
+
+    def of_digest(self, digest: bytes) -> Grant | None:
+        """Return what a secret permits; None: it is unknown, or has expired."""
+        identity = BY_SECRET + digest.hex()
+        return self._grants.get(identity) or self._grant(identity)
+
+    def of_certificate(self, names: Iterable[str]) -> Grant | None:
+        """Like ``of_digest``, for the first name that has an entry."""
+        return next(filter(None, map(self._grant, identities_of(names))), None)
+
+    def with_accounts(self, file: Tokens) -> Tokens:
+        """Return the file's tokens with the cluster's accounts and their issuers."""
+
+        def grants(issuers: Iterable[str], account: Account) -> list[Grant]:
+            ours = map(self._grant, self.accounts.matching(issuers, account))
+            return [*file.grants_of_account(issuers, account), *filter(None, ours)]
+
+        names = self.issuer_names()
+        needed = (issuer for issuer in file.declared if issuer.name in names)
+        issuers = tuple(dict.fromkeys((*file.issuers, *needed)))
+        return replace(file, issuers=issuers, grants_of_account=grants)
+
+    def issuer_names(self) -> set[str]:
+        """Return the issuers that the cluster's entries name."""
+        present = self.store.by_identity
+        return {issuer for one, issuer in self._indexed.items() if one in present}
+
+    def has_lost_keys(self, identity: str) -> bool:
+        """True if an entry had rights for keys until it changed, ended or expired."""
+        found = self.store.by_identity.get(identity)
+        if found is not None and found.entry.has_keys:
+            return self.has_expired(found)
+        return identity in self.store.lost_keys
+
+    def why_ended(self, identity: str) -> tuple[str, str] | None:
+        """Return the name of a former entry, and how it has ended."""
+        if (found := self.store.by_identity.get(identity)) is not None:
+            return (
+                (found.entry.name, "has expired") if self.has_expired(found) else None
+            )
+        removed = self.store.removed.get(identity)
+        return None if removed is None else (removed.name, "was removed")
+
+    def has_expired(self, token: StoredToken) -> bool:
+        return 0 < token.expires_ms <= self._wall_s() * 1000
+
+    def tokens_changed(self, entries: list[TokenEntry]) -> None:
+        self._add_accounts(entries)
+        stored = len(self.store.by_identity) + len(self.store.lost_keys)
+        if len(self._indexed) > 2 * stored:
+            self._index_accounts()
+        in_use = [one for one in entries if self._grants.pop(one.identity, None)]
+        # A secret that no client has sent yet leaves all cached answers valid.
+        if in_use or not all(one.sha256 for one in entries):
+            self._renew()
+
+    def restored(self) -> None:
+        self._index_accounts()
+        if self._grants or self.store.holders:
+            self._grants = {}
+            self._renew()
+
+    def _index_accounts(self) -> None:
+        # It finds identities, also of entries that have been removed since.
+        self.accounts = AccountIndex[str]()
+        # The issuer of each of these identities.
+        self._indexed: dict[str, str] = {}
+        self._add_accounts(one.entry for one in self.store.by_identity.values())
+        self._add_accounts(self.store.lost_keys.values())
+
+    def _add_accounts(self, entries: Iterable[TokenEntry]) -> None:
+        for entry in entries:
+            if entry.accounts and (identity := entry.identity) not in self._indexed:
+                self._indexed[identity] = entry.issuer or KUBERNETES
+                self.accounts.add(entry, identity)
+
+    def _grant(self, identity: str) -> Grant | None:
+        if (grant := self._grants.get(identity)) is not None:
+            return grant
+        found = self.store.by_identity.get(identity)
+        if found is None or self.has_expired(found):
+            return None
+        grant = self._grants[identity] = grant_for(found.entry, is_of_cluster=True)
+        if found.expires_ms:
+            self._ends_s = min(self._ends_s, found.expires_ms / 1000)
+            if self._timer is None:
+                self._check_later()
+        return grant
+
+    def _check_later(self) -> None:
+        self._timer = asyncio.get_running_loop().call_later(CHECK_EVERY_S, self._check)
+
+    def _check(self) -> None:
+        if self._wall_s() < self._ends_s:
+            self._check_later()
+        else:
+            self._grants, self._ends_s, self._timer = {}, inf, None
+            self._renew()
+
+
+def identities_of(names: Iterable[str]) -> list[str]:
+    """Return the identities of the names in a certificate."""
+    return [BY_CERTIFICATE + certificate_name(name) for name in names]

@@ -1,0 +1,192 @@
+"""The rules for an entry, in the tokens file or in the cluster, and its grant. Pure."""
+
+import hashlib
+import re
+from collections.abc import Container, Iterator
+
+from registry.catalog.limits import NAME_PATTERN
+from registry.catalog.tokens.entries import TokenEntry
+from registry.http.access import accounts, key_patterns
+from registry.http.access.accounts import (
+    Account,
+)
+from registry.http.access.grants import (
+    EVERY,
+    PER_KEY,
+    PER_NAME,
+    Grant,
+    RateLimit,
+    Right,
+)
+from registry.locks.state.limits import ELECTION_PREFIX
+from registry.names.remote_names import (
+    DATACENTER_PATTERN,
+    DATACENTER_RULE,
+    is_remote,
+    plain_name,
+)
+
+MAX_PER_SECOND = 1_000_000
+# Scanners for leaked secrets find tokens by this prefix.
+TOKEN_PREFIX = "srt_"
+# A token that was made for keys: a replica that does not know it must refuse it.
+KEYS_PREFIX = f"{TOKEN_PREFIX}keys_"
+# A token that was made in the cluster: a replica that does not know it may be behind.
+CLUSTER_PREFIX = f"{TOKEN_PREFIX}cluster_"
+_DIGEST = re.compile(r"[0-9a-f]{64}")
+# A script with an empty variable would write this digest, and every request without a
+# token would match it.
+_DIGEST_OF_NOTHING = hashlib.sha256().hexdigest()
+# A service's name, or the beginning of a name with a star.
+_PATTERN = re.compile(rf"{NAME_PATTERN}\*?|\*")
+_LINK_PATTERN = re.compile(rf"{DATACENTER_PATTERN}\*?|\*")
+# The prefix that OpenSSL prints in front of a name.
+_KIND = re.compile(r"^(DNS|URI):\s*", re.IGNORECASE)
+_NAME = re.compile(r"[^\x00-\x1f\x7f\"\\]{1,100}")
+
+
+def certificate_name(text: str) -> str:
+    """Return one form for all spellings of a DNS name or URI in a certificate.
+
+    >>> certificate_name("DNS:Ops.Example.com.")
+    'ops.example.com'
+    """
+    text = _KIND.sub("", text.strip())
+    return text if "://" in text else text.lower().rstrip(".")
+
+
+def mistakes(of: TokenEntry, issuers: Container[str]) -> list[str]:
+    """Return what is wrong with an entry, given the names of the issuers."""
+    return [*_mistakes(of), *_account_mistakes(of, issuers)]
+
+
+def _mistakes(of: TokenEntry) -> list[str]:
+    found: list[str] = []
+    if _NAME.fullmatch(of.name) is None:
+        found.append("needs a name of 1 to 100 characters, for the log")
+    if sum(map(bool, (of.sha256, of.certificate, of.service_account, of.subject))) != 1:
+        found.append("needs either sha256 or certificate or service_account or subject")
+    elif of.sha256.startswith(TOKEN_PREFIX):
+        found.append(
+            "has the token itself as its sha256: anyone who read this file can use it,"
+            " so remove it and make another one with `registry token create`"
+        )
+    elif of.sha256 and _DIGEST.fullmatch(of.sha256) is None:
+        found.append("has a sha256 that is not 64 hexadecimal digits")
+    elif of.sha256 == _DIGEST_OF_NOTHING:
+        found.append("has the sha256 of an empty text")
+    if of.per_second is not None and not 0 < of.per_second <= MAX_PER_SECOND:
+        found.append(f"needs a per_second above 0 and up to {MAX_PER_SECOND}, or none")
+    for right in PER_NAME:
+        for pattern in getattr(of, right) or ():
+            name = Account("a", "a").fill_in(pattern) if of.service_account else pattern
+            if rule := _broken_rule(right, name):
+                if "{" in name:
+                    rule += "; with service_account also {name} and {namespace}"
+                found.append(f"has {right} = {pattern!r}: {rule}")
+    found += [
+        f"has lock = {pattern!r}: that is an election, which needs only the right to"
+        " register its service"
+        for pattern in of.lock
+        if pattern.lower().startswith(ELECTION_PREFIX)
+    ]
+    for right in PER_KEY:
+        found += key_patterns.mistakes(
+            right, getattr(of, right), has_placeholders=bool(of.service_account)
+        )
+    return found
+
+
+def _broken_rule(right: Right, pattern: str) -> str:
+    """Return what is wrong with a pattern of a right; empty: nothing."""
+    if right is Right.LINK:
+        if _LINK_PATTERN.fullmatch(pattern):
+            return ""
+        return (
+            f"use the name of a datacenter, or the start of one and {EVERY}; a name"
+            f" {DATACENTER_RULE}"
+        )
+    if _PATTERN.fullmatch(pattern):
+        return ""
+    if is_remote(pattern) and right is Right.REGISTER:
+        return "only a link writes the services of a datacenter: name that in link"
+    if is_remote(pattern) and right is not Right.LOCK:
+        plain = plain_name(pattern) or EVERY
+        return f"write {plain!r}, as a right for a service holds in every datacenter"
+    what = "lock" if right is Right.LOCK else "service"
+    return f"use the name of a {what}, or the start of one and {EVERY}"
+
+
+def _account_mistakes(of: TokenEntry, issuers: Container[str]) -> Iterator[str]:
+    if of.issuer and not of.accounts:
+        yield "has an issuer, which is only for service_account and subject"
+    elif (of.issuer or of.subject) and of.issuer not in issuers:
+        yield 'needs issuer = "NAME", with the name of an [[issuer]]'
+    for pattern in of.service_account:
+        if not accounts.ACCOUNT_PATTERN.fullmatch(pattern):
+            yield (
+                f"has service_account = {pattern!r}: write NAMESPACE/NAME in lower"
+                f" case; both may contain {EVERY}"
+            )
+    if any(subject.startswith(accounts.ACCOUNT_PREFIX) for subject in of.subject):
+        yield 'names a ServiceAccount: write service_account = "NAMESPACE/NAME"'
+    if not of.is_for_strangers:
+        return
+    who, advice = "every subject", "name the subjects"
+    if of.service_account:
+        who = "accounts of namespaces that it does not name"
+        advice = f'list the namespaces without {EVERY}, as in ["shop/*", "billing/*"]'
+    # With a failover, the copies of any datacenter can take the calls of any service.
+    for right in (Right.ADMIN, Right.BACKUP, Right.LINK):
+        if getattr(of, right):
+            yield f"gives {right} to {who}: {advice}"
+    for right, pattern in key_patterns.unconfined(of.read_keys, of.write_keys):
+        own = ', or give each its own folder, as in "apps/{namespace}/*"'
+        yield (
+            f"gives {right} = {pattern!r} to {who}, so one of them could reach the keys"
+            f" of another: {advice}{own if of.service_account else ''}"
+        )
+    if of.service_account:
+        advice += (
+            ', or set {namespace} apart by a dot, as in "{name}.{namespace}" or'
+            ' "{namespace}.*" (a dash can be part of a namespace)'
+        )
+    for right in (Right.REGISTER, Right.POLICY, Right.LOCK):
+        what = "locks" if right is Right.LOCK else "calls"
+        for pattern in getattr(of, right):
+            if not accounts.is_confined(pattern):
+                yield (
+                    f"gives {right} = {pattern!r} to {who}, so one of them could take"
+                    f" the {what} of another: {advice}"
+                )
+
+
+def grant_for(
+    of: TokenEntry, *, has_backup_entry: bool = True, is_of_cluster: bool = False
+) -> Grant:
+    """Return what a valid entry permits."""
+    by_discover = EVERY in of.discover and not (has_backup_entry or of.accounts)
+    report = of.discover if of.report is None else of.report
+    if of.report is None and of.is_for_strangers:  # Reports can open breakers.
+        report = tuple(filter(accounts.is_confined, report))
+    services = {
+        Right.REGISTER: of.register,
+        Right.DISCOVER: of.discover,
+        Right.REPORT: report,
+        Right.POLICY: of.policy,
+        Right.LOCK: of.lock,
+        Right.LINK: of.link,
+        Right.READ_KEYS: tuple(dict.fromkeys(of.read_keys + of.write_keys)),
+        Right.WRITE_KEYS: of.write_keys,
+        Right.BACKUP: (EVERY,) if of.backup or by_discover else (),
+    }
+    rate_limit = None if of.per_second is None else RateLimit(of.per_second)
+    return Grant(
+        of.name,
+        services,
+        is_admin=of.admin,
+        rate_limit=rate_limit,
+        backs_up_by_discover=by_discover and not of.admin,
+        entry_ids=(of.id,),
+        is_of_cluster=is_of_cluster,
+    )

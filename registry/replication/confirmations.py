@@ -1,0 +1,39 @@
+"""Confirms that this replica has applied every acknowledged write, for any client.
+
+A client with a wrong token can ask for that. So it never writes to the log, and all who
+ask share a few rounds a second.
+"""
+
+import asyncio
+
+from registry.ports import Consensus
+from registry.replication.readiness import is_leader_silent
+from registry.replication.shared import Shared
+
+# The least time between two rounds, and the most that one takes.
+APART_S, WITHIN_S = 0.01, 1.0
+
+
+class Confirmations:
+    """A caller only joins a round that has not begun."""
+
+    def __init__(self, consensus: Consensus) -> None:
+        self._consensus = consensus
+        self._next: Shared[bool] | None = None
+        self._next_at_s = 0.0
+        self._tasks: set[asyncio.Task[None]] = set()
+
+    async def is_current(self) -> bool:
+        """Catch up with the cluster. Return False if that is not possible now."""
+        if is_leader_silent(self._consensus.view()):
+            return False
+        if self._next is None:
+            self._next = Shared()
+            self._next.begin(self._ask(self._next), self._tasks)
+        return await self._next
+
+    async def _ask(self, answer: Shared[bool]) -> None:
+        now_s = asyncio.get_running_loop().time
+        await asyncio.sleep(self._next_at_s - now_s())
+        self._next, self._next_at_s = None, now_s() + APART_S
+        answer.set_result(await self._consensus.catch_up(deadline_s=now_s() + WITHIN_S))
