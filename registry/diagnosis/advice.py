@@ -522,10 +522,10 @@ ADVICE = {
     "unknown_check": "register again, with this check",
     "registration_changed": "send it again",
     "service_id_taken": "choose another service_id",
-    "not_permitted": "give its token that right in the tokens file, or use another"
-    " token",
+    "not_permitted": "give its token that right, in the tokens file or by"
+    " `registry token change`, or use another token",
     "token_required": "send a token: SERVICE_REGISTRY_TOKEN_FILE names its file",
-    "unknown_token": "use a token that is in the tokens file",
+    "unknown_token": "use a token that `registry token list` shows as valid",
     "too_many_requests": "send fewer requests, or raise per_second of its token",
     "local_only": "do it on the replica's own machine, or use tokens",
 }

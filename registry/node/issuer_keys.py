@@ -1,4 +1,4 @@
-"""Keeps the keys of the issuers that the tokens file needs, in memory and on disk.
+"""Keeps the keys of the issuers that entries of tokens need, in memory and on disk.
 
 A successful fetch replaces all keys of its source, so a withdrawn key stops working.
 After a failed fetch the former keys stay in force, however old they are. If an issuer
@@ -77,6 +77,7 @@ class IssuerKeys:
         gate: Gate,
         data_dir: Path,
         fetch: Callable[[Issuer], Awaitable[Published]],
+        has_caught_up: Callable[[], bool] = lambda: True,
     ) -> None:
         """``fetch`` has its own deadline, and raises ValueError."""
         self._gate = gate
@@ -84,6 +85,7 @@ class IssuerKeys:
         self._key_sets = gate.logins.key_sets
         self._file = data_dir / FILE_NAME
         self._fetch = fetch
+        self._has_caught_up = has_caught_up
         self._schedules: defaultdict[Issuer, _Schedule] = defaultdict(_Schedule)
         self._published: dict[KeySource, Published] = {}
         self._saved = self._content()  # While there are no keys, no file is needed.
@@ -95,7 +97,15 @@ class IssuerKeys:
     @property
     def _issuers(self) -> tuple[Issuer, ...]:
         tokens = self._gate.tokens
-        return () if tokens is None else tokens.issuers
+        return () if tokens is None else self._gate.with_accounts(tokens).issuers
+
+    @property
+    def _kept(self) -> tuple[Issuer, ...]:
+        """Until the log is applied, the cluster's entries may need any issuer."""
+        tokens = self._gate.tokens
+        if tokens is None or self._has_caught_up():
+            return self._issuers
+        return tokens.declared
 
     async def wait_for_first(self) -> None:
         """Wait a while until each issuer has keys. ``run`` must be running."""
@@ -140,7 +150,7 @@ class IssuerKeys:
 
     def _follow_issuers(self) -> bool:
         """Forget what no issuer needs. Return True if the file must be written."""
-        issuers, logins = self._issuers, self._logins
+        issuers, logins = self._kept, self._logins
         former = logins.last_sources
         in_force = {issuer.name: logins.source_in_force(issuer) for issuer in issuers}
         logins.last_sources = {
@@ -227,8 +237,8 @@ class IssuerKeys:
             _log.warning("Stored keys are ignored", file=file, reason=str(error))
             return
         last_sources = self._logins.last_sources = stored.last_sources or {}
-        needed = {issuer.source for issuer in self._issuers}
-        needed |= {last_sources.get(i.name, i.source) for i in self._issuers}
+        needed = {issuer.source for issuer in self._kept}
+        needed |= {last_sources.get(i.name, i.source) for i in self._kept}
         for source, published in stored.issuers:
             if source in needed:
                 self._take(source, published)

@@ -221,11 +221,6 @@ class RegistryNode:
         # The log and the catalog.
         self.replication = Replication(config)
         self.protection.expiry.follow(RAFT, self.replication.links.certificate)
-        self._issuer_keys = IssuerKeys(
-            self.protection.gate,
-            Path(config.cluster.data_dir),
-            partial(fetch, pod=Pod.here(os.environ)),
-        )
         if shipper is not None:
             shipper.start()
         loop = asyncio.get_running_loop()
@@ -248,6 +243,12 @@ class RegistryNode:
             random=Random().random,
         )
         self.protection.gate.follow(shared)
+        self._issuer_keys = IssuerKeys(
+            self.protection.gate,
+            Path(config.cluster.data_dir),
+            partial(fetch, pod=Pod.here(os.environ)),
+            lambda: shared.view().caught_up,
+        )
         self._freezer = garbage.Freezer(lambda: machine.records)
 
         # Health checks, leases, routing, and the duties of the leader.

@@ -18,7 +18,7 @@ from registry.errors import (
     ServiceIdTaken,
     UnknownServiceId,
 )
-from registry.http.access.grants import EVERY, Right
+from registry.http.access.grants import EVERY, Right, home_of
 from registry.http.access.rules import Rule
 from registry.http.guard import caller_of, judged_grant, origin_of, permit
 from registry.http.request import Request
@@ -63,7 +63,7 @@ class Rights:
         if grant and not grant.is_admin and not grant.services.get(Right.REGISTER):
             raise NotPermitted(
                 f"the client {grant.name!r} may register no service: it needs the"
-                f" service in {Right.REGISTER} in the tokens file"
+                f" service in {Right.REGISTER} {home_of(grant)}"
             )
 
     def covers_all(self) -> bool:

@@ -380,7 +380,7 @@ class SyncWriter:
             return ""
         return (
             f"the client {self._client!r} may not change the copy {service_id}: it"
-            f" needs {one.name} in register in the tokens file"
+            f" needs {one.name} in register"
         )
 
     def _owns(self, record: SyncRecord) -> bool:

@@ -33,6 +33,7 @@ from registry.http.access.grants import (
     STRANGER,
     Grant,
     Right,
+    home_of,
     needed_for,
 )
 from registry.http.access.key_patterns import covering
@@ -279,7 +280,7 @@ def demand_tree(grant: Grant | None, right: Right, prefix: str) -> None:
         entry = _line(grant, right, [covering(prefix, is_tree=True)])
         raise NotPermitted(
             f"the client {grant.name!r} may not do this for all keys that begin with"
-            f" {toml_texts([prefix])}: it needs {entry} in the tokens file"
+            f" {toml_texts([prefix])}: it needs {entry} {home_of(grant)}"
         )
 
 
@@ -293,17 +294,17 @@ def demand_for_found(grant: Grant | None, right: Right, *services: str) -> None:
     demand(grant, right, *(s for s in services if grant.allows(Right.DISCOVER, s)))
     raise NotPermitted(
         f"the client {grant.name!r} may not do this for a service that it may not"
-        f" discover: it needs that service in {right} in the tokens file"
+        f" discover: it needs that service in {right} {home_of(grant)}"
     )
 
 
 def _missing(grant: Grant, right: Right, services: list[str]) -> str:
     """Return what the client's entry lacks, as the line that the entry needs."""
     if right is Right.ADMIN:
-        return "needs admin = true in the tokens file"
+        return f"needs admin = true {home_of(grant)}"
     if right is Right.BACKUP:
         return (
-            "needs backup = true in the tokens file; `registry token create --backup`"
+            f"needs backup = true {home_of(grant)}; `registry token create --backup`"
             " makes a token for backups"
         )
     missing = services[:MAX_ADVISED]
@@ -317,7 +318,7 @@ def _missing(grant: Grant, right: Right, services: list[str]) -> str:
     elif EVERY in services:
         missing, what = [EVERY], "all services"
     entry = _line(grant, right, missing)
-    return f"may not do this for {what}: it needs {entry} in the tokens file"
+    return f"may not do this for {what}: it needs {entry} {home_of(grant)}"
 
 
 def _line(grant: Grant, right: Right, missing: list[str]) -> str:

@@ -121,5 +121,12 @@ class Grant:
         return matches_tree(self.patterns(right), prefix)
 
 
+def home_of(grant: Grant | None) -> str:
+    """Say where a client's rights are set, for the end of a refusal."""
+    if grant is not None and grant.is_of_cluster:
+        return "in the cluster's tokens (see `registry token change`)"
+    return "in the tokens file"
+
+
 # The grant of a client that passes an optional rule without its right.
 STRANGER = Grant("", {})

@@ -9,7 +9,7 @@ from registry.diagnosis.client_troubles import (
 )
 from registry.errors import KeysMissing, NotPermitted, TokenRequired, UnknownToken
 from registry.http.access.gate import demand, demand_tree
-from registry.http.access.grants import EVERY, Right
+from registry.http.access.grants import EVERY, Right, home_of
 from registry.http.guard import grant_of, judged_grant
 from registry.http.reading import parse
 from registry.http.request import Request
@@ -60,8 +60,8 @@ def permit_sessions(request: Request) -> None:
     """Raise NotPermitted unless the client may write some key."""
     if not patterns(request, Right.WRITE_KEYS):
         raise NotPermitted(
-            f"the client {client_name(request)!r} needs write_keys in the tokens file,"
-            " as sessions are for locking keys"
+            f"the client {client_name(request)!r} needs write_keys"
+            f" {home_of(judged_grant(request))}, as sessions are for locking keys"
         )
 
 

@@ -7,7 +7,7 @@ import msgspec
 from aiohttp import web
 
 from registry.errors import IndexUnknownHistory, NoLeader, NotPermitted
-from registry.http.access.grants import EVERY, Right
+from registry.http.access.grants import EVERY, Right, home_of
 from registry.http.answers import INDEX_HEADER, json_response
 from registry.http.guard import admit_again, judged_grant
 from registry.protocols.frontend import Context
@@ -90,7 +90,7 @@ class ExportApi(Endpoints):
         if grant and not scope.permitted:  # An empty list would end all copies.
             raise NotPermitted(
                 f"the client {grant.name!r} may not discover any service: it needs"
-                " discover in the tokens file"
+                f" discover {home_of(grant)}"
             )
         cluster_id = self._context.discovery.cluster_id()
         return await self._export.page(cluster_id, scope, cursor), scope

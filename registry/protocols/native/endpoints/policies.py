@@ -25,7 +25,7 @@ from registry.errors import (
     PolicyChanged,
     UpgradePending,
 )
-from registry.http.access.grants import Right
+from registry.http.access.grants import Right, home_of
 from registry.http.answers import (
     INDEX_HEADER,
     age_headers,
@@ -33,7 +33,7 @@ from registry.http.answers import (
     is_unchanged,
     json_response,
 )
-from registry.http.guard import may, permit
+from registry.http.guard import judged_grant, may, permit
 from registry.http.reading.json_body import Fields, json_object
 from registry.http.warnings import warn
 from registry.model import ServiceName
@@ -199,7 +199,8 @@ class PolicyApi(Endpoints):
                 raise NotPermitted(
                     f"in xDS, the name {name} reaches"
                     f" {senior if is_seen else 'another service'}, so this policy also"
-                    f" needs that service in {Right.POLICY} in the tokens file"
+                    f" needs that service in {Right.POLICY}"
+                    f" {home_of(judged_grant(request))}"
                 )
 
     def _headers(self, position: int, index: int) -> dict[str, str]:

@@ -15,6 +15,8 @@ from registry.http.access.grants import Right
 from registry.node import issuer_keys
 from registry.node.issuer_fetch import Published
 from registry.node.issuer_keys import KEYS_MISSING, KEYS_STALE, IssuerKeys
+from tests.support.api.tokens import set_in_cluster
+from tests.support.api.use_cases import UseCases
 from tests.support.simulation.virtual import virtually
 
 
@@ -29,10 +31,13 @@ def _no_threads(monkeypatch):
 class Replica:
     """``signers`` is None while the issuer is away."""
 
-    def __init__(self, folder, signers, text=SHOP):
+    def __init__(self, folder, signers, text=SHOP, *, has_caught_up=True):
+        self.has_caught_up = has_caught_up
         self.folder, self.signers, self.fetches = folder, signers, 0
         self.gate = Gate(token_file.read(text))
-        self.keys = IssuerKeys(self.gate, folder, self.fetch)
+        self.keys = IssuerKeys(
+            self.gate, folder, self.fetch, lambda: self.has_caught_up
+        )
         self._task = asyncio.create_task(self.keys.run())
 
     def restarted(self, signers, text):
@@ -236,3 +241,20 @@ async def test_log_names_the_file_whichever_byte_is_damaged(tmp_path):
             IssuerKeys(Gate(tokens), tmp_path, replica.fetch)
         said = [(line["event"], line.get("file")) for line in lines]
         assert said == [("Stored keys are ignored", str(file))], content[: at + 1]
+
+
+@virtually
+async def test_stored_keys_serve_the_clusters_accounts_after_a_restart(tmp_path):
+    await Replica(tmp_path, [CLUSTER]).keys.wait_for_first()
+    replica = Replica(tmp_path, None, "", has_caught_up=False)
+    context = UseCases().context
+    replica.gate.follow(context)
+    await asyncio.sleep(5)
+    assert replica.fetches == 0
+
+    await set_in_cluster(context, "pods", *token_file.read(SHOP).entries)
+    replica.has_caught_up = True
+    await asyncio.sleep(5)
+
+    assert replica.status(CLUSTER.token()) == 200
+    assert [*replica.keys.problems()] == [KEYS_STALE]
