@@ -1,0 +1,100 @@
+"""The answers about tokens. None of them holds a digest.
+
+The bodies have the fields of a ``TokenEntry``, and those that
+`registry/protocols/native/messages/tokens.py` adds.
+"""
+
+from typing import Literal
+
+from msgspec import Struct
+
+from registry.wire.reading import Essential
+from registry.wire.times import Time
+
+# The bounds of one `POST /tokens/import`.
+MAX_IMPORTED = 500
+MAX_IMPORT_BYTES = 512 * 1024
+DEFAULT_OVERLAP_S = 7 * 24 * 3600
+
+Fate = Literal["imported", "present", "differs", "removed", "refused"]
+
+
+class Token(Struct, kw_only=True, omit_defaults=True):
+    """One entry. Without a certificate or accounts, a secret identifies its holder."""
+
+    name: Essential[str]
+    id: Essential[str]
+    source: Essential[Literal["cluster", "file"]]
+    certificate: str = ""
+    service_account: tuple[str, ...] = ()
+    subject: tuple[str, ...] = ()
+    issuer: str = ""
+    register: tuple[str, ...] = ()
+    discover: tuple[str, ...] = ()
+    report: tuple[str, ...] | None = None
+    policy: tuple[str, ...] = ()
+    lock: tuple[str, ...] = ()
+    link: tuple[str, ...] = ()
+    read_keys: tuple[str, ...] = ()
+    write_keys: tuple[str, ...] = ()
+    backup: bool = False
+    admin: bool = False
+    per_second: float | None = None
+    created_at: Time | None = None
+    created_by: str = ""
+    expires_at: Time | None = None
+    expired: bool = False
+    # When a rotation has replaced this secret.
+    replaced_at: Time | None = None
+    last_used_at: Time | None = None
+    # The members whose files have this entry, unless all that answered have it.
+    only_at: tuple[str, ...] = ()
+
+
+class TokenList(Struct, kw_only=True):
+    """The entries of the cluster and of all members' files, by name and id."""
+
+    tokens: Essential[list[Token]]
+    # The members whose files are missing from this page.
+    unanswered: list[str]
+    # Earlier uses are not known.
+    counted_since: Time | None
+    # The tokens come from a backup, and no administrator has reviewed them.
+    needs_review: bool
+    next: str | None
+
+
+class TokensConfirmed(Struct, kw_only=True):
+    """Where a write is not in force."""
+
+    # The members that did not answer, or have not applied the write.
+    unconfirmed: Essential[list[str]]
+    # The members without a tokens file. They admit every client.
+    without_tokens: list[str]
+    # By member: some names under which its file admits the clients concerned.
+    files: Essential[dict[str, list[str]]]
+
+
+class TokenWritten(TokensConfirmed, kw_only=True, omit_defaults=True):
+    """The cluster's entries of a name after a write, oldest first."""
+
+    tokens: Essential[list[Token]]
+    # The number of entries that this request has removed.
+    removed: int
+    # A new secret. No later answer has it.
+    secret: str | None = None
+
+
+class ImportedToken(Struct, omit_defaults=True):
+    """What an import did with one entry."""
+
+    name: str
+    fate: Essential[Fate]
+    # Why it was refused.
+    detail: str = ""
+
+
+class TokensImported(TokensConfirmed, kw_only=True):
+    """The entries of an import, in the order of the request."""
+
+    entries: Essential[list[ImportedToken]]
