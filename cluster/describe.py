@@ -1,5 +1,6 @@
 """Builds a replica's status: its role, the leader, what it waits for, what is wrong."""
 
+from collections.abc import Callable
 from dataclasses import replace
 
 from cluster.config import ClusterConfig
@@ -31,7 +32,7 @@ from cluster.status import (
 LEADER_SILENT_S = 1.0
 # A write to the disk that takes so long is reported; later it ends the process.
 HANG_REPORTED_S = 3.0
-# How many unapplied entries the status searches for an agreement on a schema.
+# How many unapplied entries `may_apply` searches.
 MAX_SEARCHED_ENTRIES = 64
 
 
@@ -115,12 +116,16 @@ def describe(node: RaftNode, *, stopping: bool) -> ClusterView:
 
 
 def _may_schema_rise(node: RaftNode) -> bool:
-    if node.ledger.min_schema >= node.config.schema:
-        return False
+    is_older = node.ledger.min_schema < node.config.schema
+    return is_older and may_apply(node, raises_schema)
+
+
+def may_apply(node: RaftNode, matches: Callable[[bytes], bool]) -> bool:
+    """False if no unapplied entry in this replica's log matches."""
     unapplied = node.journal.last_index - node.ledger.index
     return unapplied > MAX_SEARCHED_ENTRIES or (
         unapplied > 0
-        and any(raises_schema(entry[0]) for entry in node.journal.log[-unapplied:])
+        and any(matches(entry[0]) for entry in node.journal.log[-unapplied:])
     )
 
 

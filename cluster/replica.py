@@ -15,7 +15,14 @@ from typing import NoReturn
 
 from cluster.batcher import Batcher
 from cluster.config import ClusterConfig
-from cluster.describe import LEADER_SILENT_S, before_start, counters, describe, glance
+from cluster.describe import (
+    LEADER_SILENT_S,
+    before_start,
+    counters,
+    describe,
+    glance,
+    may_apply,
+)
 from cluster.errors import (
     DiskLow,
     NoLeader,
@@ -314,6 +321,23 @@ class Replica:
         if self._node is not None and self._node.removal.is_removed:
             return False
         return await self._waiters.wait(index, deadline_s)
+
+    async def wait_stored(self, index: int, *, deadline_s: float) -> bool:
+        """Like ``wait_applied``, but the entry is also on this replica's disk.
+
+        A follower applies what a majority has stored, even if its own disk is slower.
+        """
+        if not await self.wait_applied(index, deadline_s=deadline_s):
+            return False
+        while self._node is None or self._node.journal.durable_index < index:
+            if asyncio.get_running_loop().time() >= deadline_s:
+                return False
+            await asyncio.sleep(self._config.timing.tick_s)
+        return True
+
+    def may_apply(self, part: bytes) -> bool:
+        """False if no unapplied entry in this replica's log contains ``part``."""
+        return self._node is None or may_apply(self._node, lambda entry: part in entry)
 
     @property
     def applied_index(self) -> int:

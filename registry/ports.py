@@ -63,6 +63,12 @@ class Consensus(Protocol):
     async def wait_applied(self, index: int, *, deadline_s: float) -> bool:
         """Return True once ``index`` is applied here; False at the deadline."""
 
+    async def wait_stored(self, index: int, *, deadline_s: float) -> bool:
+        """Like ``wait_applied``, but the entry is also on this replica's disk."""
+
+    def may_apply(self, part: bytes) -> bool:
+        """False if no unapplied entry in this replica's log contains ``part``."""
+
     def view(self) -> ClusterView:
         """Return the cluster as this replica sees it now. Cheap enough for each
         request.

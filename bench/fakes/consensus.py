@@ -260,6 +260,15 @@ class FakeConsensus:
         joining = tuple(m.node_id for m in members if not m.votes)
         return Roster(epoch, tuple(known), joining)
 
+    def may_apply(self, part: bytes) -> bool:
+        """Take every unapplied entry for a match."""
+        view = self.view()
+        return not view.recovered or view.last_index > view.applied_index
+
+    async def wait_stored(self, index: int, *, deadline_s: float) -> bool:
+        """There is no disk to wait for."""
+        return await self.wait_applied(index, deadline_s=deadline_s)
+
     async def wait_applied(self, index: int, *, deadline_s: float) -> bool:
         """Wait for ``advance_index`` or a proposal to reach the index."""
         try:

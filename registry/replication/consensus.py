@@ -158,6 +158,14 @@ class ReplicaConsensus:
         """Wait for an index; see ``Consensus``."""
         return await self._replica.wait_applied(index, deadline_s=deadline_s)
 
+    async def wait_stored(self, index: int, *, deadline_s: float) -> bool:
+        """Wait for the disk, too; see ``Consensus``."""
+        return await self._replica.wait_stored(index, deadline_s=deadline_s)
+
+    def may_apply(self, part: bytes) -> bool:
+        """Search the end of the log; see ``Consensus``."""
+        return self._replica.may_apply(part)
+
     def save(self, at_ms: int, edit: ChunkEdit = iter) -> AsyncIterator[bytes]:
         """Return the state as a file; see ``Operated``."""
         try:

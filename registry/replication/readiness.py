@@ -39,6 +39,13 @@ def is_leader_silent(view: ClusterView) -> bool:
     return view.leader is None or age_s is None or age_s > SILENT_AFTER_S
 
 
+def is_sure_of_schema(view: ClusterView) -> bool:
+    """False if this replica knows of a part of the log that may raise the schema."""
+    if not view.recovered or view.may_schema_rise:
+        return False
+    return is_leader_silent(view) or (view.caught_up and not view.lag_s)
+
+
 def is_new_cluster(view: ClusterView) -> bool:
     """True if this replica has just founded its cluster, with an empty catalog."""
     return view.began_empty_s is not None and view.began_empty_s < NEW_FOR_S

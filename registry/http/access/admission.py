@@ -5,10 +5,14 @@
 2. A known token needs no leader. But the disk of a starting replica may hold tokens
    that were removed long ago. Until it has caught up, they may only read, and only
    while no leader is heard.
+3. After a restart, only a leader can tell whether the end of the log is committed. If
+   that part changes a token, this replica may have applied it before. So the cluster's
+   tokens wait for it.
 """
 
 from collections.abc import Callable
 
+from registry.catalog.commands import SetToken
 from registry.catalog.tokens.entries import BY_SECRET
 from registry.catalog.tokens.store import UNMARKED_ANNOUNCED
 from registry.errors import KeysMissing, TokenUnconfirmed, Unauthenticated
@@ -20,10 +24,12 @@ from registry.http.request import Caller
 from registry.ports import Consensus
 from registry.replication.confirmations import Confirmations
 from registry.replication.context import ReplicaContext
-from registry.replication.readiness import is_leader_silent
+from registry.replication.readiness import is_leader_silent, is_sure_of_schema
 
 # ``Gate.admit``, or a function that answers and raises like it.
 Admit = Callable[[Caller, str | None], Grant | None]
+# Each log entry that changes a token contains these bytes.
+_SETS_TOKEN = str(SetToken.__struct_config__.tag).encode()
 
 
 class Admission:
@@ -35,6 +41,8 @@ class Admission:
         self._gate = gate
         self._context = context
         self._is_current = Confirmations(consensus).is_current
+        self._may_apply = consensus.may_apply
+        self._has_replayed = False
 
     async def admit(
         self, admit: Admit, caller: Caller, authorization: str | None, *, is_read: bool
@@ -55,19 +63,28 @@ class Admission:
                 if not self._may_be_new(caller, authorization):
                     return grant
                 # A known client may have just got its rights, but it needs no leader.
-                is_needed = known is None
-            elif grant is None or not grant.is_of_cluster:
+                is_needed = known is None or not self._trusts(known, is_read=is_read)
+            elif grant is None or self._trusts(grant, is_read=is_read):
                 return grant
             else:
-                if (view := self._context.view()).caught_up:
-                    return grant
-                is_needed = not (is_read and view.recovered and is_leader_silent(view))
-        if not await self._is_current() and is_needed:
+                is_needed = True
+        if await self._is_current():
+            return admit(caller, authorization)
+        if is_needed:
             raise TokenUnconfirmed(
                 "this replica may lack the cluster's newest tokens; try again, or ask"
                 " another replica"
             )
-        return admit(caller, authorization)
+        return STRANGER
+
+    def _trusts(self, grant: Grant, *, is_read: bool) -> bool:
+        """True if the grant needs no confirmation, by rules 2 and 3."""
+        if not grant.is_of_cluster or (view := self._context.view()).caught_up:
+            return True
+        if not (is_read and is_leader_silent(view)):
+            return False
+        self._has_replayed = self._has_replayed or not self._may_apply(_SETS_TOKEN)
+        return self._has_replayed
 
     def _may_be_new(self, caller: Caller, authorization: str | None) -> bool:
         """True if an entry that is not applied here yet could admit this client."""
@@ -84,6 +101,6 @@ class Admission:
         if UNMARKED_ANNOUNCED in catalog.tokens.marks:
             return True
         # Every member applies that mark in time, but its disk may have been lost since.
-        view = self._context.view()
-        is_older = view.recovered and catalog.rules.schema and not catalog.rules.tokens
+        view, rules = self._context.view(), catalog.rules
+        is_older = rules.schema and not rules.tokens and is_sure_of_schema(view)
         return file.allows_cluster_tokens and not view.caught_up and not is_older

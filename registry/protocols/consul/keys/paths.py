@@ -20,7 +20,6 @@ from registry.http.mounts import Route, RouteHandler
 from registry.http.request import Request
 from registry.http.warnings import warn
 from registry.keys.watches import Kind
-from registry.ports import ClusterView
 from registry.protocols.consul import conventions
 from registry.protocols.consul.keys import rights
 from registry.protocols.consul.keys.key_reads import KeyReads
@@ -30,7 +29,7 @@ from registry.protocols.consul.keys.sessions import SessionPaths
 from registry.protocols.consul.keys.transactions import TransactionPath
 from registry.protocols.consul.missing_features import MissingFeatures
 from registry.protocols.frontend import Context
-from registry.replication.readiness import is_leader_silent
+from registry.replication.readiness import is_leader_silent, is_sure_of_schema
 from registry.replication.upgrade import FINALIZE
 
 # The handlers check the rights for each key.
@@ -110,7 +109,7 @@ class KeyPaths:
     async def _before_finalize(self, route: Route, request: Request) -> Answer:
         """Catch up first: the upgrade may be finalized, and this replica behind."""
         context = self._context
-        if not _is_sure_of_schema(context.view()):
+        if not is_sure_of_schema(context.view()):
             await context.barriers.barrier(context.deadline_s())
         elif not is_leader_silent(context.view()):
             with suppress(RegistryError):
@@ -132,10 +131,3 @@ class KeyPaths:
             warn(request, text)
             return await self._missing.find_nothing(request, text)
         raise self._missing.refusal(request, text)
-
-
-def _is_sure_of_schema(view: ClusterView) -> bool:
-    """False if this replica knows of a part of the log that may raise the schema."""
-    if not view.recovered or view.may_schema_rise:
-        return False
-    return is_leader_silent(view) or (view.caught_up and not view.lag_s)
