@@ -38,6 +38,7 @@ from cluster.members import Members
 from cluster.ports import Surroundings, Worker
 from cluster.raft import proposals
 from cluster.raft.node import RaftNode
+from cluster.raft.questions import Handler
 from cluster.raft.recovery import in_worker, recover
 from cluster.raft.wire import INCARNATION_BYTES
 from cluster.state_machine import Applied, ChunkEdit, StateMachine, Withdrawn
@@ -78,6 +79,7 @@ class Replica:
         self._waiters = IndexWaiters()
         self._agreement = SchemaAgreement(self._ledger, config.schema, self._waiters)
         self._joining: asyncio.Task[None] | None = None
+        self._handlers: dict[str, Handler] = {}
         self._stopping = False
         self._has_started = asyncio.Event()
 
@@ -113,6 +115,7 @@ class Replica:
             schema=lambda: self._ledger.min_schema,
             may_be_large=self._config.may_be_large,
         )
+        node.questions.handlers = self._handlers
         self._node = node
         self._changing = MemberChanges(node, self.barrier)
         await self._surroundings.links.start(node.gateway)
@@ -274,6 +277,18 @@ class Replica:
                 if await self.wait_applied(index, deadline_s=deadline_s):
                     return index
         return None
+
+    def answer(self, topic: str, handler: Handler) -> None:
+        """Let ``handler`` answer the members' questions on ``topic``."""
+        self._handlers[topic] = handler
+
+    async def ask(
+        self, topic: str, body: bytes, *, deadline_s: float
+    ) -> dict[str, bytes | None]:
+        """Return each member's answer, or None if it gave none: see `questions`."""
+        if self._node is None:
+            return dict.fromkeys(sorted((self._config.node_id, *self._config.peers)))
+        return await self._node.questions.ask(topic, body, deadline_s)
 
     async def finalize(self, *, deadline_s: float) -> int:
         """End an upgrade: see `SchemaAgreement`. Raises as ``propose`` does."""

@@ -1,6 +1,6 @@
 """What the use cases need from outside; ``registry/node`` provides it."""
 
-from collections.abc import AsyncIterator, Awaitable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from typing import Protocol
 
@@ -90,7 +90,22 @@ class Roster:
     trouble: Trouble | None = None
 
 
-class Operated(Consensus, Protocol):
+class AllMembers(Protocol):
+    """Asks all members, without a leader. Questions and answers may have 256 KiB."""
+
+    def answer(self, topic: str, handler: Callable[[bytes], Awaitable[bytes]]) -> None:
+        """Let ``handler`` answer the questions on ``topic``, each within 10 s."""
+
+    async def ask(
+        self, topic: str, body: bytes, *, deadline_s: float
+    ) -> dict[str, bytes | None]:
+        """Return the answers by node id, also this replica's.
+
+        None: the member is out of reach, late or too old, or its handler has failed.
+        """
+
+
+class Operated(Consensus, AllMembers, Protocol):
     """The same log, with the operations for operators.
 
     A change of the members may be repeated without harm. It raises ChangeRefused,

@@ -81,6 +81,9 @@ class FakeConsensus:
         self.after_piece: Callable[[], Awaitable[object]] = _go_on
         self.proposed: list[bytes] = []
         self.barriers = 0
+        self.handlers: dict[str, Callable[[bytes], Awaitable[bytes]]] = {}
+        # The other members that answer questions, by node id. It may hold this object.
+        self.peers: dict[str, FakeConsensus] = {}
 
     @property
     def index(self) -> int:
@@ -236,6 +239,20 @@ class FakeConsensus:
     async def catch_up(self, *, deadline_s: float) -> bool:
         """Succeed while there is a leader."""
         return self._view.leader is not None and self._view.caught_up
+
+    def answer(self, topic: str, handler: Callable[[bytes], Awaitable[bytes]]) -> None:
+        """See ``AllMembers``."""
+        self.handlers[topic] = handler
+
+    async def ask(
+        self, topic: str, body: bytes, *, deadline_s: float
+    ) -> dict[str, bytes | None]:
+        """Ask this replica and ``peers``; the other members give no answer."""
+        asked = {self._view.node_id: self, **self.peers}
+        return {
+            name: await asked[name].handlers[topic](body) if name in asked else None
+            for name in (member.node_id for member in self._view.members)
+        }
 
     async def add_member(self, node_id: str, *, deadline_s: float) -> Roster:
         """Have one more member."""

@@ -19,6 +19,7 @@ from cluster.raft.leader_contact import LeaderContact
 from cluster.raft.nearness import Nearness
 from cluster.raft.outbox import Outbox
 from cluster.raft.peers import Peers
+from cluster.raft.questions import Questions
 from cluster.raft.read_index import ReadIndex
 from cluster.raft.removal import Removal
 from cluster.raft.rollback import Rollback
@@ -34,12 +35,15 @@ from cluster.status import (
     other_history_text,
 )
 
+# These messages do not depend on the log.
+_QUESTIONS = (wire.Question, wire.Answer)
 _BEFORE_A_CLUSTER = (
     wire.KeepAlive,
     wire.Condition,
     wire.FoundQuery,
     wire.FoundState,
     wire.Found,
+    *_QUESTIONS,
 )
 # These messages say what a peer knows, and ask for nothing.
 _STATUS_MESSAGES = (wire.KeepAlive, wire.LogEnd, wire.Condition)
@@ -54,6 +58,7 @@ _ROUTINE = (
     wire.IndexAnswer,
     wire.ReadQuery,
     wire.ReadAnswer,
+    *_QUESTIONS,
 )
 # Each handler takes one class of messages, which a table's type cannot express.
 _Handler = Callable[[str, Any], None]  # type: ignore[explicit-any]
@@ -72,6 +77,7 @@ class Node(Protocol):
     leader_contact: LeaderContact
     nearness: Nearness
     read_index: ReadIndex
+    questions: Questions
     founding: Founding
     removal: Removal
     rollback: Rollback
@@ -150,6 +156,8 @@ class Gateway:
             wire.IndexAnswer: node.nearness.on_answer,
             wire.ReadQuery: node.read_index.on_query,
             wire.ReadAnswer: node.read_index.on_answer,
+            wire.Question: node.questions.on_question,
+            wire.Answer: node.questions.on_answer,
         }
 
     # -- receiving (LinkEvents)
@@ -177,6 +185,7 @@ class Gateway:
                 knows_condition=True,
                 knows_index_query=True,
                 knows_read_query=True,
+                knows_questions=True,
             )
         )
 
@@ -289,7 +298,7 @@ class Gateway:
             return
         if standing is Standing.JOINING and kind in _OF_VOTERS:
             return  # We may have voted before our disk was lost: see `founding`.
-        if node.rollback.is_deaf and kind not in _STATUS_MESSAGES:
+        if node.rollback.is_deaf and kind not in _STATUS_MESSAGES + _QUESTIONS:
             return
         if isinstance(message, _OF_VOTERS):
             end = message.last_term, message.last_index

@@ -81,6 +81,8 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
     knows_index_query: bool = False
     # True if its version answers the message `ReadQuery`.
     knows_read_query: bool = False
+    # True if its version knows the messages `Question` and `Answer`.
+    knows_questions: bool = False
 
     @property
     def member_list(self) -> Members:

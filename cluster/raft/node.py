@@ -32,6 +32,7 @@ from cluster.raft.log_writer import LogWriter
 from cluster.raft.missing_files import MissingFiles
 from cluster.raft.nearness import Nearness
 from cluster.raft.outbox import Outbox
+from cluster.raft.questions import Questions
 from cluster.raft.read_index import ReadIndex
 from cluster.raft.recovery import Recovery
 from cluster.raft.removal import Removal
@@ -178,6 +179,13 @@ class RaftNode:
             self.gateway.put,
             knows_its_votes=self._knows_its_votes,
             first_number=request_base,
+        )
+        self.questions = Questions(
+            config.node_id,
+            self.peers,
+            self.gateway.put,
+            first_number=request_base,
+            report=surroundings.report,
         )
         self.removal = Removal(
             config.node_id,
@@ -489,6 +497,7 @@ class RaftNode:
         self._timer.stop()
         self.sender.stop_all()
         self.room.close()
+        self.questions.close()
         self.compaction.cancel()
 
 

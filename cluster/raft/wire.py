@@ -21,6 +21,10 @@ MAX_WORD = 64
 MAX_CODES = 16
 Word = Annotated[str, msgspec.Meta(max_length=MAX_WORD)]
 
+# A question or an answer delays Raft's messages no longer than a full batch does.
+MAX_BODY_BYTES = 256 * 1024
+Body = Annotated[bytes, msgspec.Meta(max_length=MAX_BODY_BYTES)]
+
 INCARNATION_BYTES = 8
 # Well above what a batch may hold (256 KiB, or one command of 640 KiB). Version
 # 0.3.0 accepts 512 KiB: see ``ClusterConfig.may_be_large``.
@@ -230,6 +234,21 @@ class ReadAnswer(Message, frozen=True, gc=False, tag=23):
     index: Count
 
 
+class Question(Message, frozen=True, gc=False, tag=24):
+    """See `questions`. Goes only to peers that know this message."""
+
+    number: Count
+    topic: Word
+    body: Body
+
+
+class Answer(Message, frozen=True, gc=False, tag=25):
+    """``body`` is None if the sender does not know the topic, or its handler failed."""
+
+    number: Count
+    body: Body | None
+
+
 AnyMessage = (
     Append
     | Ack
@@ -254,6 +273,8 @@ AnyMessage = (
     | IndexAnswer
     | ReadQuery
     | ReadAnswer
+    | Question
+    | Answer
 )
 
 _encoder = msgspec.msgpack.Encoder()

@@ -20,7 +20,7 @@ from registry.http.reading.large_bodies import LargeBodies
 from registry.http.refusal_log import RefusalLog
 from registry.http.request import PlainRequest, Request
 from registry.http.watchers import Watchers
-from registry.ports import Operated
+from registry.ports import AllMembers, Operated
 from registry.registration.registrar import Registrar
 from registry.registration.short_ids import ShortIds
 from registry.replication.context import ReplicaContext
@@ -53,6 +53,11 @@ class ServerContext(ReplicaContext):
     def node_id(self) -> str:
         """The name of this replica."""
         return self.config.cluster.node_id
+
+    @property
+    def members(self) -> AllMembers:
+        """Asks all replicas, so that this one can answer for the cluster."""
+        return self.consensus
 
     @cached_property
     def admission(self) -> Admission:

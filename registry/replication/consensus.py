@@ -5,7 +5,7 @@ view is kept for a moment.
 """
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
 from dataclasses import replace
 from typing import Protocol
 
@@ -87,6 +87,16 @@ class ReplicaConsensus:
             raise _of_proposal(error) from error
         self._look_again_if_behind()
         return applied
+
+    def answer(self, topic: str, handler: Callable[[bytes], Awaitable[bytes]]) -> None:
+        """See ``AllMembers``."""
+        self._replica.answer(topic, handler)
+
+    async def ask(
+        self, topic: str, body: bytes, *, deadline_s: float
+    ) -> dict[str, bytes | None]:
+        """See ``AllMembers``."""
+        return await self._replica.ask(topic, body, deadline_s=deadline_s)
 
     async def finalize(self, *, deadline_s: float) -> int:
         """End an upgrade; see ``Operated``."""

@@ -41,6 +41,8 @@ MESSAGES: tuple[wire.AnyMessage, ...] = (
     wire.IndexAnswer(1, 2),
     wire.ReadQuery(1),
     wire.ReadAnswer(1, 2, 3, 4),
+    wire.Question(1, "audit", b"x"),
+    wire.Answer(1, b"y"),
 )
 HELLO = hello.Hello(
     format=1,
@@ -59,7 +61,8 @@ HELLO = hello.Hello(
 # The "Hello" in the file is of a version that did not tell where its peers are, and the
 # "FullHello" of one that did not compare logs, and the "ComparingHello" of one that did
 # not tell its condition, and the "TellingHello" of one that knew no `IndexQuery`.
-# The "AnsweringHello" is of a version that knew no `ReadQuery`.
+# The "AnsweringHello" is of a version that knew no `ReadQuery`, and the
+# "ReadingHello" of one that knew no `Question`.
 FULL_HELLO = msgspec.structs.replace(HELLO, peer_addresses={"b": "10.0.0.2:8101"})
 COMPARING_HELLO = msgspec.structs.replace(
     FULL_HELLO,
@@ -73,18 +76,19 @@ COMPARING_HELLO = msgspec.structs.replace(
 TELLING_HELLO = msgspec.structs.replace(COMPARING_HELLO, knows_condition=True)
 ANSWERING_HELLO = msgspec.structs.replace(TELLING_HELLO, knows_index_query=True)
 READING_HELLO = msgspec.structs.replace(ANSWERING_HELLO, knows_read_query=True)
+ASKING_HELLO = msgspec.structs.replace(READING_HELLO, knows_questions=True)
 
 
 def frames() -> dict[str, str]:
     """Return each message as this version sends it."""
     found = {type(one).__name__: wire.encode(LIFE, one).hex() for one in MESSAGES}
-    return found | {"ReadingHello": hello.encode(READING_HELLO).hex()}
+    return found | {"AskingHello": hello.encode(ASKING_HELLO).hex()}
 
 
 def test_messages_are_sent_as_released_versions_send_them() -> None:
     samples = json.loads(SAMPLES.read_text())
     del samples["Hello"], samples["FullHello"], samples["ComparingHello"]
-    del samples["TellingHello"], samples["AnsweringHello"]
+    del samples["TellingHello"], samples["AnsweringHello"], samples["ReadingHello"]
     # Earlier versions pass over its new fields, `is_near` and `access_digest`.
     samples["Condition"] = samples["Condition"].replace("9413", "9613", 1) + "c2a0"
 
@@ -100,6 +104,7 @@ def test_messages_of_released_versions_keep_their_meaning() -> None:
     assert hello.decode(samples.pop("TellingHello")) == TELLING_HELLO
     assert hello.decode(samples.pop("AnsweringHello")) == ANSWERING_HELLO
     assert hello.decode(samples.pop("ReadingHello")) == READING_HELLO
+    assert hello.decode(samples.pop("AskingHello")) == ASKING_HELLO
     assert [wire.decode(frame)[1] for frame in samples.values()] == list(MESSAGES)
 
 

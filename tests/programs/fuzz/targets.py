@@ -144,6 +144,8 @@ _MESSAGES = (
     raft_wire.Ack(3, 8, False, True, 1),
     raft_wire.KeepAlive(3, "cafe", 7, 7, 12345, 5),
     raft_wire.SnapshotPiece(7, 0, b"piece"),
+    raft_wire.Question(7, "audit", b"question"),
+    raft_wire.Answer(7, b"answer"),
     raft_wire.Found("cafe", ["a", "b", "c"]),
 )
 _TOKEN = token_file.entry("shop", {Right.REGISTER: ["web-*"]}, admin=False) % (

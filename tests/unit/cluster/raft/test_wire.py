@@ -36,6 +36,8 @@ def test_every_message_comes_back_as_it_was() -> None:
         wire.IndexAnswer(1, 2),
         wire.ReadQuery(1),
         wire.ReadAnswer(1, 2, 3, 4),
+        wire.Question(1, "audit", b"x"),
+        wire.Answer(1, b"y"),
     ]
 
     for message in messages:
@@ -72,6 +74,8 @@ FORGED = {
     + msgspec.msgpack.encode({"type": "apply_command", "command": b"\x02x"}),
     "too few fields": raw(2, 1, 2),
     "a long version": raw(19, "1" * (wire.MAX_WORD + 1), 0, []),
+    "a long question": raw(24, 1, "audit", bytes(wire.MAX_BODY_BYTES + 1)),
+    "a long answer": raw(25, 1, bytes(wire.MAX_BODY_BYTES + 1)),
     "many codes": raw(19, "1", 0, ["x"] * (wire.MAX_CODES + 1)),
     "a field too many": raw(4, 1, "extra"),
     "a text for a number": raw(4, "1"),

@@ -1,0 +1,120 @@
+"""Asks all members a question of this package's user, without a leader or the log.
+
+Questions and answers are opaque bytes, and are never repeated. They share the links
+with Raft, so their size and their number are bounded.
+"""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
+from itertools import count
+
+from cluster.ports import Report
+from cluster.raft.peers import Peers
+from cluster.raft.wire import MAX_BODY_BYTES, Answer, Message, Question
+
+# Questions on one topic that wait for one member's answer. Others wait for their turn.
+MAX_ASKING = 4
+# Questions of all peers that are being answered. Further ones get no answer.
+MAX_ANSWERING = 128
+# A handler is cancelled after this time.
+ANSWER_WITHIN_S = 10.0
+
+Handler = Callable[[bytes], Awaitable[bytes]]
+
+
+class Questions:
+    """Asks for this replica, and answers its peers."""
+
+    def __init__(
+        self,
+        node_id: str,
+        peers: Peers,
+        send: Callable[[str, Message], bool],
+        *,
+        first_number: int,
+        report: Report,
+    ) -> None:
+        """``first_number`` is random, so that no answer to a former process counts."""
+        self.handlers: Mapping[str, Handler] = {}
+        self._node_id = node_id
+        self._peers = peers
+        self._put = send
+        self._report = report
+        self._numbers = count(first_number)
+        self._turns: dict[tuple[str, str], asyncio.Semaphore] = defaultdict(
+            lambda: asyncio.Semaphore(MAX_ASKING)
+        )
+        self._asked: dict[tuple[str, int], asyncio.Future[bytes | None]] = {}
+        self._answering: dict[asyncio.Task[None], None] = {}
+
+    async def ask(
+        self, topic: str, body: bytes, deadline_s: float
+    ) -> dict[str, bytes | None]:
+        """See ``Replica.ask``."""
+        if len(body) > MAX_BODY_BYTES:
+            raise ValueError(f"a question may have at most {MAX_BODY_BYTES} bytes")
+        question = Question(next(self._numbers), topic, body)
+        members = sorted({self._node_id, *self._peers.members})
+        asking = (self._ask(member, question, deadline_s) for member in members)
+        return dict(zip(members, await asyncio.gather(*asking), strict=True))
+
+    async def _ask(
+        self, member: str, question: Question, deadline_s: float
+    ) -> bytes | None:
+        turn, key = self._turns[member, question.topic], (member, question.number)
+        with suppress(TimeoutError):
+            async with asyncio.timeout_at(deadline_s), turn:
+                if member == self._node_id:
+                    return await self._handle(question)
+                if self._send(member, question):
+                    self._asked[key] = asyncio.Future()
+                    try:
+                        return await self._asked[key]
+                    finally:
+                        del self._asked[key]
+        return None
+
+    def on_answer(self, peer: str, answer: Answer) -> None:
+        """Wake the caller, if it still waits."""
+        waiting = self._asked.get((peer, answer.number))
+        if waiting is not None and not waiting.done():
+            waiting.set_result(answer.body)
+
+    def on_question(self, peer: str, question: Question) -> None:
+        """Answer in a task, as a handler may wait."""
+
+        async def answer() -> None:
+            self._send(peer, Answer(question.number, await self._handle(question)))
+
+        if len(self._answering) < MAX_ANSWERING:
+            task = asyncio.create_task(answer())
+            self._answering[task] = None
+            task.add_done_callback(self._answering.pop)
+
+    async def _handle(self, question: Question) -> bytes | None:
+        if (handler := self.handlers.get(question.topic)) is None:
+            return None
+        try:
+            async with asyncio.timeout(ANSWER_WITHIN_S):
+                body = await handler(question.body)
+            if len(body) <= MAX_BODY_BYTES:
+                return body
+            reason = "the answer is too large"
+        except Exception as error:
+            reason = type(error).__name__  # Its text might quote a secret.
+        self._report(
+            "cannot answer a member", {"topic": question.topic, "reason": reason}
+        )
+        return None
+
+    def _send(self, peer: str, message: Message) -> bool:
+        # This holds for answers, too: the peer may have restarted in an older version.
+        said = self._peers.find(peer).hello
+        return said is not None and said.knows_questions and self._put(peer, message)
+
+    def close(self) -> None:
+        """Cancel the handlers that work for peers."""
+        for task in self._answering:
+            task.cancel()
