@@ -583,6 +583,17 @@ groups:
           summary: "The sync {{ $labels.sync }} cannot list a part of its source"
           try: "`registry sync list` names the problems; fix them at the source."
           runbook: docs/operations/on-call.md#a-sync-is-stale-or-gone
+      - alert: RegistryTokensExpire
+        # A replica that is cut off does not learn of a rotation. The range bridges a restart.
+        expr: >-
+          max by (job) (max_over_time(registry_tokens_expiring{job="service-registry"}[2m]) and on (job, instance) registry:chosen_replica) > 0
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "Tokens in use that expire soon, or have expired: {{ $value }}"
+          try: Give their clients a new secret from `registry token rotate`, or extend them with `registry token change`.
+          runbook: docs/operations/on-call.md#a-token-expires-soon
       - alert: RegistryKeysNearlyFull
         expr: >-
           max by (job, kind) (

@@ -508,6 +508,15 @@ ADVICE = {
     "not_offered": "turn that feature off in these programs, or keep Consul for them",
     "tokens_differ": "copy the right tokens file to every replica. If you have just"
     " done that, ask again in some seconds; in Kubernetes, in two minutes",
+    "tokens_expire": "give their clients a new secret from `registry token rotate`, or"
+    " extend them with `registry token change`:"
+    " docs/operations/on-call.md#a-token-expires-soon",
+    "tokens_nearly_full": "remove the expired and unused tokens that"
+    " `registry token list` shows",
+    "tokens_file_lacking": "put both entries back, so that an administrator can always"
+    " get in, and backups hold the tokens",
+    "issuer_missing": "put the [[issuer]] back, or remove its accounts with"
+    " `registry token remove`",
     "mixed_consul_agents": "give SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE the same"
     " value on all replicas, and restart those that change",
     "ended_by_other": "if each machine expects a Consul agent of its own, as Nomad"

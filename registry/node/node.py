@@ -40,6 +40,7 @@ from registry.health.probes import KINDS
 from registry.health.probes.prober import available
 from registry.health.workers.count import WorkerCount
 from registry.health.workers.pool import WorkerPool
+from registry.http.access.last_use import UseReporter
 from registry.http.connections.aiohttp_private import check_aiohttp
 from registry.http.connections.open_files import connections_allowed, read_limit
 from registry.http.server import ApiServer
@@ -297,6 +298,7 @@ class RegistryNode:
         # What others see of the replica: the protocols and the metrics.
         self._context = self._make_context(shared)
         self._callers = CallerReporter(shared, self._context.lookups)
+        self._token_use = UseReporter(shared, self.protection.gate, self.consensus)
         self.frontends = [make(self._context) for make in PROTOCOLS]
         routing, versions = self.routing, self._context.versions
         self._check_memory = CheckMemory(
@@ -356,6 +358,7 @@ class RegistryNode:
         await self.replication.replica.hand_over()
         await self.api.answer_last_requests(drain_s, hurry)
         await self._stop_listening()
+        await self._token_use.stop()
         await self.replication.stop()
         await self._stop_background_tasks()
 
@@ -415,6 +418,8 @@ class RegistryNode:
             "memory": self._memory.run,
             "activity": context.activity.run,
             "callers": self._callers.run,
+            "token use": self._token_use.run,
+            "token expiry": context.token_meter.run,
             "traffic": context.traffic.run,
             "versions": self.routing.counter.run,
             "last hour": context.last_hour.run,

@@ -11,6 +11,7 @@ from registry.diagnosis.vitals import Vitals
 from registry.diagnosis.why.explainer import Why
 from registry.discovery.watch import Watch
 from registry.http.access.certificates import Certificates
+from registry.http.access.token_meter import TokenMeter
 from registry.http.context import ServerContext
 from registry.http.mounts import Mount
 from registry.keys.barriers import SharedBarriers
@@ -83,6 +84,11 @@ class Context(ServerContext):
     def key_meter(self) -> KeyMeter:
         """Tells how full the store of keys is."""
         return KeyMeter(self.keys)
+
+    @cached_property
+    def token_meter(self) -> TokenMeter:
+        """Sums up the cluster's tokens."""
+        return TokenMeter(self, self.gate)
 
     @cached_property
     def lock_service(self) -> Locks:

@@ -210,6 +210,11 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_certificate_ends_soon": (GAUGE, "1 if the certificate should be"
             " renewed now", "purpose"),
     },
+    "Tokens": {
+        "registry_tokens": (GAUGE, "Entries in the cluster, without the file's"),
+        "registry_tokens_expiring": (GAUGE, "Those in use that expire soon, or have"
+            " just expired"),
+    },
     "Login by ServiceAccount": {
         "registry_issuer_keys": (GAUGE, "Usable keys of a token issuer; with 0, its"
             " accounts cannot log in", "issuer"),

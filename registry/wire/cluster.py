@@ -140,6 +140,29 @@ class LockUsage(Struct, frozen=True, gc=False):
     all_delayed: bool
 
 
+class ExpiringToken(Struct, frozen=True, gc=False):
+    """A token in use, and its expiry. `replaced`: a rotation has made a new secret."""
+
+    name: str
+    at: Time
+    replaced: bool
+
+
+class TokenUsage(Struct, frozen=True):
+    """The cluster's tokens, and what this replica's tokens file lacks for them.
+
+    Only administrators get `first_expiring`. `needs_review` is true after a restore.
+    """
+
+    entries: int
+    share_used: float
+    expiring: int
+    first_expiring: list[ExpiringToken]
+    allowed_by_file: Essential[bool]
+    missing_issuers: list[str]
+    needs_review: bool
+
+
 class XdsPort(Struct, frozen=True, gc=False):
     """Where this replica listens for xDS over gRPC, and what a client needs there."""
 
@@ -195,6 +218,7 @@ class Cluster(Struct):
     datacenter: str
     waiting_code: str
     xds: XdsPort | UnsetType = UNSET
+    token_store: TokenUsage | UnsetType = UNSET
 
     @property
     def hears_leader(self) -> bool:

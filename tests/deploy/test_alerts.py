@@ -16,6 +16,7 @@ SAME_ADVICE = {
     "RegistryReplicaLags": "lagging",
     "RegistryReplicaAlone": "leader_silent",
     "RegistryTokensDiffer": "tokens_differ",
+    "RegistryTokensExpire": "tokens_expire",
     "RegistryDiskSlow": "slow_disk",
     "RegistryDiskNearlyFull": "disk_low",
     "RegistryCertificateEnds": "http_certificate_ends",

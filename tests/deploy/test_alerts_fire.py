@@ -88,6 +88,7 @@ WELL: Series = {
     "process_resident_memory_bytes": _for_ever("1e8"),
     "registry_registrations": _for_ever("100"),
     "registry_keys": _for_ever("100"),
+    "registry_tokens_expiring": _for_ever("0"),
     "registry_keys_limit": _for_ever("5e5"),
     "registry_keys_bytes": _for_ever("1e4"),
     "registry_keys_limit_bytes": _for_ever("5e8"),
@@ -277,6 +278,14 @@ TROUBLES: dict[str, tuple[Series, set[str]]] = {
     "strangers": (
         {"registry_raft_links_rejected_total@b": _for_ever("0+2")},
         {"RegistryStrangersAtRaftPort"},
+    ),
+    "a token expires": (
+        {"registry_tokens_expiring": _for_ever("1")},
+        {"RegistryTokensExpire"},
+    ),
+    "a follower has missed a rotation": (
+        {"registry_tokens_expiring@c": _for_ever("1")},
+        set(),
     ),
     "an old certificate": (
         {'registry_certificate_ends_soon{purpose="raft"}@b': _for_ever("1")},

@@ -93,6 +93,7 @@ class _Read(msgspec.Struct, gc=False, eq=False):
     # The names or addresses of the callers that were noted lately.
     noted: set[str]
     barrier: Barrier | None = None
+    entry_ids: tuple[str, ...] = ()
 
 
 class CachedAnswers:
@@ -161,6 +162,7 @@ class CachedAnswers:
             read = _Read(
                 answer, route, grant.rate_limit, grant.expires_s, is_timed, asked, set()
             )
+            read.entry_ids = grant.entry_ids
         read.barrier = source.barrier
         self._reads.put(key, read, sum(map(len, key)))
 
@@ -237,7 +239,8 @@ class CachedAnswers:
 
     def _note(self, read: _Read, caller: str, head: Head, address: str) -> None:
         lookups = self._context.lookups
-        if not read.noted:
+        if not read.noted:  # The first hit in a round of the look-ups.
+            self._gate.used.add(read.entry_ids)
             lookups.remember(read.answer.noted, read)
         lookups.remember(read.noted, caller)
         if read.asked is not None:

@@ -26,6 +26,7 @@ from registry.commands.diagnose.doctor import (
     reachability,
     security,
     syncs,
+    tokens,
 )
 from registry.commands.diagnose.doctor.outages import OutageReport, outage_report
 from registry.commands.diagnose.doctor.services import (
@@ -64,6 +65,7 @@ NOTES = frozenset(
         "raft_switch_pending",
         "secrets_in_snapshots",
         "secrets_without_tokens",
+        "tokens_nearly_full",
         "upgrade_pending",
     }
 )
@@ -209,6 +211,8 @@ CHECKS: tuple[Callable[[ClusterState], Iterator[Finding]], ...] = (
     reachability.links,
     condition.complaints,
     security.tokens,
+    tokens.lacking_files,
+    tokens.stored_tokens,
     reachability.duplicates,
     condition.behind,
     condition.disks,

@@ -41,6 +41,7 @@ class StatusApi(Endpoints):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         context.metrics.register_families(self._complaints)
+        context.metrics.register_source(context.token_meter.counters)
         max_services = context.config.metrics.max_services
         self._series = ServiceSeries(context, context.versions, max_services)
 
@@ -96,6 +97,10 @@ class StatusApi(Endpoints):
         if where := self._context.config.xds.bind_address:
             tls = self._context.config.tls
             body.xds = XdsPort(*where, bool(tls.cert_file), bool(tls.client_ca_file))
+        if view.caught_up:
+            is_admin = may(request, Right.ADMIN, EVERY)
+            usage = self._context.token_meter.usage(with_names=is_admin)
+            body.token_store = usage or UNSET
         return struct_response(body)
 
     @handles("GET /activity")

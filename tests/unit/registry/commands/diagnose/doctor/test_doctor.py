@@ -24,7 +24,7 @@ from registry.commands.diagnose.doctor.reachability import (
     may_have_leader,
 )
 from registry.diagnosis.advice import ADVICE, COMPLAINTS
-from registry.wire.cluster import KeyUsage, LockUsage, PartlyReachable
+from registry.wire.cluster import KeyUsage, LockUsage, PartlyReachable, TokenUsage
 from tests.support.fakes.cluster_documents import (
     CUT_OFF,
     IDS,
@@ -35,6 +35,11 @@ from tests.support.fakes.cluster_documents import (
 from tests.support.pages import TOP
 
 PARTLY = PartlyReachable("web", "10.0.0.1", 80, "unreachable from a only: no route")
+
+
+def with_tokens(share=0.1, expiring=0, is_allowed=True, issuers=()):
+    usage = TokenUsage(5, share, expiring, [], is_allowed, list(issuers), False)
+    return {"token_store": usage}
 
 
 ALONE = {
@@ -146,6 +151,10 @@ FINDINGS = [
     ("keys_without_tokens", {"b": {"tokens": False, **stored(1)}}, "write_keys"),
     ("keys_nearly_full", {"a": stored(80)}, "delete keys"),
     ("keys_full", {"a": stored(80), "b": {"index": 10, **stored(100)}}, "delete keys"),
+    ("tokens_expire", {"a": with_tokens(expiring=1)}, "registry token rotate"),
+    ("tokens_nearly_full", {"a": with_tokens(share=0.8)}, "remove the expired"),
+    ("tokens_file_lacking", {"b": with_tokens(is_allowed=False)}, "both entries"),
+    ("issuer_missing", {"b": with_tokens(issuers=["ci"])}, "[[issuer]]"),
     ("locks_delayed", {"a": {"locks": LockUsage(0, 0, 100, True)}}, "wait"),
     ("locks_nearly_full", {"a": {"locks": LockUsage(79, 1, 100, False)}}, "Stop the"),
     ("locks_full", {"a": {"locks": LockUsage(99, 1, 100, False)}}, "Stop the"),

@@ -1,0 +1,39 @@
+"""Decides whether the expiry of a token will lock a client out. Pure."""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from registry.catalog.tokens.entries import StoredToken
+
+HOUR_MS, DAY_MS = 3_600_000, 86_400_000
+# A token with a shorter life is meant to expire while it is in use.
+MIN_LIFE_MS = 2 * DAY_MS
+MAX_NOTICE_MS = 14 * DAY_MS
+# A use counts up to this long before the notice begins, which covers weekly jobs.
+IN_USE_MS = 8 * DAY_MS
+# The recorded last use of a busy token is never this old.
+QUIET_MS = 2 * HOUR_MS
+
+
+def expiring(
+    tokens: Sequence[StoredToken], used_ms: Mapping[str, int], now_ms: int
+) -> Iterator[StoredToken]:
+    """Yield the entries of one name that are in use and near their expiry.
+
+    The notice is the last third of a token's life, or of a rotation's overlap. It lasts
+    as long again after the expiry, when clients are refused and so leave no use.
+    """
+    for place, token in enumerate(tokens):
+        ends_ms = token.expires_ms
+        if ends_ms - token.created_ms < MIN_LIFE_MS:
+            continue
+        began_ms = token.replaced_ms or token.created_ms
+        notice_ms = min(MAX_NOTICE_MS, (ends_ms - began_ms) // 3)
+        if abs(ends_ms - now_ms) >= notice_ms:
+            continue
+        last_ms = used_ms.get(token.entry.id, 0)
+        is_quiet = min(now_ms, ends_ms) - last_ms > min(QUIET_MS, notice_ms)
+        newer = (one.entry.id for one in tokens[place + 1 :] if one.entry.sha256)
+        is_superseded = any(used_ms.get(one, 0) >= last_ms for one in newer)
+        has_moved_on = token.replaced_ms and is_quiet and is_superseded
+        if last_ms > ends_ms - notice_ms - IN_USE_MS and not has_moved_on:
+            yield token

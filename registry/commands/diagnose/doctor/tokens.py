@@ -1,0 +1,50 @@
+"""The tokens that the cluster stores."""
+
+from collections.abc import Iterator
+
+from registry.commands.asking.all_replicas import ClusterState
+from registry.commands.diagnose.doctor.keys import NEARLY_FULL
+from registry.diagnosis.advice import finding
+from registry.wire.cluster import TokenUsage
+from registry.wire.findings import Finding
+from registry.wording.enumerations import listed
+
+
+def stored_tokens(state: ClusterState) -> Iterator[Finding]:
+    """Tokens in use that expire, and a store that fills up."""
+    if (usage := usage_of(state)) is None:
+        return
+    if usage.expiring:
+        names = ", ".join(
+            f"{'the old secret of ' if one.replaced else ''}{one.name!r} at {one.at}"
+            for one in usage.first_expiring
+        )
+        which = f"First: {names}" if names else "Only an administrator sees their names"
+        text = f"tokens in use that expire soon, or have expired: {usage.expiring:,}"
+        yield finding("tokens_expire", f"{text}. {which}")
+    if usage.share_used >= NEARLY_FULL:
+        text = f"the cluster's {usage.entries:,} tokens take {usage.share_used:.0%}"
+        yield finding("tokens_nearly_full", f"{text} of the room for tokens")
+
+
+def lacking_files(state: ClusterState) -> Iterator[Finding]:
+    """Tokens files that lack what the cluster's tokens need."""
+    usages = {s.node_id: s.token_store for s in state.statuses if s.token_store}
+    if ids := [
+        n for n, one in usages.items() if one.entries and not one.allowed_by_file
+    ]:
+        text = "the cluster has tokens, but there is no tokens file with both `admin`"
+        yield finding("tokens_file_lacking", f"{listed(ids)}: {text} and `backup`")
+    for node_id, usage in usages.items():
+        if usage.missing_issuers:
+            text = f"{node_id}: some accounts cannot log in, as the tokens file lacks"
+            yield finding(
+                "issuer_missing",
+                f"{text} their issuer: {listed(usage.missing_issuers)}",
+            )
+
+
+def usage_of(state: ClusterState) -> TokenUsage | None:
+    """Return the summary of the replica that has applied the most."""
+    newest = max(state.statuses, key=lambda status: status.index, default=None)
+    return (newest.token_store or None) if newest else None
