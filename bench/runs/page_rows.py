@@ -168,6 +168,11 @@ TARGETS: Rows = {
         "service/register, token and TLS / *",
     ),
     # Reads of one service
+    "CPU with a cluster's token / the file's: cached; uncached": (
+        "cluster-tokens",
+        "cached *: cluster / file",
+        "uncached *: cluster / file",
+    ),
     "rate / a bare uvloop server's": ("discovery", "discovery read / raw"),
     "rate / nginx's with a static file": ("discovery", "discovery read / nginx"),
     "rate / an ordinary aiohttp handler's": ("discovery", "discovery read / idle"),

@@ -58,6 +58,7 @@ SCENARIOS = {
     "sync-kubernetes": Scenario("sync_kubernetes"),
     "link": Scenario("link"),
     "protocols": Scenario("protocols"),
+    "cluster-tokens": Scenario("cluster_tokens"),
     "beside-consul": Scenario("beside_consul", peers=("consul",)),
     "keys": Scenario("keys", peers=("consul",)),
     "locks": Scenario("locks", peers=("consul", "etcd")),

@@ -47,6 +47,14 @@ def test_scenario_runs_without_a_failed_request(name: str, tmp_path: Path) -> No
     assert [one.side for one in outcome.samples if one.errors or not one.requests] == []
 
 
+def test_both_kinds_of_token_are_compared(tmp_path: Path) -> None:
+    path = tmp_path / "run.json"
+
+    assert main(["--quick", "cluster-tokens", "--json", str(path)]) == 0
+    (outcome,) = load(path).outcomes
+    assert sum(one.name.endswith("cluster / file") for one in outcome.figures) == 2
+
+
 def test_unused_peer_is_reported(tmp_path: Path) -> None:
     path = tmp_path / "run.json"
 
