@@ -35,10 +35,11 @@ from cluster.storage.snapshot_file import (
 )
 from registry.replication.offline import came_from
 from registry.replication.snapshot_files import (
+    VERIFIED,
     ArchiveRefused,
     FileRefused,
     Summary,
-    makes_up_for,
+    has,
     refusing,
     verified,
 )
@@ -47,8 +48,8 @@ _NAME_TIME = "service-registry-%Y%m%dT%H%M%SZ.snap"
 _SAVED = re.compile(r"service-registry-\d{8}T\d{6}Z\.snap")
 _PART = re.compile(r"\.(.+)\.[0-9a-f]{8}\.part")
 _ASIDE = re.compile(r"\.[0-9a-f]{16}(-[0-9a-f]+)?$")
-# Appended to the name of the last file whose content was verified, or that has keys.
-VERIFIED, WITH_KEYS = ".verified", ".with-keys"
+# Appended to the name of the last file that has what the newer ones lack.
+SUFFIXES = {VERIFIED: ".verified", "keys": ".with-keys", "tokens": ".with-tokens"}
 # An unfinished file that has not changed for this long was left by a killed process.
 PART_FOR_S = 600.0
 # This many snapshots of other clusters always stay.
@@ -118,8 +119,8 @@ class Pruned:
     # The newest snapshot of a former cluster. It is set at the first snapshot of a
     # cluster that was not restored from any of them: all disks may have been lost.
     former: str
-    # An older snapshot that has stayed because it has what the new one lacks.
-    restorable: str = ""
+    # Older snapshots that have stayed, by what the new one lacks.
+    restorable: dict[str, Path]
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,8 +184,8 @@ def set_aside(path: Path, summary: Summary) -> Path | None:
 
     The new snapshot's cluster may have begun with empty disks, or may have lost writes.
     The last snapshot whose content was verified stays, too, as does the last one with
-    keys. Returns the old file's second name, in the same directory. At most OTHERS
-    files are set aside. Raises ArchiveRefused.
+    keys or tokens. Returns the old file's second name, in the same directory. At most
+    OTHERS files are set aside. Raises ArchiveRefused.
     """
     try:
         with closing(DirectoryFiles(path.parent).open_read(path.name)) as file:
@@ -194,11 +195,10 @@ def set_aside(path: Path, summary: Summary) -> Path | None:
     is_earlier = old.cluster_id == summary.cluster_id and old.index <= summary.index
     aside = path.with_name(f"{path.name}.{old.cluster_id}")
     if is_earlier or came_from(summary.cluster_id, old.cluster_id):
-        if not makes_up_for(summary, path):
+        what = next((one for one in summary.lacks if has(one, path)), None)
+        if what is None:
             return None
-        aside = path.with_name(
-            path.name + (VERIFIED if summary.unverified else WITH_KEYS)
-        )
+        aside = path.with_name(path.name + SUFFIXES[what])
         with refusing(path):
             _link(path, aside)
         return aside
@@ -274,8 +274,8 @@ def prune(just_saved: Path, keep: int, summary: Summary | None = None) -> Pruned
     clusters is at least OTHERS, and exactly OTHERS if the disk has little room. Damaged
     files are not counted, and stay. Raises ArchiveRefused.
 
-    If its ``summary`` says that the new file is unverified or lacks the keys, one more
-    stays: of the cluster's older files, the newest that makes up for that.
+    For each thing that the new file's ``summary`` lacks, one more stays: the newest of
+    the cluster's older files that has it.
     """
     directory = just_saved.parent
     found = find(directory)
@@ -295,11 +295,12 @@ def prune(just_saved: Path, keep: int, summary: Summary | None = None) -> Pruned
     max_others = max(keep, OTHERS) if has_room else OTHERS
     stays = {just_saved, *(file.path for file in own[:keep])}
     stays |= {file.path for file in islice(_in_turn(others), max_others)}
-    restorable = None
-    if summary is not None:
+    restorable = {}
+    for what in summary.lacks if summary else ():
         older = (file.path for file in own if file.path not in stays)
-        restorable = next(filter(partial(makes_up_for, summary), older), None)
-        stays |= {restorable} if restorable else set()
+        if newest := next(filter(partial(has, what), older), None):
+            restorable[what] = newest
+    stays.update(restorable.values())
     removed = [
         file.path
         for files in (own, *others)
@@ -320,7 +321,7 @@ def prune(just_saved: Path, keep: int, summary: Summary | None = None) -> Pruned
         other_clusters=sum(f[0].path in stays for f in others if f is not lost),
         lost=lost[0].path.name if lost else "",
         former=former.path.name if former else "",
-        restorable=restorable.name if restorable else "",
+        restorable=restorable,
         damaged=found.damaged | found.unreadable,
         misnamed=sum(path.name > just_saved.name for path in own_left),
     )

@@ -6,6 +6,7 @@ import time
 import zlib
 from collections.abc import Iterator
 from contextlib import contextmanager
+from dataclasses import replace
 from pathlib import Path
 
 from cluster import offline
@@ -77,7 +78,7 @@ class StoppedReplica:
         """Begin a new cluster in this directory. Raises ArchiveRefused."""
         with refusing(self._directory):
             files = DirectoryFiles(self._directory)
-            return _begin(self._state, files, self._held.identity.cluster_id)
+            return _begin(self._state, files, self.summary)
 
 
 @contextmanager
@@ -107,11 +108,11 @@ def restore(path: Path, directory: Path) -> Summary:
                 f"{directory} holds the state of a replica already: name an empty one"
             )
         with offline.restoring(files):
-            return _begin(state, files, saved.cluster_id)
+            return _begin(state, files, saved)
 
 
-def _begin(state: LoadedState, files: DirectoryFiles, former_id: str) -> Summary:
-    """Begin a new cluster with the catalog of the cluster ``former_id``.
+def _begin(state: LoadedState, files: DirectoryFiles, former: Summary) -> Summary:
+    """Begin a new cluster with the catalog of a former one.
 
     The new id records that origin (see ``came_from``), and begins with a checksum of
     the state, so that `registry doctor` recognizes clusters that began with one state.
@@ -119,12 +120,14 @@ def _begin(state: LoadedState, files: DirectoryFiles, former_id: str) -> Summary
     checksum = 0
     for chunk in state.ledger.snapshot():
         checksum = zlib.crc32(chunk, checksum)
-    bits = checksum << 32 | origin_mark(former_id) << 16 | secrets.randbits(16)
+    bits = checksum << 32 | origin_mark(former.cluster_id) << 16 | secrets.randbits(16)
     index = offline.first_index_at(_now_ms(), after=state.ledger.index)
     state.ledger.begin_anew(index)
+    state.machine.catalog.tokens.note_backup(former.saved_at_ms)
     state.machine.begin_cluster_at(index)
     meta = offline.begin(files, state.ledger, bits=bits)
-    return state.summary(meta.cluster_id)
+    begun = state.summary(meta.cluster_id, former.saved_at_ms)
+    return replace(begun, tokens_left_out=former.tokens_left_out)
 
 
 def _now_ms() -> int:

@@ -27,9 +27,11 @@ from cluster.storage.snapshot_file import (
 from cluster.storage.synced_writer import SyncedWriter
 from registry.catalog.commands import SCHEMA
 from registry.catalog.snapshots import snapshot
+from registry.catalog.tokens.store import LEFT_OUT
 from registry.replication.state_machine import ReplicatedCatalog
 
 USE_NEWER = "Use `registry` in the version of the replicas that it came from"
+VERIFIED = "verified"
 
 
 class ArchiveRefused(Exception):
@@ -58,8 +60,22 @@ class Summary:
     keys_left_out: int | None = None
     # The locks that were held, with those of elections.
     locks: int | None = None
+    # The names of the cluster's tokens, counted like the keys.
+    tokens: int | None = None
+    tokens_left_out: int | None = None
     # Why only the checksums were verified; empty if the content was read, too.
     unverified: str = ""
+
+    @property
+    def left_out(self) -> dict[str, int]:
+        """The missing parts. Tokens come first: a file that has them is complete."""
+        counts = {"tokens": self.tokens_left_out, "keys": self.keys_left_out}
+        return {part: count for part, count in counts.items() if count}
+
+    @property
+    def lacks(self) -> list[str]:
+        """What an older file may have to make up for; see ``has``."""
+        return [VERIFIED] if self.unverified else list(self.left_out)
 
 
 class FileNewer(FileRefused):
@@ -95,6 +111,8 @@ class LoadedState:
             len(store.sessions),
             self.machine.keys_left_out,
             len(self.machine.locks.store.sessions),
+            len(catalog.tokens.holders),
+            catalog.tokens.marks.get(LEFT_OUT, 0),
         )
 
 
@@ -120,15 +138,13 @@ def verified(path: Path) -> Summary:
         return newer.summary
 
 
-def makes_up_for(newer: Summary, path: Path) -> bool:
-    """True if an older file has what a newer one lacks: verified content, or keys."""
-    if not (newer.unverified or newer.keys_left_out):
-        return False
+def has(what: str, path: Path) -> bool:
+    """True if a file has verified content, keys or tokens; see ``Summary.lacks``."""
     try:
-        older = inspect(path)
+        found = inspect(path)
     except FileRefused:
         return False
-    return bool(newer.unverified or older.keys)
+    return bool({VERIFIED: True, "keys": found.keys, "tokens": found.tokens}[what])
 
 
 def load(path: Path) -> tuple[LoadedState, Summary]:

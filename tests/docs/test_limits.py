@@ -191,6 +191,10 @@ BOUNDS = {
         f"{token_file.MAX_FILES} files, {token_file.MAX_HOLDERS:,} entries, "
         f"{token_file.MAX_ISSUERS} issuers"
     ),
+    "tokens in the cluster": (
+        f"{limits.MAX_TOKENS:,} entries, {_size(limits.MAX_TOKEN_BYTES)}"
+    ),
+    "removed tokens": f"{limits.MAX_TOKENS:,}",
     "fetch of an issuer's": (
         f"{issuer_fetch.FETCH_WITHIN_S:g} s, "
         f"{_size(issuer_fetch.MAX_DOCUMENT_BYTES)}, {issuer_fetch.MAX_KEYS} keys"

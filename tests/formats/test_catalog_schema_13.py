@@ -12,6 +12,8 @@ from registry.catalog.outcomes import Code
 from registry.catalog.policies.policy import Policy
 from registry.catalog.policies.policy_history import Release, ReleasePhase
 from registry.catalog.snapshots import snapshot
+from registry.catalog.tokens import store as token_store
+from registry.catalog.tokens.entries import StoredToken, TokenEntry
 from registry.keys.state import commands as key_commands
 from registry.keys.state.records import NodeSession, Session, Terms, Tie
 from registry.locks.state import commands as lock_commands
@@ -58,6 +60,30 @@ def _unlist(name):
     )
 
 
+def _set_token(name, *tokens, expected=0):
+    return commands.SetToken(name=name, expected=expected, tokens=tokens, at_ms=AT_MS)
+
+
+RIGHTS = (
+    "register",
+    "discover",
+    "report",
+    "policy",
+    "lock",
+    "link",
+    "read_keys",
+    "write_keys",
+)
+SHOP = tuple(
+    StoredToken(entry, AT_MS, "ops", expires_ms=AT_MS + 2, replaced_ms=AT_MS + 1)
+    for entry in (
+        TokenEntry("shop", "a" * 64, **{right: (right,) for right in RIGHTS}),
+        TokenEntry("shop", certificate="shop.example", backup=True, per_second=2.5),
+        TokenEntry("shop", service_account=("shop/*",), report=()),
+        TokenEntry("shop", subject=("anna",), issuer="ci", admin=True),
+    )
+)
+LEAKED = TokenEntry("leaked", "b" * 64, read_keys=("*",))
 EARLY_MOVE = _leader_moves("moved-early")
 # That leader moves away and back.
 BEFORE = (
@@ -75,8 +101,18 @@ AFTER = (
     *_crash("crashed"),
     *_unlist("unlisted"),
 )
-EVERY = (*BEFORE, *AFTER)
 FINALIZED = FIRST_INDEX + len(BEFORE)
+FIRST_TOKEN = FINALIZED + len(AFTER)
+AFTER += (
+    _set_token("leaked", StoredToken(LEAKED, AT_MS)),
+    _set_token("leaked", expected=FIRST_TOKEN << 8),
+    commands.MarkTokens(mark=token_store.UNMARKED_ANNOUNCED, at_ms=AT_MS),
+    commands.MarkTokens(mark=token_store.UNMARKED_ALLOWED, at_ms=AT_MS),
+    commands.MarkTokens(mark=token_store.RESTORED, is_set=False, at_ms=AT_MS),
+    _set_token("shop", *SHOP),
+    commands.NoteTokenUse(ids=tuple(one.entry.id for one in SHOP), at_ms=AT_MS),
+)
+EVERY = (*BEFORE, *AFTER)
 
 
 def _read(path):
@@ -162,6 +198,20 @@ def test_only_a_rollback_after_the_upgrade_has_unlisted_its_version():
 
     assert catalog.counts("unlisted-early") == (2, 2)
     assert catalog.counts("unlisted") == (2, 1)
+
+
+def test_the_stored_tokens_keep_their_meaning():
+    tokens = _restored(SNAPSHOT).catalog.tokens
+
+    assert tokens.holders == {"shop": token_store.Holder(SHOP, (FIRST_TOKEN + 5) << 8)}
+    assert tokens.removed == {LEAKED.identity: TokenEntry("leaked", "b" * 64)}
+    assert tokens.lost_keys == tokens.removed
+    assert tokens.used_ms == {one.entry.id: AT_MS for one in SHOP}
+    assert tokens.marks == {
+        token_store.UNMARKED_ANNOUNCED: (FIRST_TOKEN + 2) << 8,
+        token_store.UNMARKED_ALLOWED: (FIRST_TOKEN + 3) << 8,
+        token_store.COUNTED_SINCE_MS: AT_MS,
+    }
 
 
 if __name__ == "__main__":

@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from registry.catalog.commands import Key
+from registry.catalog.tokens.store import NO_HOLDER, Holder
 from registry.catalog.views import Catalog
 from registry.model import FORCED, ServiceName
 from registry.names.addresses import host_port
@@ -19,7 +20,7 @@ class Difference(NamedTuple):
 
     what: str
     service: ServiceName
-    # Empty for a policy or an expectation.
+    # Empty for a policy, an expectation or a token.
     address: str
     # What each catalog has there; None: nothing.
     first: object
@@ -40,6 +41,18 @@ def differences(first: Catalog, second: Catalog) -> Iterator[Difference]:
         for name in sorted(ones.keys() | others.keys()):
             if ones.get(name) != others.get(name):
                 yield Difference(what, name, "", ones.get(name), others.get(name))
+    yield from _of_tokens(first.tokens.holders, second.tokens.holders)
+
+
+def _of_tokens(
+    first: dict[str, Holder], second: dict[str, Holder]
+) -> Iterator[Difference]:
+    """Compare whole entries, but show no digest. The name stands in ``service``."""
+    for name in sorted(first.keys() | second.keys()):
+        both = first.get(name, NO_HOLDER), second.get(name, NO_HOLDER)
+        if both[0].tokens != both[1].tokens:
+            shown = (f"version {h.position}" if h.tokens else None for h in both)
+            yield Difference("token", ServiceName(name), "", *shown)
 
 
 def _instances(catalog: Catalog) -> dict[Key, object]:

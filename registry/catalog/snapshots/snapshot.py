@@ -13,7 +13,7 @@ before that the lowest schema that can hold it.
 """
 
 from collections import Counter
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import reduce
 from operator import or_
 from types import GenericAlias
@@ -34,6 +34,7 @@ from registry.catalog.rules import rules_of
 from registry.catalog.snapshots.sections import connect_sections, sections_of
 from registry.catalog.state import State
 from registry.catalog.store import Section
+from registry.catalog.tokens.store import HOLDERS_TAG, LEFT_OUT, MARKS_TAG, StoredTokens
 
 FORMAT = "registry-catalog"
 
@@ -151,6 +152,23 @@ def _split(tag: str, items: list[Any]) -> Iterator[bytes]:
     half = len(items) // 2
     yield from _split(tag, items[:half])
     yield from _split(tag, items[half:])
+
+
+def without_tokens(chunks: Iterable[bytes]) -> Iterator[bytes]:
+    """Yield the chunks of a whole snapshot, with a mark in place of the tokens."""
+    rest = iter(chunks)
+    first = next(rest)
+    header = msgspec.msgpack.decode(first, type=CountingHeader)
+    tags = [section.tag for section in StoredTokens(LIMITS).sections()]
+    counts = header.counts or {}
+    kept = {tag: count for tag, count in counts.items() if tag not in tags}
+    if names := counts.get(HOLDERS_TAG):
+        yield _encoder.encode(replace(header, counts=kept | {MARKS_TAG: 1}))
+        yield _encoder.encode((MARKS_TAG, [(LEFT_OUT, names)]))
+    else:
+        yield _encoder.encode(replace(header, counts=kept)) if counts else first
+    encoded_tags = tuple(map(_encoder.encode, tags))
+    yield from (chunk for chunk in rest if not chunk.startswith(encoded_tags, 1))
 
 
 def _chunk_type(section: Section) -> type:

@@ -24,8 +24,15 @@ UNMARKED_ANNOUNCED = "unmarked_announced"
 UNMARKED_ALLOWED = "unmarked_allowed"
 # The tokens come from a backup, and no administrator has reviewed them.
 RESTORED = "restored"
-# The time of the first recorded use.
+# When that backup was saved; 0: the tokens come from a surviving replica.
+SAVED_MS = "saved_ms"
+# The time of the first recorded use, or of the first one after a restore. A token whose
+# last use is earlier may have been used again before that restore.
 COUNTED_SINCE_MS = "counted_since_ms"
+# Only in a backup without tokens: how many names it lacks.
+LEFT_OUT = "left_out"
+# The tags of two sections of a snapshot.
+HOLDERS_TAG, MARKS_TAG = "tokens", "token_marks"
 # Uses are kept for the cluster's entries, the file's, and as many former ones.
 USES_PER_TOKEN = 3
 
@@ -127,22 +134,32 @@ class StoredTokens(Store):
             self.marks.pop(command.mark, None)
         return Outcome(Code.OK)
 
+    def note_backup(self, saved_ms: int) -> None:
+        """Call it before ``begin_cluster_at``. An unreviewed restore keeps its time."""
+        if self._was_used() and RESTORED not in self.marks:
+            self.marks[SAVED_MS] = saved_ms
+
     def begin_cluster_at(self, position: int) -> None:
         """Ask for a review: tokens that were removed since the backup are back."""
-        if self.holders or self.removed:
+        if self._was_used():
             self.marks[RESTORED] = position
+        self.marks.pop(LEFT_OUT, None)
+        self.marks.pop(COUNTED_SINCE_MS, None)
+
+    def _was_used(self) -> bool:
+        return bool(self.holders or self.removed) or LEFT_OUT in self.marks
 
     def sections(self) -> Iterator[Section]:
         holders, tombstone = self.holders.items, tuple[str, TokenEntry]
-        yield Section("tokens", tuple[str, Holder], TOKENS, holders, self._add)
+        yield Section(HOLDERS_TAG, tuple[str, Holder], TOKENS, holders, self._add)
         yield of_map("tokens_removed", tombstone, TOKENS, self.removed)
         yield of_map("tokens_lost_keys", tombstone, TOKENS, self.lost_keys)
         yield of_map("tokens_used", tuple[str, int], TOKENS, self.used_ms)
-        yield of_map("token_marks", tuple[str, int], TOKENS, self.marks)
+        yield of_map(MARKS_TAG, tuple[str, int], TOKENS, self.marks)
 
     def discard(self, count: int) -> bool:
-        former = self.removed, self.lost_keys, self.used_ms
-        return free(count, self.holders, self.by_identity, *former)
+        others = self.removed, self.lost_keys, self.used_ms, self.marks
+        return free(count, self.holders, self.by_identity, *others)
 
     HANDLERS: ClassVar[dict[type, Callable[..., Any]]] = {
         SetToken: set,

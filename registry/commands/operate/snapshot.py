@@ -47,7 +47,7 @@ PIECE_BYTES = 256 * 1024
 # How long a replica may pause between two pieces. The replica gives up earlier itself.
 SILENT_S = 60.0
 STALE_HEADER = "X-Registry-Stale"
-WITHOUT_KEYS = (
+WHY_LEFT_OUT = (
     "the token that saved it had no `backup = true` in the replica's tokens file. See"
     " docs/operations/backups.md#the-token-for-backups"
 )
@@ -94,8 +94,12 @@ def _note(text: str) -> None:
 
 
 def _warn_if_incomplete(summary: "Summary", what: str = "this snapshot") -> None:
-    if count := summary.keys_left_out:
-        say(f"warning: {what} lacks all {count} keys: {WITHOUT_KEYS}", err=True)
+    if summary.left_out:
+        say(f"warning: {what} lacks all {_left_out(summary)}: {WHY_LEFT_OUT}", err=True)
+
+
+def _left_out(summary: "Summary") -> str:
+    return " and ".join(f"{count} {part}" for part, count in summary.left_out.items())
 
 
 @contextmanager
@@ -202,8 +206,8 @@ def compare(first: Path, second: Path, output: str) -> None:
     """Show what differs between two snapshots.
 
     It compares the instances, policies, drains, maintenance, forced breakers,
-    expectations and keys. That shows what you must set again if you keep one snapshot
-    and discard the other.
+    expectations, tokens and keys. That shows what you must set again if you keep one
+    snapshot and discard the other.
 
     \b
     Example:
@@ -213,12 +217,11 @@ def compare(first: Path, second: Path, output: str) -> None:
     from registry.keys.state import comparison as of_keys
     from registry.replication import snapshot_files
 
-    one, other = (
-        snapshot_files.load(file.absolute())[0].machine for file in (first, second)
-    )
-    for file, machine in ((first, one), (second, other)):
-        if machine.keys_left_out:
-            _note(f"{file} lacks all {machine.keys_left_out} keys: {WITHOUT_KEYS}")
+    loaded = [snapshot_files.load(file.absolute()) for file in (first, second)]
+    for file, (_, summary) in zip((first, second), loaded, strict=True):
+        if summary.left_out:
+            _note(f"{file} lacks all {_left_out(summary)}: {WHY_LEFT_OUT}")
+    one, other = (state.machine for state, _ in loaded)
     found = [
         *differences(one.catalog, other.catalog),
         *of_keys.differences(one.keys.store, other.keys.store),
@@ -233,8 +236,9 @@ def compare(first: Path, second: Path, output: str) -> None:
         columns = ("what", "service", "address", str(first), str(second))
         print_table(columns, rows, keep_empty=True)
     else:
-        has_keys = bool(one.keys.store.pairs)
-        say(f"both hold the same {COMPARED}{', and the same keys' * has_keys}")
+        keys = ", and the same keys" if one.keys.store.pairs else ""
+        tokens = ", and the same tokens" if one.catalog.tokens.holders else ""
+        say(f"both hold the same {COMPARED}{keys}{tokens}")
 
 
 def _brief(found: object) -> object:
@@ -318,6 +322,8 @@ def _fields(summary: "Summary") -> dict[str, object]:
         "sessions": summary.sessions,
         "keys_left_out": summary.keys_left_out,
         "locks": summary.locks,
+        "tokens": summary.tokens,
+        "tokens_left_out": summary.tokens_left_out,
     }
 
 
@@ -336,10 +342,12 @@ def _counts(summary: "Summary") -> str:
         f"{summary.services} services, {summary.instances} instances,"
         f" {summary.registrations} registrations"
     )
-    if summary.keys_left_out:
-        return f"{counts}, without its {summary.keys_left_out} keys"
     if summary.keys or summary.sessions:
-        return f"{counts}, {summary.keys} keys, {summary.sessions} sessions"
+        counts += f", {summary.keys} keys, {summary.sessions} sessions"
+    if summary.tokens:
+        counts += f", {summary.tokens} tokens"
+    if summary.left_out:
+        counts += f", without its {_left_out(summary)}"
     return counts
 
 
@@ -421,7 +429,8 @@ def save(
         else:
             urls = parse_urls(url)
             path, summary = _download(urls, path, settle, stale=stale)
-            _confirm(urls)
+            if not summary.left_out:  # Another replica might count it.
+                _confirm(urls)
     file = file / path.name if is_named else file
     pruned = None
     if keep is not None:
@@ -452,11 +461,13 @@ def _replace(path: Path, _: Path, summary: "Summary") -> Path:
     from registry.replication import backups
 
     if aside := backups.set_aside(path, summary):
-        why = "is of another cluster, or has later writes"
-        if aside.suffix == backups.VERIFIED:
+        kept_for = {suffix: what for what, suffix in backups.SUFFIXES.items()}
+        if aside.suffix not in kept_for:
+            why = "is of another cluster, or has later writes"
+        elif summary.unverified:
             why = "is the last one whose content was verified"
-        elif aside.suffix == backups.WITH_KEYS:
-            why = "is the last one with keys"
+        else:
+            why = f"is the last one with {kept_for[aside.suffix]}"
         _note(f"the former {path.name} {why}. It is now {aside}")
     return path
 
@@ -570,9 +581,9 @@ def _print_pruned(pruned: "Pruned", summary: "Summary") -> None:
     say(kept)
     if pruned.removed:
         say("removed the oldest: " + ", ".join(pruned.removed))
-    if pruned.restorable:
-        why = "this version can restore it" if summary.unverified else "it has keys"
-        _note(f"{pruned.restorable} stays, too, because {why}")
+    for what, path in pruned.restorable.items():
+        why = "this version can restore it" if summary.unverified else f"it has {what}"
+        _note(f"{path.name} stays, too, because {why}")
     for name, reason in pruned.damaged.items():
         _note(f"{name} is no good backup, and was not counted: {reason}")
     if pruned.lost:
@@ -715,6 +726,15 @@ def _print_next_steps(summary: "Summary", directory: Path) -> None:
     )
     _warn_if_incomplete(summary, "the new cluster")
     _note(NO_LOCKS)
+    since = _time(summary.saved_at_ms) or "the last write in this data"
+    if summary.tokens:
+        _note(
+            f"the cluster's tokens are as of {since}: those removed since work again,"
+            " and newer ones are lost. Check `registry token list`, then run `registry"
+            " token review`: docs/operations/recovery.md#tokens-after-a-restore"
+        )
+    elif not summary.tokens_left_out:
+        _note(f"if tokens were created in the cluster after {since}, they are lost")
     if summary.keys or summary.sessions:
         _note(
             "locks on keys that were granted later are unknown to this cluster. Stop"

@@ -27,8 +27,10 @@ from registry.catalog.commands import (
     Forget,
     Key,
     Lapse,
+    MarkTokens,
     NoteCallers,
     NoteLooks,
+    NoteTokenUse,
     NoteTraffic,
     NoteVersions,
     Opinion,
@@ -45,6 +47,7 @@ from registry.catalog.commands import (
     SetMaintenance,
     SetPolicy,
     SetStatus,
+    SetToken,
     Shipped,
     Suspect,
     Undrain,
@@ -72,7 +75,17 @@ from tests.support.oracles.naive_upgrades import NaiveUpgrades
 FORGOTTEN_AT_ONCE = 1_000
 MESSAGES = (Suspect, Opinion, Outcomes, NoteTraffic, NoteVersions)
 # Every other command needs a case in ``_carry_out``.
-CHANGE_NO_INSTANCE = (*MESSAGES, NoteCallers, Dismiss, NoteLooks, Expect, Lapse)
+CHANGE_NO_INSTANCE = (
+    *MESSAGES,
+    NoteCallers,
+    Dismiss,
+    NoteLooks,
+    Expect,
+    Lapse,
+    SetToken,
+    NoteTokenUse,
+    MarkTokens,
+)
 
 
 class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):

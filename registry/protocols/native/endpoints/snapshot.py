@@ -9,19 +9,23 @@ full. So `registry snapshot save` confirms a file that it has verified, by `POST
 the whole file, and a second metric says when that was.
 
 Keys go only to a client with `backup` or `admin`, and without tokens to all but foreign
-web pages. A snapshot that lacks keys says so, and does not count as a backup.
+web pages. The cluster's tokens go only to the former, and through `admin.sock`. A
+snapshot that lacks keys or tokens says so, and does not count as a backup.
 """
 
 import asyncio
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterable
 from dataclasses import dataclass
+from functools import partial
 from typing import cast
 
 import structlog
 from aiohttp import web
 
 from registry.catalog.rules import rules_of
+from registry.catalog.snapshots.snapshot import without_tokens
 from registry.errors import Overloaded
+from registry.http.access.gate import LOCAL
 from registry.http.answers import (
     INDEX_HEADER,
     NODE_HEADER,
@@ -29,7 +33,7 @@ from registry.http.answers import (
     struct_response,
 )
 from registry.http.connections.connection import ApiProtocol
-from registry.http.guard import judged_grant, secrets_obstacle
+from registry.http.guard import caller_of, judged_grant, secrets_obstacle
 from registry.keys.state.snapshot import without_keys
 from registry.ports import Clock
 from registry.protocols.frontend import Context
@@ -45,6 +49,8 @@ WHOLE_WITHIN_S = 1_800.0
 COMMAND_AGENT = "registry-cli"
 # The wall clock and the monotonic clock drift apart less than this between two backups.
 CLOCK_SET_S = 10.0
+
+_FILTERS = {"keys": without_keys, "tokens": without_tokens}
 
 _log = structlog.stdlib.get_logger()
 
@@ -98,7 +104,7 @@ class SnapshotApi(Endpoints):
 
         Behind a load balancer, the snapshot may have come from another replica.
         """
-        if not self._keys_left_out(request):
+        if not self._left_out(self._withheld(request)):
             self._saved = _Moment.now(self._context.clock)
         return struct_response(SnapshotSaved("saved"))
 
@@ -123,12 +129,15 @@ class SnapshotApi(Endpoints):
         self._running += 1
         try:
             # In the same turn of the event loop in which the index was read.
-            edit = iter if self._gets_keys(request) else without_keys
+            withheld = self._withheld(request)
+            edit = partial(_without, withheld)
             pieces = self._context.consensus.save(self._context.clock.wall_ms(), edit)
-            if left_out := self._keys_left_out(request):
-                grant = judged_grant(request)
-                who = grant.name if grant else "unknown"
-                _log.warning("Snapshot without keys", who=who, keys=left_out)
+            left_out, grant = self._left_out(withheld), judged_grant(request)
+            who = grant.name if grant else "unknown"
+            if "keys" in left_out:
+                _log.warning("Snapshot without keys", who=who, **left_out)
+            elif left_out:
+                _log.warning("Snapshot without tokens", who=who, **left_out)
             response = web.StreamResponse(headers=headers)
             response.enable_chunked_encoding()
             response.force_close()  # This replica may stop before the end.
@@ -151,20 +160,34 @@ class SnapshotApi(Endpoints):
             self._running -= 1
         return response
 
-    def _gets_keys(self, request: web.Request) -> bool:
+    def _withheld(self, request: web.Request) -> tuple[str, ...]:
+        """Return the parts of a snapshot that this client must not get."""
         grant = judged_grant(request)
-        if grant is not None and grant.backs_up_by_discover:
-            return False
-        return not secrets_obstacle(request, self._context.gate)
+        by_discover = grant is not None and grant.backs_up_by_discover
+        if by_discover or secrets_obstacle(request, self._context.gate):
+            return "keys", "tokens"
+        has_token = grant is not None and grant is not LOCAL
+        return () if has_token or caller_of(request).is_by_socket else ("tokens",)
 
-    def _keys_left_out(self, request: web.Request) -> int:
-        return 0 if self._gets_keys(request) else len(self._context.keys.store.pairs)
+    def _left_out(self, parts: tuple[str, ...]) -> dict[str, int]:
+        """Count the items of each of these parts that has any."""
+        counts = {
+            "keys": len(self._context.keys.store.pairs),
+            "tokens": len(self._context.catalog.tokens.holders),
+        }
+        return {part: counts[part] for part in parts if counts[part]}
 
     def _is_refused_by(self, request: web.Request) -> bool:
         """True if the client is an older `registry`, which cannot use the snapshot."""
         rules = rules_of(self._context.consensus.view().written_schema)
         is_newer = rules.snapshots_outgrow_first_release
         return is_newer and request.headers.get("User-Agent") == COMMAND_AGENT
+
+
+def _without(parts: tuple[str, ...], chunks: Iterable[bytes]) -> Iterable[bytes]:
+    for part in parts:
+        chunks = _FILTERS[part](chunks)
+    return chunks
 
 
 async def _send(response: web.StreamResponse, pieces: AsyncIterator[bytes]) -> None:

@@ -18,6 +18,7 @@ from registry.model import (
     Status,
 )
 from tests.formats.every_command import EveryCommand
+from tests.support import random_tokens
 from tests.support.random_commands import NAMES, RECORDS
 
 # xDS and DNS can take these for "web" or one of its tags.
@@ -51,6 +52,7 @@ class VariedCommands(EveryCommand):
             self._respell: 4,
             self._note_callers: 0.5,
             self._unlist: 3,
+            self._of_tokens: 2,
         }
 
     def draw(self, schema: int) -> AnyCommand:
@@ -63,6 +65,9 @@ class VariedCommands(EveryCommand):
         release = Release("v2", ReleasePhase.ROLLED_BACK, 1, 2, unlisted=("v2",))
         name = self._pick(NAMES)
         return commands.SetPolicy(name=name, policy=Policy(), release=release, at_ms=0)
+
+    def _of_tokens(self) -> AnyCommand:
+        return random_tokens.draw(self._random, self._machine.catalog.tokens)
 
     def _sometimes(self, command: Any, **fields: Any) -> Any:
         """Set each of the fields with a chance of one in five."""
