@@ -123,7 +123,7 @@ def _begin(state: LoadedState, files: DirectoryFiles, former: Summary) -> Summar
     bits = checksum << 32 | origin_mark(former.cluster_id) << 16 | secrets.randbits(16)
     index = offline.first_index_at(_now_ms(), after=state.ledger.index)
     state.ledger.begin_anew(index)
-    state.machine.catalog.tokens.note_backup(former.saved_at_ms)
+    state.machine.state.tokens.note_backup(former.saved_at_ms)
     state.machine.begin_cluster_at(index)
     meta = offline.begin(files, state.ledger, bits=bits)
     begun = state.summary(meta.cluster_id, former.saved_at_ms)
