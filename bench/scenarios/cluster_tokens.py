@@ -106,6 +106,6 @@ def _compare(
         ratios.append(median(map(truediv, cluster_us, file_us)))
         used_us["cluster"].append(median(cluster_us))
         used_us["file"].append(median(file_us))
-    yield figure(f"{what}: cluster / file", ratios, "", floor=LIMIT, better="lower")
+    yield figure(f"{what}: cluster / file", ratios, "x", floor=LIMIT, better="lower")
     for kind, values in used_us.items():
         yield figure(f"CPU per {what}: {kind}", values, "us", better="lower")

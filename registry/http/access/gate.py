@@ -266,6 +266,8 @@ def demand(
                 " pod in which the replica runs: do it there, or set up tokens"
             )
         return
+    if len(services) == 1 and grant.allows(right, services[0]):  # A shortcut.
+        return
     refused = [needed_for(right, s) for s in services if not grant.allows(right, s)]
     if refused:
         right = refused[0][0]
@@ -337,6 +339,8 @@ def token_of(authorization: str) -> str:
     Browsers can only send the latter, with the token as the password; ``curl --user
     TOKEN:`` sends it as the user. Empty if there is no token.
     """
+    if authorization[:7] == "Bearer ":  # A shortcut for nearly all requests.
+        return authorization[7:].rstrip().strip(_AROUND)
     scheme, _, value = authorization.strip().partition(" ")
     value = value.strip(_AROUND)  # Scripts take over the quotes of an env file.
     match scheme.lower().rstrip(":"):
