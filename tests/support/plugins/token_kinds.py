@@ -1,5 +1,6 @@
 """Runs tests of rights twice: with the tokens in the file, and in the cluster."""
 
+from contextlib import nullcontext
 from dataclasses import replace
 
 import pytest
@@ -19,6 +20,7 @@ def token_kind(request, monkeypatch):
 
         def follow_and_move(gate, context):
             follow(gate, context)
+            gate._renewing = nullcontext()  # Moving the entries renews the gate again.
             gate.tokens = vars(gate)["file"]
 
         tokens = property(lambda gate: vars(gate)["rest"], _set_tokens)
