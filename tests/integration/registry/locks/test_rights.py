@@ -3,6 +3,7 @@
 import asyncio
 from pathlib import Path
 
+import pytest
 from click.testing import CliRunner
 from structlog.testing import capture_logs
 
@@ -19,6 +20,8 @@ from tests.integration.registry.locks.asking import (
 from tests.support.api.harness import running
 from tests.support.api.key_tokens import entry, gate_with
 from tests.support.api.tokens import bearer
+
+pytestmark = pytest.mark.usefixtures("token_kind")
 
 FILE = (
     entry("ops", admin=True)
@@ -158,6 +161,7 @@ async def test_logs_have_changes_of_locks_but_no_waiters_and_no_ids() -> None:
     assert "secret" not in str(lines) + str(refusals)
 
 
+@pytest.mark.parametrize("token_kind", ["file"], indirect=True)
 async def test_locks_do_not_change_who_takes_snapshots(tmp_path: Path) -> None:
     file = tmp_path / "backup.snap"
     async with running(gate=gate_with(FILE)) as api:

@@ -11,6 +11,8 @@ from tests.support.api.key_tokens import entry, gate_with
 from tests.support.api.links import Link
 from tests.support.api.tokens import bearer
 
+pytestmark = pytest.mark.usefixtures("token_kind")
+
 FILE = (
     entry("west", link=["west", "eu-*"])
     + entry("all", register=["*"], discover=["*"])
@@ -43,9 +45,9 @@ async def test_only_the_right_link_writes_a_datacenter():
             answer = await api.request(
                 method, f"/syncs/@west{rest}", body=body, headers=ALL
             )
-            assert answer.json["detail"] == (
+            assert answer.json["detail"].startswith(
                 "the client 'all' may not do this for the link to west: it needs"
-                ' link = ["west"] in the tokens file'
+                ' link = ["west"] in the '
             )
         for path in ("/syncs/@north", "/syncs/pods"):
             answer = await api.request("PUT", path, body=REPORT, headers=WEST)

@@ -9,6 +9,8 @@ from registry.copying.sync.source_listing import SourceListing
 from tests.support.api.syncs import permit, pod, registry
 from tests.support.api.tokens import by, gate_of
 
+pytestmark = pytest.mark.usefixtures("token_kind")
+
 BEFORE_AND_AFTER = pytest.mark.parametrize("schema", [SYNC_RIGHTS - 1, SCHEMA])
 SHOP, CAFE = pod(1, service_id="db"), pod(2, name="cafe")
 

@@ -30,6 +30,8 @@ from tests.support.examples import examples
 from tests.support.oracles import catalog_invariants
 from tests.support.until import STEP_DEADLINE_S
 
+pytestmark = pytest.mark.usefixtures("token_kind")
+
 HERE, THERE, ELSEWHERE = "10.0.0.1", "10.0.0.2", "10.0.0.3"
 RIGHTS = {
     "a": {Right.REGISTER: ["a"], Right.DISCOVER: ["*"]},

@@ -15,6 +15,8 @@ from registry.protocols.native.rules import RULES
 from tests.support.api.harness import Harness, running
 from tests.support.api.tokens import ENTRIES, TOKENS, by, gate_of
 
+pytestmark = pytest.mark.usefixtures("token_kind")
+
 MANUAL = Path("docs/reference/tokens.md").read_text("utf-8")
 # The rows between "What each right permits" and the next heading.
 ROW = re.compile(r"^\| (.+?) \| (.*`[A-Z]+ /.+) \|$", re.MULTILINE)
@@ -123,7 +125,7 @@ async def client() -> AsyncIterator[Client]:
 
 
 @pytest.mark.slow
-async def test_each_right_permits_what_the_manual_says() -> None:
+async def test_each_right_permits_what_the_manual_says(token_kind) -> None:
     rows = {needs: ROUTE.findall(routes) for needs, routes in ROW.findall(MANUAL)}
     assert rows.keys() == PERMITTED.keys()
     documented = {route.partition("?")[0] for some in rows.values() for route in some}
@@ -135,7 +137,10 @@ async def test_each_right_permits_what_the_manual_says() -> None:
             for needs, routes in rows.items():
                 for route in routes:
                     refused = await shop.send(route, NAME, token=entry is not None)
-                    if (role in PERMITTED[needs]) == bool(refused):
+                    is_permitted = role in PERMITTED[needs]
+                    if (role, needs) == ("discover all", "`backup`"):
+                        is_permitted = token_kind == "file"
+                    if is_permitted == bool(refused):
                         wrong.append((role, route, refused))
 
     assert not wrong
@@ -143,13 +148,16 @@ async def test_each_right_permits_what_the_manual_says() -> None:
 
 @pytest.mark.parametrize("name", NAMES)
 @pytest.mark.slow
-async def test_a_refusal_names_the_line_that_permits_the_request(name: str) -> None:
+async def test_a_refusal_names_the_line_that_permits_the_request(
+    name: str, token_kind
+) -> None:
+    home = "the tokens file" if token_kind == "file" else "the cluster's tokens"
     async with client() as shop:
         for route in RULES:
             entry: Entry = {"discover": ["other", "else-*"]}
             shop.entry(entry)
             while refused := await shop.send(route, name):
-                found = re.search("needs (.*) in the tokens file", refused)
+                found = re.search(f"needs (.*) in {home}", refused)
                 assert found is not None, refused
                 if found[1].startswith(
                     "that service in "

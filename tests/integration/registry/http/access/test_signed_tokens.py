@@ -13,6 +13,8 @@ from tests.support.api.harness import running
 from tests.support.api.protocols import running_protocol
 from tests.support.until import until
 
+pytestmark = pytest.mark.usefixtures("token_kind")
+
 EXPIRES_S = int(time.time()) + 86_400
 TOKEN = CLUSTER.token(exp=EXPIRES_S)
 BEARER = {"Authorization": f"Bearer {TOKEN}"}

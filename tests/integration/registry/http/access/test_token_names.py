@@ -21,7 +21,7 @@ from tests.support.api.links import Link
 from tests.support.api.outages import Bed
 from tests.support.api.tokens import bearer
 
-pytestmark = pytest.mark.slow
+pytestmark = [pytest.mark.slow, pytest.mark.usefixtures("token_kind")]
 
 NAME = "merger-team"
 OURS = ["shop", "gone"]

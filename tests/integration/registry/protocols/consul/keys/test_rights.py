@@ -39,6 +39,8 @@ from tests.support.api.key_tokens import (
 from tests.support.api.tokens import bearer
 from tests.support.until import until
 
+pytestmark = pytest.mark.usefixtures("token_kind")
+
 Headers = dict[str, str]
 
 SECRET = b'{"name": "hunter2"}'

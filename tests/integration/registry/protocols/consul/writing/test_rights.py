@@ -14,7 +14,10 @@ from tests.integration.registry.protocols.consul.writing.machines import (
 )
 from tests.support.api.tokens import ENTRIES, TOKENS, by, gate_of
 
-pytestmark = pytest.mark.usefixtures("both_schemas")
+pytestmark = [
+    pytest.mark.usefixtures("both_schemas"),
+    pytest.mark.usefixtures("token_kind"),
+]
 
 SHOP, OPS = by("shop"), by("ops")
 
