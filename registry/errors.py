@@ -32,6 +32,9 @@
     +- UnknownMachine         404  no machine has this name or address
     +- UnknownSync            404  no sync has this name
     +- UnknownSession         404  the session has ended: create another one
+    +- UnknownTokenName       404  the cluster has no such token
+    +- TokenConflict          409  the name, secret or certificate is taken or ambiguous
+    +- TokensNotReady         409  a member or its tokens file is not ready for this
     +- LockNotHeld            404  the client does not hold the lock: stop the work
     +- LockHeld               409  another client holds the lock
     +- LockDelayed            409  the lock's former holder may still be at work
@@ -64,6 +67,7 @@
     |  +- TooManySessions
     |  +- TooManyHeldKeys
     |  +- TooManyLocks
+    |  +- TooManyTokens
     +- NotReplicated          503  certainly not in the log; a retry is safe
     |  +- NoLeader                 the cluster had no leader until the deadline
     |  +- Overloaded               too many requests are waiting
@@ -413,6 +417,33 @@ class RemoteInstance(RegistryError):
     retry_safe = True
 
 
+class UnknownTokenName(RegistryError):
+    """The cluster has no token with this name or id."""
+
+    status = 404
+    code = "unknown_token_name"
+    title = "There is no such token"
+    retry_safe = True
+
+
+class TokenConflict(RegistryError):
+    """The name, secret or certificate is taken, or the name is ambiguous."""
+
+    status = 409
+    code = "token_conflict"
+    title = "The request conflicts with the cluster's tokens"
+    retry_safe = True
+
+
+class TokensNotReady(RegistryError):
+    """A member or its tokens file is not ready; ``detail`` has the remedy."""
+
+    status = 409
+    code = "tokens_not_ready"
+    title = "The cluster cannot store this token yet"
+    retry_safe = True
+
+
 class LockNotHeld(RegistryError):
     """The lock is not held under this id, or with this fence."""
 
@@ -622,6 +653,12 @@ class TooManyLocks(CatalogFull):
     """As many locks are held as there may be."""
 
     code = "too_many_locks"
+
+
+class TooManyTokens(CatalogFull):
+    """The cluster's tokens have reached their number or their size."""
+
+    code = "too_many_tokens"
 
 
 class NotReplicated(RegistryError):

@@ -86,3 +86,8 @@ class StoredToken(
     expires_ms: int = 0
     # When a rotation has replaced this secret; 0: none has.
     replaced_ms: int = 0
+    # The lifetime that was last set, which a rotation passes on; 0: unlimited.
+    life_ms: int = 0
+
+    def has_expired(self, now_ms: float) -> bool:
+        return 0 < self.expires_ms <= now_ms

@@ -68,6 +68,14 @@ class StoredTokens(Store):
         # The entries that the present log entry has added, changed or removed.
         self.changed: list[TokenEntry] = []
 
+    @property
+    def is_nearly_full(self) -> bool:
+        count, limits = len(self.by_identity), self._limits
+        return max(count / limits.tokens, self.size_bytes / limits.token_bytes) > 0.9
+
+    def of_name(self, name: str) -> tuple[StoredToken, ...]:
+        return self.holders.get(name, NO_HOLDER).tokens
+
     def set(self, position: int, command: SetToken) -> Outcome:
         """Replace the entries of a name."""
         former = self.holders.get(command.name, NO_HOLDER)

@@ -95,7 +95,7 @@ class ClusterTokens(Listener):
         return None if removed is None else (removed.name, "was removed")
 
     def has_expired(self, token: StoredToken) -> bool:
-        return 0 < token.expires_ms <= self._wall_s() * 1000
+        return token.has_expired(self._wall_s() * 1000)
 
     def tokens_changed(self, entries: list[TokenEntry]) -> None:
         self._add_accounts(entries)

@@ -4,6 +4,8 @@ import hashlib
 import re
 from collections.abc import Container, Iterator
 
+from msgspec.structs import replace
+
 from registry.catalog.limits import NAME_PATTERN
 from registry.catalog.tokens.entries import TokenEntry
 from registry.http.access import accounts, key_patterns
@@ -53,6 +55,13 @@ def certificate_name(text: str) -> str:
     """
     text = _KIND.sub("", text.strip())
     return text if "://" in text else text.lower().rstrip(".")
+
+
+def normalized(entry: TokenEntry) -> TokenEntry:
+    """Return one form for all spellings of an entry, so that they have one id."""
+    if entry.service_account and entry.issuer == accounts.KUBERNETES:
+        return replace(entry, issuer="")
+    return replace(entry, certificate=certificate_name(entry.certificate))
 
 
 def mistakes(of: TokenEntry, issuers: Container[str]) -> list[str]:

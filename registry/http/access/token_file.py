@@ -55,6 +55,7 @@ from registry.http.access.entries import (
     TOKEN_PREFIX,
     certificate_name,
     grant_for,
+    normalized,
 )
 from registry.http.access.entries import mistakes as mistakes_of
 from registry.http.access.grants import (
@@ -172,7 +173,7 @@ class _Document:
         """Yield the tables that have the right fields, with their numbers."""
         for number, fields in enumerate(self.tables[kind], 1):
             try:
-                yield number, _convert(fields, struct)
+                yield number, convert(fields, struct)
             except ValueError as error:
                 self.mistakes.append((kind, number, str(error)))
 
@@ -233,8 +234,8 @@ def _tokens(entries: Sequence[TokenEntry], issuers: Mapping[str, Issuer]) -> Tok
         name = certificate_name(entry.certificate)
         # Version 0.1.0 took several spellings of a name, and the usual spelling won.
         if name == entry.certificate or name not in by_certificate:
-            by_certificate[name] = msgspec.structs.replace(entry, certificate=name)
-    others = [entry for entry in entries if not entry.certificate]
+            by_certificate[name] = normalized(entry)
+    others = [normalized(entry) for entry in entries if not entry.certificate]
     in_force = (*others, *by_certificate.values())
     has_backup = any(entry.backup for entry in in_force)
     grant = partial(grant_for, has_backup_entry=has_backup)
@@ -316,7 +317,7 @@ def _tables(text: str) -> dict[str, list[dict[str, object]]]:
     return tables
 
 
-def _convert(written: Mapping[str, object], struct: type[_Table]) -> _Table:
+def convert(written: Mapping[str, object], struct: type[_Table]) -> _Table:
     """Return the table that was meant. Raises ValueError."""
     fields: dict[str, object] = {}
     for name, value in written.items():
@@ -397,7 +398,7 @@ def without(text: str, name: str, *, keeps_last: bool = False) -> str:
 
 def names_in(text: str) -> set[str]:
     """Return the names of the entries in a valid file."""
-    return {_convert(fields, TokenEntry).name for fields in _tables(text)["token"]}
+    return {convert(fields, TokenEntry).name for fields in _tables(text)["token"]}
 
 
 def mint(*, for_keys: bool = False, for_cluster: bool = False) -> tuple[str, str]:

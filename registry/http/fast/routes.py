@@ -45,7 +45,7 @@ class Router:
         self.routes = [FastRoute(r, m) for m in mounts for r in m.routes]
         # By method and beginning. None: the path has nothing else.
         self._index: dict[str, dict[str, list[tuple[_Match | None, FastRoute]]]] = {
-            method: {} for method in ("GET", "PUT", "POST", "DELETE")
+            method: {} for method in ("GET", "PUT", "POST", "PATCH", "DELETE")
         }
         for each in self.routes:
             fixed, brace, _ = each.template.partition("{")

@@ -30,6 +30,7 @@ from registry.protocols.native.endpoints.snapshot import SnapshotApi
 from registry.protocols.native.endpoints.states import StatesApi
 from registry.protocols.native.endpoints.status import StatusApi
 from registry.protocols.native.endpoints.syncs import SyncsApi
+from registry.protocols.native.endpoints.tokens import TokensApi
 from registry.protocols.native.endpoints.traffic import TrafficApi
 from registry.protocols.native.endpoints.upgrade import UpgradeApi
 from registry.protocols.native.hints.advice import advise, needs_hints
@@ -71,6 +72,7 @@ _GROUPS = (
     StatesApi,
     StatusApi,
     SyncsApi,
+    TokensApi,
     TrafficApi,
     UpgradeApi,
 )

@@ -207,6 +207,7 @@ CONTENDER = InPath(
     Kind(_contender, _PLAIN_ID.schema),
     "An id that the client has made for this one grant, such as a UUID",
 )
+TOKEN = InPath("token_name", fields.any_text(100), "The name of the token")
 ACTION = InPath("action", one_of(Action), "The new state of the breaker")
 NODE_ID = InPath(
     "node_id", Kind(_node_id, text(63, 1).schema), "The name of the replica"
@@ -218,7 +219,7 @@ PATH = {
     p.name: p
     for p in (
         NAME, ID, HOST, MACHINE, SYNC, LOCK, CONTENDER, ACTION, NODE_ID, _INSTANCE,
-        _FILE,
+        _FILE, TOKEN,
     )
 }  # fmt: skip
 PATH_OF_READS = PATH | {p.name: p for p in (ANY_NAME, ANY_ID)}

@@ -33,6 +33,8 @@ from registry.errors import (
     Stopping,
     SyncHeld,
     SyncNameTaken,
+    TokenConflict,
+    TokensNotReady,
     TooManyBytes,
     TooManyDrains,
     TooManyExpectations,
@@ -40,6 +42,7 @@ from registry.errors import (
     TooManyPolicies,
     TooManyRegistrations,
     TooManySyncs,
+    TooManyTokens,
     TooManyWatchers,
     UnknownInstance,
     UnknownMachine,
@@ -47,10 +50,11 @@ from registry.errors import (
     UnknownService,
     UnknownServiceId,
     UnknownSync,
+    UnknownTokenName,
     UnknownVersion,
     UpgradePending,
 )
-from registry.fields import Schema, Table
+from registry.fields import Schema, Table, described
 from registry.protocols.native.endpoints import policy_conditions
 from registry.protocols.native.messages import (
     export,
@@ -61,6 +65,7 @@ from registry.protocols.native.messages import (
     report_rules,
     route_options,
     syncs,
+    tokens,
 )
 from registry.protocols.native.openapi import problems
 from registry.protocols.native.openapi.problems import Problems
@@ -117,6 +122,12 @@ from registry.wire.syncs import (
     Syncs,
     SyncTerm,
 )
+from registry.wire.tokens import (
+    TokenList,
+    TokensConfirmed,
+    TokensImported,
+    TokenWritten,
+)
 from registry.wire.traffic import ServiceTraffic, TrafficHistory
 
 # The name of the policy's schema, which is both a body and an answer.
@@ -147,6 +158,8 @@ class Operation:
 
 
 _UNKNOWN_ID: Problems = (UnknownServiceId, AmbiguousId, RemoteInstance, *problems.WRITE)
+_TOKENS: Problems = (*problems.WRITE, *problems.BODY, TokensNotReady)
+_TOKEN: Problems = (*_TOKENS, UnknownTokenName, TokenConflict, TooManyTokens)
 _DRAIN: Problems = (*_UNKNOWN_ID, *problems.BODY, TooManyDrains)
 _SET_POLICY: Problems = (*problems.WRITE, InvalidField, PolicyChanged)
 _CANARY: Problems = (
@@ -685,6 +698,55 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             Refusals,
             (InvalidField,),
             (options.REFUSED_NAME, options.REFUSED_LIMIT),
+        ),
+    },
+    "Tokens": {
+        "GET /tokens": Operation(
+            "The tokens of the cluster and of all members' files",
+            TokenList,
+            problems.READ,
+            (*_READ, *tokens.PAGE),
+        ),
+        "POST /tokens": Operation(
+            "Create a token. Only this answer has its secret",
+            TokenWritten,
+            _TOKEN,
+            body=described("NewToken", "An entry as in the file.", tokens.CREATE),
+            example={"name": "shop", "register": ["shop"], "discover": ["*"]},
+            status=201,
+        ),
+        "PATCH /tokens/{token_name}": Operation(
+            "Replace some rights or the expiry. A `per_second` of 0 lifts the limit",
+            TokenWritten,
+            _TOKEN,
+            body=described("TokenChange", "The fields to replace.", tokens.CHANGE),
+            example={"register": ["shop", "shop-*"]},
+        ),
+        "POST /tokens/{token_name}/rotate": Operation(
+            "Make a new secret with the same rights and lifetime",
+            TokenWritten,
+            _TOKEN,
+            body=described("TokenRotation", "The terms of a rotation.", tokens.ROTATE),
+            is_body_needed=False,
+            example={"overlap_seconds": 3600},
+        ),
+        "DELETE /tokens/{token_name}": Operation(
+            "Remove a token. A repeated request checks where it still works",
+            TokenWritten,
+            (*_TOKENS, UnknownTokenName),
+            (tokens.KEEP_NEWEST, tokens.ID),
+        ),
+        "POST /tokens/import": Operation(
+            "Copy entries of a tokens file. It never overwrites or revives an entry",
+            TokensImported,
+            _TOKENS,
+            body=described("TokenImport", "Entries of a file.", tokens.IMPORT),
+            example={"tokens": [{"name": "web", "certificate": "web.example.com"}]},
+        ),
+        "POST /tokens/review": Operation(
+            "Confirm that the tokens are right after a restore",
+            TokensConfirmed,
+            _TOKENS,
         ),
     },
     "Running": {

@@ -1,0 +1,327 @@
+"""Creates, changes and removes the cluster's tokens.
+
+    are all files ready? -> barrier -> judge the author -> compare and set -> confirm
+                                          ^-- another write was first --/
+
+A removal, and a rotation without an overlap, end a leak. So they do not depend on what
+the files hold.
+"""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+from typing import Any, NamedTuple
+
+from registry.catalog.commands import MarkTokens, SetToken
+from registry.catalog.outcomes import Code
+from registry.catalog.tokens.entries import StoredToken, TokenEntry
+from registry.catalog.tokens.store import (
+    NO_HOLDER,
+    RESTORED,
+    UNMARKED_ALLOWED,
+    UNMARKED_ANNOUNCED,
+    StoredTokens,
+)
+from registry.errors import (
+    InternalRefusal,
+    InvalidField,
+    Overloaded,
+    TokenConflict,
+    TokensNotReady,
+    TooManyTokens,
+    UnknownTokenName,
+    UpgradePending,
+)
+from registry.http.access import token_edits
+from registry.http.access.entries import normalized
+from registry.http.access.gate import Gate
+from registry.http.access.token_edits import MAX_ENTRIES, Entries
+from registry.http.access.token_survey import Concerned, TokenSurvey
+from registry.ports import AllMembers, Consensus
+from registry.replication.context import ReplicaContext
+from registry.wire.tokens import (
+    MAX_IMPORTED,
+    ImportedToken,
+    TokensConfirmed,
+    TokensImported,
+    TokenWritten,
+)
+
+MAX_TRIES = 5
+MAX_AUTHOR_CHARS = 200
+# The names that an import or a clean-up writes at the same time.
+AT_ONCE = 100
+
+
+class Author(NamedTuple):
+    """The administrator who sends a request."""
+
+    # Returns the name, or raises if the client is no administrator any more.
+    judge: Callable[[], str]
+    # The time limit of each step that needs the log.
+    within_s: float
+
+
+class TokenManager:
+    """Each replica needs one, as it also answers the other members."""
+
+    def __init__(
+        self,
+        context: ReplicaContext,
+        gate: Gate,
+        consensus: Consensus,
+        members: AllMembers,
+    ) -> None:
+        self._context, self._gate, self._consensus = context, gate, consensus
+        self._now_ms = context.clock.wall_ms
+        self._lane = context.pacer.lane("tokens")
+        self.survey = TokenSurvey(context, gate, consensus, members)
+
+    @property
+    def _store(self) -> StoredTokens:
+        return self._context.catalog.tokens
+
+    async def create(
+        self, by: Author, entry: TokenEntry, life_ms: int = 0
+    ) -> TokenWritten:
+        """Add a name. Its secret, if it has one, must have ``CLUSTER_PREFIX``."""
+        await self._begin(by)
+        entry = self._checked(normalized(entry))
+        if not entry.sha256:
+            await self._allow_unmarked(by)
+        new = token_edits.expiring(self._new(by, entry), life_ms, self._now_ms())
+        await self._edit(by, entry.name, partial(token_edits.created, new=new))
+        return await self._written(Concerned(entry.name, entry.id))
+
+    async def change(
+        self,
+        by: Author,
+        name: str,
+        rights: Mapping[str, object],
+        life_ms: int | None = None,
+        entry_id: str = "",
+    ) -> TokenWritten:
+        """Replace some fields among ``RIGHTS``, or begin a new lifetime."""
+
+        def edit(present: Entries) -> Entries:
+            now_ms = self._now_ms()
+            kept = [t for t in present if not (t.replaced_ms and t.has_expired(now_ms))]
+            for old in token_edits.chosen(kept, entry_id):
+                new = token_edits.changed(old, rights, life_ms, now_ms)
+                self._checked(new.entry)
+                kept[kept.index(old)] = new
+            return kept
+
+        await self._begin(by, name)
+        removed = await self._edit(by, name, edit)
+        return await self._written(Concerned(name, entry_id), removed)
+
+    async def rotate(
+        self,
+        by: Author,
+        name: str,
+        sha256: str,
+        overlap_ms: int,
+        life_ms: int | None = None,
+        entry_id: str = "",
+    ) -> TokenWritten:
+        """Add a secret with ``CLUSTER_PREFIX``; the others end after the overlap."""
+
+        def edit(present: Entries) -> Entries:
+            new = self._new(by, TokenEntry(name, sha256))
+            return token_edits.rotated(present, new, overlap_ms, life_ms, entry_id)
+
+        await self._begin(by, name, ends_leak=not overlap_ms)
+        removed = await self._edit(by, name, edit)
+        kept = tuple(t.entry.id for t in self._store.of_name(name) if not t.replaced_ms)
+        concerned = Concerned(name, kept_ids=kept, only_secrets=True)
+        return await self._written(concerned, removed)
+
+    async def remove(
+        self, by: Author, name: str, *, keep_newest: bool = False, entry_id: str = ""
+    ) -> TokenWritten:
+        """May be repeated as a check. Raises UnknownTokenName if nobody knows it."""
+
+        def edit(present: Entries) -> Entries:
+            if entry_id:
+                return [one for one in present if one.entry.id != entry_id]
+            return present[-1:] if keep_newest else ()
+
+        await self._begin(by, name, ends_leak=True)
+        removed = await self._edit(by, name, edit)
+        kept = tuple(one.entry.id for one in self._store.of_name(name) if keep_newest)
+        concerned = Concerned(name, entry_id, kept)
+        written = await self._written(concerned, removed)
+        is_known = removed or kept or written.files or written.unconfirmed
+        if not is_known and not any(map(concerned.has, self._store.removed.values())):
+            raise UnknownTokenName("neither the cluster nor a file has such a token")
+        return written
+
+    async def import_entries(
+        self, by: Author, entries: Sequence[TokenEntry]
+    ) -> TokensImported:
+        """Copy entries of a file. Those of one name must come in one call."""
+        await self._begin(by)
+        if entries:
+            await self._allow_unmarked(by)
+        entries = list(map(normalized, entries))
+        by_name = defaultdict(list)
+        for entry in entries:
+            by_name[entry.name].append(entry)
+        fates: dict[TokenEntry, ImportedToken] = {}
+        async for some in self._lane.slices(by_name.values(), AT_ONCE):
+            await asyncio.gather(*(self._import(by, own, fates) for own in some))
+        listed = [fates[entry] for entry in entries]
+        return TokensImported(entries=listed, **await self._confirm())
+
+    async def review(self, by: Author) -> TokensConfirmed:
+        """Note that an administrator has looked at the tokens since a restore."""
+        await self._begin(by)
+        await self._mark(by, RESTORED, is_set=False)
+        return TokensConfirmed(**await self._confirm())
+
+    async def _import(
+        self,
+        by: Author,
+        entries: list[TokenEntry],
+        fates: dict[TokenEntry, ImportedToken],
+    ) -> None:
+        """Add the new entries of one name, all or none."""
+        name, identities = entries[0].name, {one.identity for one in entries}
+        new: list[TokenEntry] = []
+
+        def edit(present: Entries) -> Entries:
+            new.clear()
+            for entry in dict.fromkeys(entries):
+                fates[entry] = result = ImportedToken(name, "imported")
+                if found := self._store.by_identity.get(entry.identity):
+                    result.fate = "present" if found.entry == entry else "differs"
+                    result.fate = "removed" if found.replaced_ms else result.fate
+                elif entry.identity in self._store.removed:
+                    result.fate = "removed"
+                else:
+                    new.append(entry)
+            if new and any(one.entry.identity not in identities for one in present):
+                raise TokenConflict("the cluster has another token of this name")
+            if len(present) + len(new) > MAX_ENTRIES:
+                raise TokenConflict(f"a name may have {MAX_ENTRIES} entries")
+            return [*present, *(self._new(by, self._checked(one)) for one in new)]
+
+        await self._lane.pause()
+        try:
+            await self._edit(by, name, edit)
+        except (InvalidField, TokenConflict, TooManyTokens) as error:
+            fates |= dict.fromkeys(new, ImportedToken(name, "refused", error.detail))
+
+    async def _begin(
+        self, by: Author, name: str = "", *, ends_leak: bool = False
+    ) -> None:
+        """Catch up with the log, and raise unless tokens may be written."""
+        if (file := self._gate.tokens) is None:
+            raise TokensNotReady(
+                "tokens are off: give every replica a SERVICE_REGISTRY_TOKENS_FILE"
+                " first; see docs/operations/security.md"
+            )
+        answers = {} if ends_leak else await self.survey.confirmations()
+        until_s = self._context.clock.now_s() + by.within_s
+        await self._consensus.read_barrier(deadline_s=until_s)
+        by.judge()
+        if not self._context.proposals.agreed_rules().tokens:
+            raise UpgradePending(
+                "the cluster stores tokens after `registry upgrade finalize`; until"
+                " then, use the tokens file"
+            )
+        unready = [m for m, a in answers.items() if a and not a.allows_cluster_tokens]
+        if unready or not (ends_leak or file.allows_cluster_tokens):
+            raise TokensNotReady(
+                f"{', '.join(unready) or 'this replica'} must have a tokens file with"
+                " an administrator who can always get in, and with an entry for"
+                " backups: add what is missing with `registry token create FILE --name"
+                " NAME` and --admin or --backup"
+            )
+        await self._make_room(by, spared=name)
+
+    async def _allow_unmarked(self, by: Author) -> None:
+        """A member that lacks the announcement would refuse such clients as unknown."""
+        if UNMARKED_ALLOWED in self._store.marks:
+            return
+        await self._mark(by, UNMARKED_ANNOUNCED)
+        if missing := (await self._confirm())["unconfirmed"]:
+            raise TokensNotReady(
+                "the first import, certificate or account needs all members: bring"
+                f" back or remove {', '.join(missing)}, and try again"
+            )
+        await self._mark(by, UNMARKED_ALLOWED)
+
+    async def _mark(self, by: Author, mark: str, *, is_set: bool = True) -> None:
+        command = MarkTokens(mark=mark, is_set=is_set, at_ms=self._now_ms())
+        await self._context.propose(command, by.within_s)
+
+    async def _edit(
+        self, by: Author, name: str, edit: Callable[[Entries], Entries]
+    ) -> int:
+        """Replace a name's entries. Return how many that has removed.
+
+        A refused command is applied here, too, so a retry needs no further barrier.
+        """
+        for _ in range(MAX_TRIES):
+            by.judge()
+            former = self._store.holders.get(name, NO_HOLDER)
+            if (tokens := tuple(edit(former.tokens))) == former.tokens:
+                return 0
+            command = SetToken(
+                name=name, expected=former.position, tokens=tokens, at_ms=self._now_ms()
+            )
+            match (await self._context.propose(command, by.within_s)).code:
+                case Code.OK:
+                    kept = {one.entry.identity for one in tokens}
+                    return sum(t.entry.identity not in kept for t in former.tokens)
+                case Code.TOKEN_TAKEN:
+                    raise TokenConflict("another entry recognizes the same client")
+                case Code.TOKEN_REMOVED:
+                    raise TokenConflict("this secret was removed: make a new one")
+                case Code.TOO_MANY_TOKENS:
+                    raise TooManyTokens("the cluster is full of tokens: remove some")
+                case Code.INTERNAL_REFUSAL:
+                    raise InternalRefusal("the tokens were not changed")
+        raise Overloaded("other requests keep changing the tokens; try again")
+
+    async def _make_room(self, by: Author, spared: str) -> None:
+        """Remove some expired entries if the store is nearly full.
+
+        Until then they stay, so that an administrator can renew them.
+        """
+        if not self._store.is_nearly_full:
+            return
+        now_ms, stored = self._now_ms(), self._store.by_identity.values()
+
+        def edit(present: Entries) -> Entries:
+            return [one for one in present if not one.has_expired(now_ms)]
+
+        expired = {one.entry.name for one in stored if one.has_expired(now_ms)}
+        names = sorted(expired - {spared})[:MAX_IMPORTED]
+        async for some in self._lane.slices(names, AT_ONCE):
+            await asyncio.gather(*(self._edit(by, name, edit) for name in some))
+
+    def _checked(self, entry: TokenEntry) -> TokenEntry:
+        assert self._gate.tokens is not None
+        return token_edits.checked(entry, [i.name for i in self._gate.tokens.declared])
+
+    def _new(self, by: Author, entry: TokenEntry) -> StoredToken:
+        return StoredToken(entry, self._now_ms(), by.judge()[:MAX_AUTHOR_CHARS])
+
+    async def _written(self, concerned: Concerned, removed: int = 0) -> TokenWritten:
+        rows = list(map(self.survey.shown, self._store.of_name(concerned.name)))
+        confirmed = await self._confirm(concerned)
+        return TokenWritten(tokens=rows, removed=removed, **confirmed)
+
+    async def _confirm(self, concerned: Concerned | None = None) -> dict[str, Any]:
+        """Return the fields of ``TokensConfirmed``, for all that is applied here."""
+        index = self._context.catalog.index
+        answers = (await self.survey.confirmations(index, concerned)).items()
+        return {
+            "unconfirmed": [m for m, a in answers if not (a and a.has_applied)],
+            "without_tokens": [m for m, a in answers if a and not a.has_file],
+            "files": {m: a.names for m, a in answers if a and a.names},
+        }

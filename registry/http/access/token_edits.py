@@ -1,0 +1,120 @@
+"""What each request makes of the cluster's entries of one name. Pure.
+
+A repeated request finds its secret among the entries, and leaves them as they are.
+"""
+
+from collections.abc import Container, Mapping, Sequence
+
+import msgspec
+from msgspec.structs import replace
+
+from registry.catalog.tokens.entries import StoredToken, TokenEntry
+from registry.errors import InvalidField, TokenConflict, UnknownTokenName
+from registry.http.access.entries import mistakes
+from registry.wording.redaction import redact
+
+# All entries of a name must fit into one command.
+MAX_ENTRIES, MAX_ENTRY_BYTES = 16, 7_000
+# An entry without its rights, which a tombstone keeps.
+MAX_IDENTITY_BYTES = 1_000
+_IDENTIFYING = ("name", "sha256", "certificate", "service_account", "subject", "issuer")
+RIGHTS = tuple(one for one in TokenEntry.__struct_fields__ if one not in _IDENTIFYING)
+
+Entries = Sequence[StoredToken]
+
+
+def checked(entry: TokenEntry, issuers: Container[str]) -> TokenEntry:
+    """Apply the file's rules and the cluster's bounds. Raises InvalidField."""
+    name, encode = entry.name, msgspec.msgpack.encode
+    if len(encode(entry)) > MAX_ENTRY_BYTES:
+        found = [f"has over {MAX_ENTRY_BYTES} bytes: use patterns with *"]
+    elif len(encode(entry.without_rights())) > MAX_IDENTITY_BYTES:
+        found = [f"has over {MAX_IDENTITY_BYTES} bytes without its rights"]
+    elif name != name.strip() or name in (".", "..") or {"{", "}"} & set(name):
+        found = ["needs a name for URLs: no braces, no blank at an end, not . or .."]
+    else:
+        found = mistakes(entry, issuers)
+    if found:
+        raise InvalidField(redact(f"the token {'; '.join(found[:3])}"))
+    return entry
+
+
+def expiring(token: StoredToken, life_ms: int, now_ms: int) -> StoredToken:
+    """Begin a lifetime now; 0: without an end."""
+    return replace(token, life_ms=life_ms, expires_ms=life_ms and now_ms + life_ms)
+
+
+def created(present: Entries, new: StoredToken) -> Entries:
+    """Raises TokenConflict if the name has other entries."""
+    for one in present:
+        has_ended = one.replaced_ms or one.has_expired(new.created_ms)
+        if has_ended or (one.entry, one.life_ms) != (new.entry, new.life_ms):
+            raise TokenConflict(
+                f"the cluster has a token {new.entry.name!r}: `registry token rotate`"
+                " gives it a new secret, and `registry token change` other rights"
+            )
+    return present or [new]
+
+
+def changed(
+    token: StoredToken, rights: Mapping[str, object], life_ms: int | None, now_ms: int
+) -> StoredToken:
+    """Replace these rights. A replaced secret can only end earlier than before."""
+    token = replace(token, entry=replace(token.entry, **rights))
+    if life_ms is not None and not token.replaced_ms:
+        return expiring(token, life_ms, now_ms)
+    return _ending_by(token, now_ms + life_ms) if life_ms else token
+
+
+def chosen(present: Entries, entry_id: str, what: str = "token") -> Entries:
+    """Return the entry with this id, or all if they have the same rights."""
+    found = [one for one in present if entry_id in ("", one.entry.id)]
+    if not found:
+        raise UnknownTokenName(
+            f"the cluster has no such {what}: see `registry token list`. An entry of"
+            " the tokens file needs `registry token import` first"
+        )
+    if len({tuple(getattr(one.entry, r) for r in RIGHTS) for one in found}) > 1:
+        raise TokenConflict(
+            "the entries of this name have different rights, so choose one by its id:"
+            f" {', '.join(one.entry.id for one in found)}"
+        )
+    return found
+
+
+def rotated(
+    present: Entries,
+    new: StoredToken,
+    overlap_ms: int,
+    life_ms: int | None,
+    entry_id: str,
+) -> Entries:
+    """Give ``new`` the rights and the lifetime of the secrets that it replaces.
+
+    The overlap also bounds the secrets that earlier rotations have replaced.
+    """
+    now_ms, sha256 = new.created_ms, new.entry.sha256
+    current = [one for one in present if one.entry.sha256 and not one.replaced_ms]
+    if any(one.entry.sha256 == sha256 for one in current):
+        return present
+    if any(one.entry.sha256 == sha256 for one in present):
+        raise TokenConflict("a later rotation has replaced this secret")
+    olds, kept = chosen(current, entry_id, "token with a current secret"), []
+    for one in present:
+        if one in olds or one.replaced_ms:
+            one = replace(one, replaced_ms=one.replaced_ms or now_ms)
+            one = _ending_by(one, now_ms + overlap_ms)
+        if not (one.replaced_ms and one.has_expired(now_ms)):
+            kept.append(one)
+    if len(kept) >= MAX_ENTRIES:
+        raise TokenConflict(
+            f"a name may have {MAX_ENTRIES} entries: end its former secrets with"
+            " `registry token remove --keep-newest`"
+        )
+    new = replace(new, entry=replace(olds[-1].entry, sha256=sha256))
+    life_ms = olds[-1].life_ms if life_ms is None else life_ms
+    return [*kept, expiring(new, life_ms, now_ms)]
+
+
+def _ending_by(token: StoredToken, end_ms: int) -> StoredToken:
+    return replace(token, expires_ms=min(token.expires_ms or end_ms, end_ms))

@@ -1,0 +1,205 @@
+"""Asks all members about their tokens files, and whether they have applied a write."""
+
+from collections import defaultdict
+from collections.abc import Iterable
+from typing import TypeVar
+
+import msgspec
+from msgspec import Struct
+from msgspec.msgpack import decode, encode
+
+from registry.catalog.tokens.entries import StoredToken, TokenEntry
+from registry.catalog.tokens.store import COUNTED_SINCE_MS, RESTORED
+from registry.http.access.gate import Gate
+from registry.ports import AllMembers, Consensus
+from registry.replication.context import ReplicaContext
+from registry.wire.times import Time, time_of
+from registry.wire.tokens import Token, TokenList
+
+# How long a member may take to apply a write, and to answer.
+APPLY_S, ANSWER_S = 1.0, 1.5
+MAX_NAMES = 10
+# A page ends after the entry that exceeds this size.
+MAX_PAGE_BYTES = 128 * 1024
+_CONFIRM, _LIST = "tokens.confirm", "tokens.list"
+
+T = TypeVar("T")
+
+
+class Concerned(Struct, frozen=True):
+    """The present and former clients of a name that a write was meant for."""
+
+    name: str
+    # Only the entry with this id; empty: all but those in ``kept_ids``.
+    entry_id: str = ""
+    kept_ids: tuple[str, ...] = ()
+    only_secrets: bool = False
+
+    def has(self, entry: TokenEntry) -> bool:
+        if entry.name != self.name or (self.only_secrets and not entry.sha256):
+            return False
+        return self.entry_id in ("", entry.id) and entry.id not in self.kept_ids
+
+
+class Confirmation(Struct):
+    """One member's answer."""
+
+    has_applied: bool
+    has_file: bool
+    allows_cluster_tokens: bool
+    # The names under which its file admits the clients concerned.
+    names: list[str]
+
+
+class Wanted(Struct, frozen=True):
+    """One page of the list."""
+
+    limit: int
+    name: str = ""
+    search: str = ""
+    # The name and the id of the previous page's last entry, with a colon between.
+    after: str = ""
+
+
+class _Page(Struct):
+    rows: list[Token]
+    has_more: bool
+
+
+class TokenSurvey:
+    """Both sides of these questions. No digest leaves a member."""
+
+    def __init__(
+        self,
+        context: ReplicaContext,
+        gate: Gate,
+        consensus: Consensus,
+        members: AllMembers,
+    ) -> None:
+        self._context, self._gate = context, gate
+        self._consensus, self._members = consensus, members
+        self._lane = context.pacer.lane("tokens")
+        members.answer(_CONFIRM, self._confirm)
+        members.answer(_LIST, self._list_file)
+
+    async def confirmations(
+        self, index: int = 0, concerned: Concerned | None = None
+    ) -> dict[str, Confirmation | None]:
+        """Return each member's answer once it has applied ``index``, or given up."""
+        return await self._ask(_CONFIRM, (index, concerned), Confirmation)
+
+    async def page(self, wanted: Wanted) -> TokenList:
+        """Merge the pages of the cluster and of all files, as far as all reach."""
+        answers = await self._ask(_LIST, wanted, _Page)
+        files = {member: page for member, page in answers.items() if page}
+        store = self._context.catalog.tokens
+        own = await self._page(wanted, list(store.by_identity.values()))
+        # Members may have the same entry with different rights.
+        members: defaultdict[bytes, list[str]] = defaultdict(list)
+        for member, page in files.items():
+            for encoded in dict.fromkeys(map(encode, page.rows)):
+                members[encoded].append(member)
+        rows = own.rows.copy()
+        async for encoded, having in self._lane.paced(members.items()):
+            rows.append(row := decode(encoded, type=Token))
+            row.only_at = tuple(having) if len(having) < len(files) else ()
+            row.last_used_at = _time(store.used_ms.get(row.id))
+        rows.sort(key=_order)
+        ends = [_order(p.rows[-1]) for p in (own, *files.values()) if p.has_more]
+        if len(rows) > wanted.limit:
+            ends.append(_order(rows[wanted.limit - 1]))
+        end = min(ends, default=None)
+        return TokenList(
+            tokens=[row for row in rows if end is None or _order(row) <= end],
+            unanswered=[member for member in answers if member not in files],
+            counted_since=_time(store.marks.get(COUNTED_SINCE_MS)),
+            needs_review=RESTORED in store.marks,
+            next=":".join(end) if end else None,
+        )
+
+    def shown(self, token: StoredToken | TokenEntry) -> Token:
+        """Describe an entry of the cluster, or of the file."""
+        fields = msgspec.structs.asdict(entry := _entry(token))
+        del fields["sha256"]
+        row = Token(id=entry.id, source="file", **fields)
+        if isinstance(token, StoredToken):
+            row.source, row.created_by = "cluster", token.created_by
+            row.created_at = _time(token.created_ms)
+            row.expires_at = _time(token.expires_ms)
+            row.expired = token.has_expired(self._context.clock.wall_ms())
+            row.replaced_at = _time(token.replaced_ms)
+            row.last_used_at = _time(self._context.catalog.tokens.used_ms.get(row.id))
+        return row
+
+    async def _ask(
+        self, topic: str, question: object, kind: type[T]
+    ) -> dict[str, T | None]:
+        until_s = self._context.clock.now_s() + ANSWER_S
+        answers = await self._members.ask(topic, encode(question), deadline_s=until_s)
+        return {
+            member: None if answer is None else decode(answer, type=kind)
+            for member, answer in sorted(answers.items())
+        }
+
+    async def _confirm(self, question: bytes) -> bytes:
+        index, concerned = decode(question, type=tuple[int, Concerned | None])
+        until_s = self._context.clock.now_s() + APPLY_S
+        has_applied = await self._consensus.wait_stored(index, deadline_s=until_s)
+        if (file := self._gate.tokens) is None:
+            return encode(Confirmation(has_applied, False, False, []))
+        names = await self._admitting(file.entries, concerned) if concerned else []
+        allows = file.allows_cluster_tokens
+        return encode(Confirmation(has_applied, True, allows, names))
+
+    async def _admitting(
+        self, file: Iterable[TokenEntry], concerned: Concerned
+    ) -> list[str]:
+        store = self._context.catalog.tokens
+        present = (one.entry for one in store.of_name(concerned.name))
+        clients: set[object] = set()
+        async for some in self._lane.slices([*present, *store.removed.values()]):
+            clients.update(*map(_clients, filter(concerned.has, some)))
+        names: set[str] = set()
+        async for some in self._lane.slices(file):
+            names |= {e.name for e in some if concerned.has(e) or clients & _clients(e)}
+        return sorted(names)[:MAX_NAMES]
+
+    async def _list_file(self, question: bytes) -> bytes:
+        file, wanted = self._gate.tokens, decode(question, type=Wanted)
+        return encode(await self._page(wanted, file.entries if file else ()))
+
+    async def _page(
+        self, wanted: Wanted, tokens: Iterable[StoredToken | TokenEntry]
+    ) -> _Page:
+        after, search = wanted.after.rpartition(":")[::2], wanted.search.lower()
+        found = defaultdict(list)
+        async for token in self._lane.paced(tokens):
+            name = _entry(token).name
+            is_wanted = wanted.name in ("", name) and search in name.lower()
+            if is_wanted and (place := _order(_entry(token))) > after:
+                found[place].append(token)
+        rows: list[Token] = []
+        size_bytes = 0
+        async for place in self._lane.paced(sorted(found)):
+            if len(rows) >= wanted.limit or size_bytes > MAX_PAGE_BYTES:
+                return _Page(rows, has_more=True)
+            rows += (more := list(map(self.shown, found[place])))
+            size_bytes += len(encode(more))
+        return _Page(rows, has_more=False)
+
+
+def _clients(entry: TokenEntry) -> set[object]:
+    """Return what recognizes an entry's clients, whatever its name."""
+    return {(entry.issuer, one) for one in entry.accounts} or {entry.identity}
+
+
+def _entry(token: StoredToken | TokenEntry) -> TokenEntry:
+    return token.entry if isinstance(token, StoredToken) else token
+
+
+def _order(row: Token | TokenEntry) -> tuple[str, str]:
+    return row.name, row.id
+
+
+def _time(at_ms: int | None) -> Time | None:
+    return time_of(at_ms) if at_ms else None

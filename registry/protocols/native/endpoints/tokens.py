@@ -1,0 +1,129 @@
+"""`/tokens`: administrators manage the cluster's tokens."""
+
+from typing import Any
+
+import msgspec
+from aiohttp import web
+
+from registry.fields import Table, invalid
+from registry.http.access.gate import demand
+from registry.http.access.grants import EVERY, Right
+from registry.http.access.managing import Author, TokenManager
+from registry.http.access.token_file import digest_of, mint
+from registry.http.access.token_survey import Wanted
+from registry.http.answers import INDEX_HEADER, fast_struct_response, read_headers
+from registry.http.guard import grant_of
+from registry.http.reading.parse import SUBJECT
+from registry.protocols.frontend import Context
+from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native.messages import options, parameters, tokens
+from registry.wire.tokens import DEFAULT_OVERLAP_S, MAX_IMPORT_BYTES
+
+_NO_STORE = {"Cache-Control": "no-store"}
+
+
+class TokensApi(Endpoints):
+    """Handlers for tokens."""
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        gate, consensus = context.gate, context.consensus
+        self._manager = TokenManager(context, gate, consensus, context.members)
+
+    @handles("GET /tokens")
+    async def page(self, request: web.Request) -> web.Response:
+        given = parameters.values(tokens.PAGE, request.query)
+        wanted = Wanted(given.pop("limit", options.MAX_PAGE), **given)
+        provenance = await self._context.reach(options.consistency(request.rel_url))
+        headers = read_headers(self._context.catalog.index, provenance)
+        page = await self._manager.survey.page(wanted)
+        self._author(request).judge()
+        return fast_struct_response(page, headers | _NO_STORE)
+
+    @handles("POST /tokens")
+    async def create(self, request: web.Request) -> web.Response:
+        sent = await self._body(request, tokens.CREATE)
+        secret, life_ms = sent.pop("secret", None), sent.pop("expires_seconds", 0)
+        entry = tokens.entry_of(sent)
+        request[SUBJECT] = {"token_name": entry.name[:100]}
+        if secret or not (entry.certificate or entry.accounts):
+            secret, sha256 = _minted(secret)
+            entry = msgspec.structs.replace(entry, sha256=sha256)
+        written = await self._manager.create(self._author(request), entry, life_ms)
+        written.secret = secret
+        response = self._answer(written)
+        response.set_status(201)
+        return response
+
+    @handles("PATCH /tokens/{token_name}")
+    async def change(self, request: web.Request) -> web.Response:
+        by, name = self._author(request), parameters.TOKEN.read(request)
+        sent = await self._body(request, tokens.CHANGE)
+        life_ms, entry_id = sent.pop("expires_seconds", None), sent.pop("id", "")
+        rights = tokens.rights_of(sent)
+        written = await self._manager.change(by, name, rights, life_ms, entry_id)
+        return self._answer(written)
+
+    @handles("POST /tokens/{token_name}/rotate")
+    async def rotate(self, request: web.Request) -> web.Response:
+        by, name = self._author(request), parameters.TOKEN.read(request)
+        sent = await self._body(request, tokens.ROTATE)
+        secret, sha256 = _minted(sent.get("secret"))
+        overlap_ms = sent.get("overlap_seconds", DEFAULT_OVERLAP_S * 1000)
+        life_ms, entry_id = sent.get("expires_seconds"), sent.get("id", "")
+        written = await self._manager.rotate(
+            by, name, sha256, overlap_ms, life_ms, entry_id
+        )
+        written.secret = secret
+        return self._answer(written)
+
+    @handles("DELETE /tokens/{token_name}")
+    async def remove(self, request: web.Request) -> web.Response:
+        by, name = self._author(request), parameters.TOKEN.read(request)
+        keep_newest = bool(tokens.KEEP_NEWEST.read(request.query))
+        if (entry_id := tokens.ID.read(request.query) or "") and keep_newest:
+            raise invalid("id", "contradicts keep_newest")
+        written = await self._manager.remove(
+            by, name, keep_newest=keep_newest, entry_id=entry_id
+        )
+        return self._answer(written)
+
+    @handles("POST /tokens/import")
+    async def import_entries(self, request: web.Request) -> web.Response:
+        sent = (await self._body(request, tokens.IMPORT))["tokens"]
+        lane = self._context.pacer.lane("tokens")
+        entries = [tokens.entry_of(one) async for one in lane.paced(sent)]
+        result = await self._manager.import_entries(self._author(request), entries)
+        names = [one.name for one in result.entries if one.fate == "imported"]
+        request[SUBJECT] = {
+            "token_name": ", ".join(names[:10]),
+            "count": str(len(names)),
+        }
+        return self._answer(result)
+
+    @handles("POST /tokens/review")
+    async def review(self, request: web.Request) -> web.Response:
+        return self._answer(await self._manager.review(self._author(request)))
+
+    async def _body(self, request: web.Request, table: Table) -> dict[str, Any]:
+        """The request does not keep this body, so no log takes it for a service's."""
+        rule = f"this body may have at most {MAX_IMPORT_BYTES} bytes"
+        body = await self._context.read_large_body(request, MAX_IMPORT_BYTES, rule)
+        return tokens.read(body, table)
+
+    def _author(self, request: web.Request) -> Author:
+        def judge() -> str:
+            authorization = request.headers.get("Authorization")
+            grant = grant_of(request, self._context.gate, authorization)
+            demand(grant, Right.ADMIN, EVERY, is_local=True)
+            return grant.name if grant else ""
+
+        return Author(judge, self._context.config.request_deadline_seconds)
+
+    def _answer(self, answer: msgspec.Struct) -> web.Response:
+        headers = {INDEX_HEADER: str(self._context.catalog.index)}
+        return fast_struct_response(answer, headers | _NO_STORE)
+
+
+def _minted(secret: str | None) -> tuple[str, str]:
+    return (secret, digest_of(secret).hex()) if secret else mint(for_cluster=True)

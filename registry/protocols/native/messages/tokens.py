@@ -1,0 +1,105 @@
+"""What the requests about tokens have in their options and bodies.
+
+An entry's fields are read by the rules of the tokens file. So an unknown field is
+refused: a mistyped expiry must not make a token that lasts for ever.
+"""
+
+import re
+from math import ceil
+from typing import Any
+
+import msgspec
+
+from registry import fields
+from registry.catalog.tokens.entries import TokenEntry
+from registry.errors import InvalidField
+from registry.fields import Field, Kind, Reading, Table, invalid, matching
+from registry.http.access import token_file
+from registry.http.access.entries import CLUSTER_PREFIX
+from registry.http.access.token_edits import RIGHTS
+from registry.http.reading.json_body import Fields, optional_object
+from registry.http.reading.known_fields import MAX_SHOWN_CHARS
+from registry.protocols.native.messages.options import LIMIT
+from registry.protocols.native.messages.parameters import TOKEN, Option
+from registry.wire.tokens import MAX_IMPORTED
+from registry.wording.redaction import redact
+
+MAX_LIFE_S = 100 * 365 * 24 * 3600
+_MS = fields.seconds(0, MAX_LIFE_S).then(lambda seconds: ceil(seconds * 1000))
+_ENTRY = msgspec.json.schema(TokenEntry)["$defs"]["TokenEntry"]["properties"]
+
+PAGE = (
+    Option("name", TOKEN.kind, "Only the entries of this name"),
+    Option("search", TOKEN.kind, "Only names that contain this, in any letter case"),
+    Option("after", fields.any_text(200), "The `next` of the previous page"),
+    LIMIT,
+)
+ID = Option(
+    "id",
+    matching(re.compile("[0-9a-f]{16}"), "must be the id of an entry in the list"),
+    "Only this entry of the name",
+)
+KEEP_NEWEST = Option("keep_newest", fields.FLAG, "Keep the name's newest entry")
+_SECRET = Field(
+    "secret",
+    matching(
+        re.compile(CLUSTER_PREFIX + "[A-Za-z0-9_-]{43}"),
+        f"must be {CLUSTER_PREFIX} and 32 random bytes in base64url, or be left out",
+    ),
+    "With a random secret of your own, the request can be repeated safely",
+)
+_EXPIRES = Field("expires_seconds", _MS, "The lifetime from now on; 0: unlimited")
+_OVERLAP = Field(
+    "overlap_seconds", _MS, "How long former secrets last. Default: 7 days"
+)
+
+
+def _rows(*names: str) -> Table:
+    """``entry_of`` checks these. A default would make a client clear other rights."""
+    schemas = ({k: v for k, v in _ENTRY[n].items() if k != "default"} for n in names)
+    return [
+        Field(name, Kind(lambda value, *_: value, schema), is_required=name == "name")
+        for name, schema in zip(names, schemas, strict=True)
+    ]
+
+
+_ENTRIES = fields.tested(
+    f"must be a list of at most {MAX_IMPORTED} objects",
+    fields.list_schema(fields.object_schema(_rows(*_ENTRY)), MAX_IMPORTED),
+    lambda sent: (
+        isinstance(sent, list)
+        and len(sent) <= MAX_IMPORTED
+        and all(isinstance(one, dict) for one in sent)
+    ),
+)
+CREATE = (*_rows(*(name for name in _ENTRY if name != "sha256")), _SECRET, _EXPIRES)
+CHANGE = (*_rows(*RIGHTS), _EXPIRES, ID)
+ROTATE = (_SECRET, _OVERLAP, _EXPIRES, ID)
+IMPORT = (
+    Field("tokens", _ENTRIES, "Keep a name's entries together", is_required=True),
+)
+
+
+def read(body: bytes, table: Table) -> dict[str, Any]:
+    """Return the values of a body, with durations in milliseconds."""
+    sent, known = optional_object(body), [field.name for field in table]
+    if unknown := [name for name in sent if name not in known]:
+        rule = f"is unknown: this request takes {', '.join(known)}"
+        raise invalid(redact(unknown[0][:MAX_SHOWN_CHARS]), rule)
+    return Reading(sent).values(table)
+
+
+def entry_of(sent: Fields) -> TokenEntry:
+    """Raises InvalidField for a wrong type, but does not judge the values."""
+    given = {name: value for name, value in sent.items() if value is not None}
+    try:
+        return token_file.convert(given, TokenEntry)
+    except ValueError as error:
+        raise InvalidField(redact(f"the token {error}"[:200])) from None
+
+
+def rights_of(sent: Fields) -> Fields:
+    """Return the rights to replace. A ``per_second`` of 0 lifts the limit."""
+    entry = entry_of({"name": "", **sent})
+    entry = msgspec.structs.replace(entry, per_second=entry.per_second or None)
+    return {name: getattr(entry, name) for name in sent}
