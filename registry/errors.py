@@ -235,6 +235,8 @@ class UnknownToken(Unauthenticated):
 
     code = "unknown_token"
     title = "The token is not known"
+    # A cluster has made the token, but this one has no record of it.
+    is_of_other_cluster = False
 
 
 class NotPermitted(RegistryError):

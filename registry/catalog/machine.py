@@ -386,16 +386,16 @@ class CatalogMachine:
         for listener in self.listeners:
             listener.restored()
 
-    def begin_cluster_at(self, index: int) -> None:
+    def begin_cluster_at(self, index: int, saved_ms: int = 0) -> None:
         """Make this state the beginning of a new cluster.
 
         Every service counts as changed at ``index``. Clients of the former cluster may
         have seen changes that are lost, so those that wait for a change must be
-        answered.
+        answered. ``saved_ms`` is the time of the backup, if the state comes from one.
         """
         state = self._state
         state.index = state.instances.removal_index = index
-        state.tokens.begin_cluster_at(index << POSITION_BITS)
+        state.tokens.begin_cluster_at(index << POSITION_BITS, saved_ms)
         empty = [failover.empty for failover in state.failovers.entries.values()]
         for service in (*state.services.values(), *empty):
             service.index = index

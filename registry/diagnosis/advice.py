@@ -511,6 +511,11 @@ ADVICE = {
     "tokens_expire": "give their clients a new secret from `registry token rotate`, or"
     " extend them with `registry token change`:"
     " docs/operations/on-call.md#a-token-expires-soon",
+    "tokens_restored": "as an administrator, check `registry token list`, repeat the"
+    " lost changes, and run `registry token review`",
+    "tokens_lost": "if all disks were lost, restore a snapshot:"
+    " docs/operations/recovery.md#restore-a-snapshot. Otherwise check these clients'"
+    " settings, or give them new tokens from `registry token create`",
     "tokens_nearly_full": "remove the expired and unused tokens that"
     " `registry token list` shows",
     "tokens_file_lacking": "put both entries back, so that an administrator can always"

@@ -25,13 +25,16 @@ ENDED_BY_OTHER: Final = "ended_by_other"
 KEYS_UNKNOWN_TOKEN: Final = "keys_unknown_token"
 # A write of a key that was refused because no entry of the tokens file has `backup`.
 KEYS_NEED_BACKUP: Final = "keys_need_backup"
+# The finding about troubles whose subject is TOKEN.
+TOKENS_LOST = "tokens_lost"
 # These are troubles of clients, and say nothing against the cluster.
-CODES = (NOT_OFFERED, ENDED_BY_OTHER, KEYS_UNKNOWN_TOKEN, KEYS_NEED_BACKUP)
-# This cluster is new, and a client knows another one: see `new_cluster`.
+CODES = (NOT_OFFERED, ENDED_BY_OTHER, KEYS_UNKNOWN_TOKEN, KEYS_NEED_BACKUP, TOKENS_LOST)
+# A client knows another cluster: see `new_cluster`.
 CLUSTER_REPLACED: Final = "cluster_replaced"
 # The subjects of such a trouble.
 HEARTBEAT = "heartbeat"
 WATCHER = "watcher"
+TOKEN = "token"
 
 # How many troubles of each code are kept.
 KEPT = 500
@@ -123,6 +126,15 @@ def _of_refused_features(counts: Counter[ClientTrouble]) -> Iterator[Finding]:
 
 def _of_former_cluster(counts: Counter[ClientTrouble]) -> Iterator[Finding]:
     """One wrong id or old watcher proves nothing, nor does a person's second try."""
+    tokens = Counter({one: n for one, n in counts.items() if one.subject == TOKEN})
+    if tokens.total() >= OFTEN:
+        yield finding(
+            TOKENS_LOST,
+            f"clients at {_named(one.client for one in tokens)} were refused in the"
+            " last 30 minutes: this cluster has no record of their srt_cluster_ tokens."
+            " Perhaps it has lost its disks, or was restored from an older backup",
+        )
+    counts = counts - tokens
     ids = {one.service_id for one in counts if one.subject == HEARTBEAT}
     watchers = {one.client for one in counts if one.subject == WATCHER}
     clients = {one.client for one in counts}

@@ -7,6 +7,8 @@ installation. Only clients know better, by what they remember:
 - A heartbeat names an id that this cluster never had. That is evidence if the id is a
   UUID, as the registry and the library make them, or if nothing has registered here
   yet. Other ids may be the mistakes of clients that have registered here.
+- A client has a token that a cluster has made, but not this one. Such a client never
+  recovers by itself, so this counts at any age of the cluster, and after a restore.
 
 Eureka's renewals are no evidence: its clients may begin with one, and register after
 the 404. `client_troubles` keeps the evidence, and judges that of all replicas.
@@ -17,6 +19,7 @@ import re
 from registry.diagnosis.client_troubles import (
     CLUSTER_REPLACED,
     HEARTBEAT,
+    TOKEN,
     WATCHER,
     ClientTroubles,
     trouble_of,
@@ -30,7 +33,7 @@ _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 
 
 class NewCluster:
-    """Notes the clients that know another cluster, while this one is new."""
+    """Notes the clients that know another cluster."""
 
     def __init__(self, context: ReplicaContext, troubles: ClientTroubles) -> None:
         self._context = context
@@ -45,6 +48,10 @@ class NewCluster:
         """A client's heartbeat, or its report of a check, was refused for its id."""
         if is_new_cluster(self._context.view()) and self._is_evidence(unknown_id):
             self._note(client, HEARTBEAT, unknown_id)
+
+    def note_token(self, client: str | None) -> None:
+        """A client was refused for the token of another cluster."""
+        self._note(client, TOKEN)
 
     def _is_evidence(self, unknown_id: str) -> bool:
         catalog = self._context.catalog

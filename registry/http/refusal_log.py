@@ -15,6 +15,7 @@ from registry.errors import (
     TokenUnconfirmed,
     Unauthenticated,
     UnknownServiceId,
+    UnknownToken,
 )
 from registry.http.answers import UNMATCHED, route_template
 from registry.http.reading import parse
@@ -57,6 +58,8 @@ class RefusalLog:
         elif isinstance(error, UnknownServiceId) and path == _HEARTBEAT:
             unknown_id = request.match_info["service_id"]
             self._new_cluster.note_heartbeat(request.remote, unknown_id)
+        elif isinstance(error, UnknownToken) and error.is_of_other_cluster:
+            self._new_cluster.note_token(request.remote)
         if path == UNMATCHED or request.method in _READS:
             return
         self._observer.observe_refusal(error.code)

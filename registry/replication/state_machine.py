@@ -112,12 +112,12 @@ class ReplicatedCatalog(CatalogMachine):
         while self.free_some() or self.keys.free_some():
             yield
 
-    def begin_cluster_at(self, index: int) -> None:
+    def begin_cluster_at(self, index: int, saved_ms: int = 0) -> None:
         """Every key counts as changed, too, so no former position passes a check.
 
         All locks end.
         """
-        super().begin_cluster_at(index)
+        super().begin_cluster_at(index, saved_ms)
         if self.catalog.rules.keys:
             self.keys.store.begin_cluster_at(index * POSITIONS_PER_INDEX)
             self.locks.begin_cluster_at(index * POSITIONS_PER_INDEX)

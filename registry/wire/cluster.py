@@ -161,6 +161,8 @@ class TokenUsage(Struct, frozen=True):
     allowed_by_file: Essential[bool]
     missing_issuers: list[str]
     needs_review: bool
+    # When the backup of the last restore was saved.
+    backup_saved_at: Time | None = None
 
 
 class XdsPort(Struct, frozen=True, gc=False):

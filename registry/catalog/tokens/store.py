@@ -142,20 +142,13 @@ class StoredTokens(Store):
             self.marks.pop(command.mark, None)
         return Outcome(Code.OK)
 
-    def note_backup(self, saved_ms: int) -> None:
-        """Call it before ``begin_cluster_at``. An unreviewed restore keeps its time."""
-        if self._was_used() and RESTORED not in self.marks:
-            self.marks[SAVED_MS] = saved_ms
-
-    def begin_cluster_at(self, position: int) -> None:
+    def begin_cluster_at(self, position: int, saved_ms: int) -> None:
         """Ask for a review: tokens that were removed since the backup are back."""
-        if self._was_used():
-            self.marks[RESTORED] = position
-        self.marks.pop(LEFT_OUT, None)
         self.marks.pop(COUNTED_SINCE_MS, None)
-
-    def _was_used(self) -> bool:
-        return bool(self.holders or self.removed) or LEFT_OUT in self.marks
+        had_tokens = self.marks.pop(LEFT_OUT, 0) or self.holders or self.removed
+        # If an earlier restore still awaits its review, its time stays.
+        if had_tokens and RESTORED not in self.marks:
+            self.marks |= {RESTORED: position, SAVED_MS: saved_ms}
 
     def sections(self) -> Iterator[Section]:
         holders, tombstone = self.holders.items, tuple[str, TokenEntry]

@@ -186,6 +186,13 @@ class Gate:
                 "the token is a JWT, but the tokens file has no entry with"
                 " service_account or subject"
             )
+        if token.startswith(CLUSTER_PREFIX):
+            refusal = UnknownToken(
+                "the registry does not know this token; it may be of another cluster,"
+                " or was lost with the disks or in a restore"
+            )
+            refusal.is_of_other_cluster = True
+            raise refusal
         if token:
             raise UnknownToken(
                 "the registry does not know this token; it may have been removed"

@@ -9,7 +9,7 @@ from registry.catalog.limits import MAX_TOKEN_BYTES, MAX_TOKENS
 from registry.catalog.machine import Listener
 from registry.catalog.tokens.entries import StoredToken, TokenEntry
 from registry.catalog.tokens.expiry import expiring
-from registry.catalog.tokens.store import RESTORED
+from registry.catalog.tokens.store import RESTORED, SAVED_MS
 from registry.http.access.gate import Gate
 from registry.replication.context import ReplicaContext
 from registry.wire.cluster import ExpiringToken, TokenUsage
@@ -75,6 +75,7 @@ class TokenMeter(Listener):
         if cluster is None or not (store.holders or RESTORED in store.marks):
             return None
         declared = {issuer.name for issuer in file.declared} if file else set()
+        saved_ms = store.marks.get(SAVED_MS)
         return TokenUsage(
             entries=len(store.by_identity),
             share_used=max(
@@ -91,4 +92,5 @@ class TokenMeter(Listener):
             allowed_by_file=file is not None and file.allows_cluster_tokens,
             missing_issuers=sorted(cluster.issuer_names() - declared)[:MAX_NAMED],
             needs_review=RESTORED in store.marks,
+            backup_saved_at=time_of(saved_ms) if saved_ms else None,
         )

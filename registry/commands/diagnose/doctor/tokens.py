@@ -11,9 +11,14 @@ from registry.wording.enumerations import listed
 
 
 def stored_tokens(state: ClusterState) -> Iterator[Finding]:
-    """Tokens in use that expire, and a store that fills up."""
+    """Restored tokens, tokens in use that expire, and a store that fills up."""
     if (usage := usage_of(state)) is None:
         return
+    if usage.needs_review:
+        at = usage.backup_saved_at
+        origin = f"a backup of {at}" if at else "one surviving replica"
+        text = f"the cluster was restored from {origin}: removed tokens may work again,"
+        yield finding("tokens_restored", f"{text} and newer ones may be lost")
     if usage.expiring:
         names = ", ".join(
             f"{'the old secret of ' if one.replaced else ''}{one.name!r} at {one.at}"

@@ -131,8 +131,7 @@ def test_a_snapshot_that_has_no_tokens_is_not_edited(schema):
 
 
 def restore(log, saved_ms):
-    log.catalog.tokens.note_backup(saved_ms)
-    log.machine.begin_cluster_at(log.index)
+    log.machine.begin_cluster_at(log.index, saved_ms)
     return log.catalog.tokens.marks
 
 

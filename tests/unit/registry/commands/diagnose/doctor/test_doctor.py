@@ -769,5 +769,6 @@ def test_every_finding_has_a_row_here() -> None:
         "slow_answer",
         "stray_address",
         "tokens_differ",
+        "tokens_restored",
     }
     assert len(CHECKS) > 10
