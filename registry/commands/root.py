@@ -10,6 +10,7 @@ from registry.wording.redaction import redact
 
 # The name of each command, and its ``module:variable`` in this package.
 COMMANDS = {
+    "audit": "operate.audit:audit",
     "breakers": "change.breakers:breakers",
     "callers": "look.callers:callers",
     "canary": "change.canary.command:canary",
@@ -85,7 +86,7 @@ TASKS = {
     "Run a cluster": {
         "serve, config": "Run one replica; check its settings.",
         "systemd, chart-setup": "Set up a replica under systemd, or Helm's secrets.",
-        "token": "Create, list and remove tokens.",
+        "token, audit": "Manage tokens; show what they have changed.",
         "certificate, keygen": "Create the replicas' certificates and Raft key.",
         "member": "Add, remove and list replicas.",
         "upgrade": "Follow a rolling upgrade, and finalize it.",

@@ -11,6 +11,7 @@ from registry.diagnosis.refusals import Refusals
 from registry.discovery.reads import PLAIN, Consistency, Discovery, Provenance
 from registry.errors import BodyTooLarge
 from registry.http.access.admission import Admission
+from registry.http.access.audit import Audit
 from registry.http.access.gate import Gate
 from registry.http.connections.request_queue import SHARES, Priority, RequestQueues
 from registry.http.connections.turn_queue import Share
@@ -63,6 +64,11 @@ class ServerContext(ReplicaContext):
     def admission(self) -> Admission:
         """Admits new requests and streams."""
         return Admission(self.gate, self, self.consensus)
+
+    @cached_property
+    def audit(self) -> Audit:
+        """Records the changes and refusals of all protocols."""
+        return Audit(self.clock)
 
     @cached_property
     def queues(self) -> RequestQueues:

@@ -53,6 +53,7 @@ REJECTED_EVERY_S = 10.0
 WARNINGS = frozenset(
     {
         "a damaged file is written anew",
+        "cannot answer a member",
         "a new connection to a peer would fail",
         "a peer is connected by the Raft key only",
         "cannot reach a peer",

@@ -100,7 +100,7 @@ class LineRenderer:
         They are small, have plain types, and have other names than the common fields.
         """
         head: dict[str, object] = {
-            "timestamp": _timestamp(at_ms),
+            "timestamp": timestamp(at_ms),
             "level": level,
             "service": SERVICE,
             "message": message,
@@ -128,7 +128,7 @@ def bounded(value: object, depth: int = 0) -> object:
     """Return ``value`` with JSON types and a limited size, or else as text."""
     try:
         if isinstance(value, str):
-            return _text(value)
+            return safe_text(value)
         if value is None or isinstance(value, bool | float):
             return value
         if isinstance(value, int):
@@ -140,12 +140,13 @@ def bounded(value: object, depth: int = 0) -> object:
             return [bounded(item, depth + 1) for item in list(value)[:MAX_ITEMS]]
         if isinstance(value, bytes | bytearray | memoryview):
             return f"<{len(value)} bytes>"
-        return _text(str(value))
+        return safe_text(str(value))
     except Exception:
         return f"<{type(value).__name__}>"
 
 
-def _text(text: str, limit: int = MAX_TEXT_CHARS) -> str:
+def safe_text(text: str, limit: int = MAX_TEXT_CHARS) -> str:
+    """Return a text without secrets, shortened, and fit for UTF-8."""
     length = len(text)
     # A secret that is cut would not be found, so a little more is looked at.
     text = redact(text[: limit + MAX_SECRET_CHARS])
@@ -166,7 +167,8 @@ def _as_utf_8(text: str) -> str:
     return text if text.isascii() else text.encode("utf-8", "backslashreplace").decode()
 
 
-def _timestamp(at_ms: int) -> str:
+def timestamp(at_ms: int) -> str:
+    """Return a wall time in RFC 3339, with milliseconds."""
     return f"{_second(at_ms // 1000)}.{at_ms % 1000:03}Z"
 
 
@@ -191,4 +193,4 @@ def _exception_text(exc_info: object) -> str:
     except Exception:
         return f"<{type(error).__name__}>"
     # The end is the important part. The beginning belongs to the event loop.
-    return _text(text[-MAX_TRACEBACK_CHARS:], MAX_TRACEBACK_CHARS)
+    return safe_text(text[-MAX_TRACEBACK_CHARS:], MAX_TRACEBACK_CHARS)

@@ -2,26 +2,47 @@
 
 Only some refusals of each code are logged in a second, or a client that guesses tokens
 would hide the other lines. The next line says how many are missing.
+
+The newest records also stay in memory, whatever the log level. Each kind has its own
+room there, so that frequent records cannot push out rare ones.
 """
 
-from collections import Counter
-from collections.abc import Mapping
+from collections import Counter, deque
+from collections.abc import Iterable
+from operator import attrgetter
 
+import msgspec
 import structlog
 
+from registry.errors import OutcomeUnknown
 from registry.http.access.pages import page_of
 from registry.http.reading import parse
 from registry.http.request import Request
 from registry.ports import Clock
+from registry.wire.audit import KINDS, AuditKind
 
 # Lines for refusals of one code in a second.
 MAX_REFUSALS = 10
+# The memory for the records of one kind, and what a record takes besides its texts.
+MAX_KIND_BYTES = 2 * 1024 * 1024
+RECORD_BYTES = 800
 
 _log = structlog.stdlib.get_logger("registry.audit")
 
 
+class Kept(msgspec.Struct, gc=False):
+    """A record in memory. Its reader must redact ``fields``; few are ever read."""
+
+    at_ms: int
+    kind: AuditKind
+    fields: dict[str, str]
+    size_bytes: int
+    # Refusals that were left out, within a second after this one.
+    left_out: int = 0
+
+
 class Audit:
-    """Writes lines with the client, its address, the request and the result."""
+    """Records the client, its address, the request and the result."""
 
     def __init__(self, clock: Clock) -> None:
         self._clock = clock
@@ -30,25 +51,71 @@ class Audit:
         self._refused: Counter[str] = Counter()
         # Refusals that are not in the log, since the last line of their code.
         self._left_out: Counter[str] = Counter()
+        self._kept = {kind: deque[Kept]() for kind in KINDS}
+        self._kept_bytes = dict.fromkeys(KINDS, 0)
+        self.started_ms = clock.wall_ms()
+        # No record of a later time was dropped from memory.
+        self.complete_after_ms = dict.fromkeys(KINDS, self.started_ms)
 
-    def done(self, request: Request, path: str, client: str, status: int) -> None:
-        """Log a change. ``path`` is a template."""
-        self._write(request, path, client, str(status), {})
+    def done(
+        self,
+        request: Request,
+        path: str,
+        client: str,
+        status: int,
+        kind: AuditKind = "write",
+    ) -> None:
+        """Record a change. ``path`` is a template."""
+        self._record(kind, _fields_of(request, path, client, str(status)), {})
 
-    def refused(self, request: Request, path: str, client: str, code: str) -> None:
-        """Log a refused request."""
+    def refused(
+        self,
+        request: Request,
+        path: str,
+        client: str,
+        code: str,
+        kind: AuditKind = "write",
+    ) -> None:
+        """Record a failure. It keeps its ``kind`` if it may have taken effect."""
+        if code != OutcomeUnknown.code:
+            kind = "refusal"
         if (more := self._count(code)) is not None:
-            self._write(request, path, client, code, more)
+            self._record(kind, _fields_of(request, path, client, code), more)
+        elif kind != "refusal":
+            self._keep(kind, _fields_of(request, path, client, code))
+        else:
+            self._kept[kind][-1].left_out += 1
 
     def refused_call(
         self, remote: str, method: str, client: str, code: str, service: str = ""
     ) -> None:
-        """Log a refused call of gRPC, or one of the services that it asks for."""
+        """Record a refused call of gRPC, or one of the services that it asks for."""
         if (more := self._count(code)) is not None:
             subject = {"of_name": service} if service else {}
-            _write_line(client, remote, f"gRPC {method}", code, {**subject, **more})
+            fields = _fields(client, remote, f"gRPC {method}", code)
+            self._record("refusal", fields | subject, more)
+        else:
+            self._kept["refusal"][-1].left_out += 1
 
-    def _count(self, code: str) -> dict[str, int | str] | None:
+    def find(
+        self, kinds: Iterable[AuditKind], who: str | None, since_ms: int
+    ) -> list[Kept]:
+        """Return the matching records, newest first."""
+        found = (
+            one
+            for kind in kinds
+            for one in reversed(self._kept[kind])
+            if one.at_ms >= since_ms and who in (None, one.fields["who"])
+        )
+        return sorted(found, key=attrgetter("at_ms"), reverse=True)
+
+    def left_out_since(self, since_ms: int) -> int:
+        """Count the refusals that are missing between the kept ones, to the second."""
+        return sum(
+            one.left_out for one in self.find(["refusal"], None, since_ms - 1000)
+        )
+
+    def _count(self, code: str) -> dict[str, int] | None:
         """Return what the line of a refusal adds; None: it is left out."""
         second = int(self._clock.now_s())
         if second != self._second:
@@ -61,23 +128,34 @@ class Audit:
         left_out = self._left_out.pop(code, 0)
         return {"untold": left_out} if left_out else {}
 
-    def _write(
-        self,
-        request: Request,
-        path: str,
-        client: str,
-        result: str,
-        more: dict[str, int | str],
+    def _record(
+        self, kind: AuditKind, fields: dict[str, str], more: dict[str, int]
     ) -> None:
-        if page := page_of(request):
-            more["page"] = page
-        subject = {f"of_{key}": text for key, text in parse.subject_of(request).items()}
-        remote, sent = request.remote or "socket", f"{request.method} {path}"
-        _write_line(client, remote, sent, result, {**subject, **more})
+        _log.info("Audit", **fields, **more)
+        self._keep(kind, fields)
+
+    def _keep(self, kind: AuditKind, fields: dict[str, str]) -> None:
+        kept, after_ms = self._kept[kind], self.complete_after_ms
+        size = RECORD_BYTES + "".join(fields.values()).__sizeof__()
+        self._kept_bytes[kind] += size
+        while kept and self._kept_bytes[kind] > MAX_KIND_BYTES:
+            oldest = kept.popleft()
+            self._kept_bytes[kind] -= oldest.size_bytes
+            last_ms = oldest.at_ms + (1000 if oldest.left_out else 0)
+            after_ms[kind] = max(after_ms[kind], last_ms)
+        kept.append(Kept(self._clock.wall_ms(), kind, fields, size))
 
 
-def _write_line(
-    client: str, remote: str, request: str, result: str, more: Mapping[str, object]
-) -> None:
+def _fields_of(request: Request, path: str, client: str, result: str) -> dict[str, str]:
+    remote, sent = request.remote or "socket", f"{request.method} {path}"
+    fields = _fields(client, remote, sent, result)
+    for key, text in parse.subject_of(request).items():
+        fields[f"of_{key}"] = text
+    if page := page_of(request):
+        fields["page"] = page
+    return fields
+
+
+def _fields(client: str, remote: str, request: str, result: str) -> dict[str, str]:
     who = client or "unknown"
-    _log.info("Audit", who=who, remote=remote, request=request, result=result, **more)
+    return {"who": who, "remote": remote, "request": request, "result": result}

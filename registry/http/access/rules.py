@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from registry.http.access.grants import EVERY, Right
 from registry.http.request import Request
+from registry.wire.audit import AuditKind
 
 
 def none(_request: Request) -> Iterable[str]:
@@ -35,6 +36,13 @@ class Rule:
     is_optional: bool = False
     # Its answers hold secrets, so a foreign web page may not even read.
     is_secret: bool = False
+
+    @property
+    def kind(self) -> AuditKind:
+        """What the audit calls a change on this path."""
+        if not self.is_local:
+            return "write"
+        return "admin" if self.right is Right.ADMIN else "operation"
 
 
 OPEN = Rule()

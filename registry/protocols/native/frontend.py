@@ -11,6 +11,7 @@ from registry.http.mounts import Mount, Route
 from registry.http.problems import error_response
 from registry.protocols.frontend import Frontend
 from registry.protocols.native.endpoints.access import AccessApi
+from registry.protocols.native.endpoints.audit import AuditApi
 from registry.protocols.native.endpoints.breakers import BreakerApi
 from registry.protocols.native.endpoints.canaries import CanaryApi
 from registry.protocols.native.endpoints.drains import DrainingApi
@@ -52,6 +53,7 @@ from registry.protocols.native.stream.endpoint import EventsApi
 # The groups of handlers that no other part needs to know.
 _GROUPS = (
     AccessApi,
+    AuditApi,
     BreakerApi,
     CanaryApi,
     DocsApi,

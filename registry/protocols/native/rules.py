@@ -156,6 +156,7 @@ RULES: dict[str, Rule] = {
     "DELETE /services/{service_name}/expectation": DECLARE,
     "GET /why": READ_SOME,
     "GET /refusals": ALL,
+    "GET /audit": ADMIN,
     "GET /breakers": Rule(Right.DISCOVER, filtered),
     "POST /breakers/{service_name}/{instance}/{action}": ADMIN,
 }
@@ -200,6 +201,7 @@ PRIORITIES: dict[str, Priority] = {
     "GET /services/{service_name}/traffic/history": Priority.COSTLY,
     "GET /why": Priority.COSTLY,
     "GET /refusals": Priority.COSTLY,
+    "GET /audit": Priority.COSTLY,
     "GET /breakers": Priority.COSTLY,
     "GET /docs": Priority.COSTLY,
     "GET /openapi.json": Priority.COSTLY,

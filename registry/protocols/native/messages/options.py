@@ -49,6 +49,7 @@ from registry.protocols.native.messages.parameters import (
 )
 from registry.protocols.native.messages.route_options import METADATA, TAG
 from registry.routing.breakers.control import BreakerWanted
+from registry.wire.audit import KINDS
 from registry.wire.explanations import MAX_QUERY_CHARS
 from registry.wire.outages import MAX_OUTAGES
 from registry.wire.states import MAX_STATES
@@ -457,6 +458,14 @@ REFUSED_NAME = Option(
     "name", STRING, "Only writes for this service, id or host", if_empty=IGNORED
 )
 REFUSED_LIMIT = replace(LIMIT, kind=whole(1, KEPT))
+AUDIT: tuple[Option[Any], ...] = (
+    Option(
+        "who", text(MAX_QUERY_CHARS, 1), "Only requests of the token with this name"
+    ),
+    Option("kind", one_of(KINDS), "Only records of this kind"),
+    Option("since", seconds(1, 10**9), "Only records of at most this age, in seconds"),
+    LIMIT,
+)
 OUTAGES_LIMIT = replace(LIMIT, kind=whole(1, MAX_OUTAGES))
 STATES_LIMIT = replace(LIMIT, kind=whole(1, MAX_STATES))
 TRAFFIC_INSTANCES = Option(

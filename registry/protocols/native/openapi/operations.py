@@ -70,6 +70,7 @@ from registry.protocols.native.messages import (
 from registry.protocols.native.openapi import problems
 from registry.protocols.native.openapi.problems import Problems
 from registry.protocols.registrations import registration
+from registry.wire.audit import AuditList
 from registry.wire.cluster import (
     Access,
     Activity,
@@ -692,6 +693,12 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             problems.READ,
             (options.WATCHED, options.DATACENTERS, options.LIMIT, *_READ),
             headers=_LINK_AGE,
+        ),
+        "GET /audit": Operation(
+            "Recent changes and refusals at all replicas",
+            AuditList,
+            (InvalidField,),
+            options.AUDIT,
         ),
         "GET /refusals": Operation(
             "Writes that this replica refused, with the errors",

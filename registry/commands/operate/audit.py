@@ -1,0 +1,61 @@
+"""`registry audit`: shows the recent audit records of all replicas."""
+
+import click
+
+from registry.client.asking.addresses import path_of
+from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
+from registry.commands.arguments.options import WholeSeconds
+from registry.commands.asking.replicas import ask_upgraded, parse_urls, target_options
+from registry.commands.printing.output import note, print_json, print_table, say
+from registry.wire.audit import KINDS, SHOWN_RECORDS, AuditList
+
+COLUMNS = ("time", "replica", "who", "from", "result", "request", "details")
+
+
+@click.command()
+@click.option("--who", metavar="NAME", help="Only requests of this token.")
+@click.option(
+    "--kind",
+    type=click.Choice(KINDS),
+    help="Only changes that need an administrator, operations such as drains and"
+    " policies, other writes, or refusals.",
+)
+@click.option(
+    "--since", type=WholeSeconds(min=1), metavar="TIME", help="An age, such as 2h."
+)
+@click.option(
+    "--limit",
+    default=SHOWN_RECORDS,
+    show_default=True,
+    help="The largest number of records.",
+)
+@target_options
+def audit(url: str, output: str, **wanted: object) -> None:
+    """Show recent changes and refusals at all replicas, newest first.
+
+    It needs an administrator, and exits with 1 if a replica's records are missing.
+
+    \b
+    Examples:
+      registry audit --who shop --since 2h
+      registry audit --kind admin
+    """
+    answer = ask_upgraded(
+        parse_urls(url), "GET", path_of("audit", **wanted),
+        has="records", timeout_s=ANSWER_TIMEOUT_S, subject="`registry audit`",
+    )  # fmt: skip
+    found = answer.read(AuditList)
+    rows = [
+        (one.at, one.node_id, one.who, one.remote, one.result, one.request, one.details)
+        for one in found.records
+    ]
+    if output == "json":
+        print_json(answer.body)
+    else:
+        if rows:
+            print_table(COLUMNS, rows)
+        else:
+            say("no record matches among the replicas and periods that are covered")
+        note(*found.notes)
+    if found.missing:
+        raise SystemExit(1)

@@ -1,0 +1,55 @@
+"""The answer about recent audit records."""
+
+from typing import Literal, get_args
+
+from msgspec import Struct
+
+from registry.wire.reading import Essential
+from registry.wire.times import Time
+
+# admin: changes that only administrators may make. operation: drains, policies and the
+# like. write: all other changes, such as registrations, keys and locks.
+AuditKind = Literal["admin", "operation", "write", "refusal"]
+KINDS: tuple[AuditKind, ...] = get_args(AuditKind)
+SHOWN_RECORDS = 100
+
+
+class AuditRecord(Struct):
+    """A change, or a refused request."""
+
+    at: Time
+    node_id: str
+    kind: AuditKind
+    who: str
+    remote: str
+    request: str
+    # The HTTP status of a change, or the code of an error.
+    result: str
+    # The other fields of its line in the log, such as ``of_name``.
+    details: dict[str, str]
+
+
+class AuditCoverage(Struct):
+    """Which of one replica's records the list has."""
+
+    node_id: str
+    # For each kind that was asked for: the list has all matching records after then.
+    complete_after: dict[str, Time]
+    started_at: Time
+    # Refusals of any client that came too fast to be recorded.
+    refusals_left_out: int
+    # Without tokens, a replica does not record the kind ``write``.
+    has_tokens: bool
+    # True if the replica holds older matching records than the list has room for.
+    is_cut: bool = False
+
+
+class AuditList(Struct):
+    """The recent audit records of all members, newest first."""
+
+    records: Essential[list[AuditRecord]]
+    replicas: list[AuditCoverage]
+    # The members that did not answer.
+    missing: Essential[list[str]]
+    # Sentences that say what the list covers.
+    notes: list[str]
