@@ -417,6 +417,7 @@ BOUNDS = {
     "refused writes, and warnings": f"{refusals.KEPT:,}",
     "problems of Consul's": f"{client_troubles.KEPT} of each kind",
     "log lines that wait": f"{log_writer.MAX_LINES:,} or {_size(log_writer.MAX_BYTES)}",
+    "audit records of one kind": _size(audit.MAX_KIND_BYTES),
     "refusals of one code": f"{audit.MAX_REFUSALS} in a second",
     # Disk and snapshots
     "free inodes that a replica": str(disk_room.MIN_INODES),
