@@ -14,6 +14,7 @@ from aiohttp.http_writer import StreamWriter
 from aiohttp.payload import Payload
 
 from registry.discovery.reads import Provenance
+from registry.errors import RegistryError
 from registry.http.request import PlainRequest, Request
 
 NODE_HEADER = "X-Registry-Node"
@@ -94,6 +95,8 @@ class Stream(msgspec.Struct, frozen=True):
         nullcontext
     )
     status: int = 200
+    # Raises a RegistryError if the client may not have the next piece.
+    check: Callable[[], None] = lambda: None
 
     async def send(self, write: Callable[[bytes], Awaitable[None]]) -> None:
         """Write all pieces. Raises ConnectionError; then abort the connection."""
@@ -107,10 +110,13 @@ class Stream(msgspec.Struct, frozen=True):
             async with limit, aclosing(self.pieces):
                 with self.holding(cut_off):
                     async for piece in self.pieces:
+                        self.check()
                         if piece:  # An empty chunk would end the body.
                             await write(piece)
         except TimeoutError as error:
             raise ConnectionError("the client reads too slowly") from error
+        except RegistryError as error:
+            raise ConnectionError(error.detail) from error
 
     def response(self) -> web.Response:
         """Convert it for aiohttp."""

@@ -29,8 +29,9 @@ from registry.http.access.certificates import caller_at
 from registry.http.access.forwarded import FORWARDED
 from registry.http.access.gate import Gate, demand, demand_for_found
 from registry.http.access.grants import STRANGER, Grant, Right
+from registry.http.access.judged import JUDGED, Judged, judge_again
 from registry.http.access.rules import Rule
-from registry.http.answers import Answer, Held, route_template
+from registry.http.answers import Answer, Held, Stream, route_template
 from registry.http.context import ServerContext
 from registry.http.mounts import Mount, Route, RouteHandler
 from registry.http.request import Caller, PlainRequest, Request
@@ -39,18 +40,6 @@ from registry.model import ServiceId
 from registry.names.hidden_names import Sees
 from registry.syncs.linked import refuse_copy
 
-
-class Judged(msgspec.Struct, frozen=True):
-    """How a request was permitted."""
-
-    grant: Grant | None
-    # The service of the registration whose id is in the path.
-    service: str = ""
-    # Its full id; the path may have a short one.
-    service_id: str = ""
-
-
-_JUDGED = web.RequestKey("judged", Judged)
 _DENIED = frozenset((401, 403, 429))
 # For clients behind a proxy that wants a login of its own in Authorization.
 TOKEN_HEADER = "X-Registry-Token"
@@ -86,15 +75,27 @@ class Guard:
                 admit = partial(self._admit_optional, request, rule.right, why)
             elif why:
                 raise SentByPage(why)
-            grant = await self._admit(admit, caller_of(request), token, is_read=is_read)
+            tokens, caller = gate.tokens, caller_of(request)
+            grant = await self._admit(admit, caller, token, is_read=is_read)
             if grant is STRANGER:
                 is_logged = False
             elif grant is not None:
                 client = grant.name
                 if WAS_HELD not in request:  # Else it was counted before its wait.
                     self._check_rate(grant)
-            await self._judge(request, rule, grant)
-            answer = await handler(request)
+            again = partial(self._judge_again, rule, why, caller, token)
+            await self._judge(request, rule, Judged(grant, gate, tokens, again))
+            while True:  # A read is repeated if its rights changed while it waited.
+                try:
+                    answer = await handler(request)
+                except RegistryError:
+                    if not (is_read and judge_again(request)):
+                        raise
+                    continue
+                if tokens is gate.tokens or not is_read:
+                    break
+                if type(answer) is web.StreamResponse or not judge_again(request):
+                    break  # Such a response has been sent already.
         except RegistryError as error:
             is_routine = error.is_routine and rule.right is not Right.ADMIN
             if (is_logged and not is_routine) or error.status in _DENIED:
@@ -107,7 +108,23 @@ class Guard:
             return Held(answer.key, answer.change, wait_s, answer.is_race)
         if is_logged:
             self._audit.done(request, route_template(request), client, answer.status)
+        if type(answer) is Stream and (grant := judged_grant(request)):
+            check = partial(_keeps, request, rule.right, grant.patterns(rule.right))
+            return msgspec.structs.replace(answer, check=check)
         return answer
+
+    def _judge_again(
+        self, rule: Rule, why: str, caller: Caller, token: str | None, request: Request
+    ) -> Grant | None:
+        assert rule.right is not None
+        if rule.is_optional:
+            return self._admit_optional(request, rule.right, why, caller, token)
+        grant = self._context.gate.admit(caller, token)
+        if rule.is_by_id:
+            demand_for_found(grant, rule.right, judged_service(request))
+        else:
+            demand(grant, rule.right, *rule.services(request))
+        return grant
 
     def _admit_optional(
         self,
@@ -142,9 +159,10 @@ class Guard:
                 retry_after_s=ceil(wait_s),
             )
 
-    async def _judge(self, request: Request, rule: Rule, grant: Grant | None) -> None:
+    async def _judge(self, request: Request, rule: Rule, judged: Judged) -> None:
         """Raise like ``demand`` unless the client may send this request."""
         assert rule.right is not None
+        request[JUDGED], grant = judged, judged.grant
         if grant is None:  # Without tokens, from another machine.
             demand(None, rule.right, is_local=rule.is_local)
         if rule.is_by_id:
@@ -157,10 +175,9 @@ class Guard:
             if rule.right is not Right.DISCOVER:  # No right would help the client.
                 refuse_copy(self._context.catalog, service_id)
             name = await self._name_of(service_id)
-            request[_JUDGED] = Judged(grant, name, service_id)
+            judged.service, judged.service_id = name, service_id
             demand_for_found(grant, rule.right, name)
         else:
-            request[_JUDGED] = Judged(grant)
             demand(grant, rule.right, *rule.services(request))
 
     async def _name_of(self, service_id: str) -> str:
@@ -183,8 +200,8 @@ async def full_id(context: ServerContext, request: Request) -> ServiceId:
 
     Raises AmbiguousId, or like ``ServerContext.reach``.
     """
-    if _JUDGED in request:
-        return ServiceId(request[_JUDGED].service_id)
+    if JUDGED in request:
+        return ServiceId(request[JUDGED].service_id)
     return await _meant(context, request, Right.DISCOVER, None, by_address=False)
 
 
@@ -229,14 +246,9 @@ def _against_page(request: Request, gate: Gate) -> str:
     return pages.foreign(request) or page_obstacle(request, gate)
 
 
-def admit_again(request: Request, gate: Gate, authorization: str | None) -> None:
-    """After a handler's own wait: the token may have expired, or lost rights.
-
-    Raises like ``Gate.admit``. From now on ``permit`` and ``may`` use the new rights.
-    """
-    if _JUDGED in request:
-        grant = grant_of(request, gate, authorization)
-        request[_JUDGED] = msgspec.structs.replace(request[_JUDGED], grant=grant)
+def _keeps(request: Request, right: Right, patterns: tuple[str, ...]) -> None:
+    if judge_again(request):
+        permit(request, right, *patterns)
 
 
 def page_obstacle(request: web.Request, gate: Gate) -> str:
@@ -261,8 +273,8 @@ def _is_known_by_token(request: Request, gate: Gate) -> bool:
 
 def permit(request: Request, right: Right, *services: str) -> None:
     """Raise NotPermitted unless the client may do this for the services in the body."""
-    if _JUDGED in request:
-        demand(request[_JUDGED].grant, right, *services)
+    if JUDGED in request:
+        demand(request[JUDGED].grant, right, *services)
 
 
 def permit_found(request: Request, right: Right, *services: str) -> None:
@@ -283,7 +295,7 @@ def seen_by(request: Request) -> Sees:
 
 def judged_grant(request: Request) -> Grant | None:
     """Return what the client of a permitted request may do; None: no token is used."""
-    return request[_JUDGED].grant if _JUDGED in request else None
+    return request[JUDGED].grant if JUDGED in request else None
 
 
 def judged_service(request: Request) -> str:
@@ -291,7 +303,7 @@ def judged_service(request: Request) -> str:
 
     The id may belong to another service by the time that the body has arrived.
     """
-    return request[_JUDGED].service if _JUDGED in request else ""
+    return request[JUDGED].service if JUDGED in request else ""
 
 
 def origin_of(request: Request) -> str:

@@ -116,6 +116,7 @@ class ApiServer:
         # Listeners on further descriptors of the same sockets.
         self._more_listeners: list[asyncio.Server] = []
         self._admin_listener: asyncio.Server | None = None
+        self._sweep: asyncio.Task[None] | None = None
         # When the stop began, in the loop's time; None: no stop has begun.
         self._stopping_since_s: float | None = None
 
@@ -164,6 +165,9 @@ class ApiServer:
         if self._admin_socket is not None:
             await self._open_admin_socket(admit, self._admin_socket)
         self._connections.watch()
+        context, lane = self._context, self._context.pacer.lane("rights")
+        sweep = context.watchers.follow_tokens(context.gate, lane)
+        self._sweep = asyncio.create_task(sweep)
 
     async def _listen(self, admit: Callable[[], asyncio.BaseProtocol]) -> None:
         loop = asyncio.get_running_loop()
@@ -200,6 +204,8 @@ class ApiServer:
         return server.sockets
 
     def _end_watches(self) -> None:
+        if self._sweep is not None:
+            self._sweep.cancel()
         self._context.watchers.close()
         for mount in self._mounts.all:
             mount.end_watches()

@@ -13,9 +13,12 @@ from typing import NamedTuple, TypeVar, cast
 
 from aiohttp import web
 
+from registry.budgets.pacer import Lane
 from registry.callers.lookups import Seen
 from registry.discovery.watch import LATE_WAIT_S
-from registry.errors import TooManyWatchers
+from registry.errors import RegistryError, TooManyWatchers
+from registry.http.access.gate import Gate
+from registry.http.access.judged import judge_again
 from registry.http.answers import Held
 from registry.http.connections.connection import (
     ApiProtocol,
@@ -30,13 +33,15 @@ from registry.http.request import ASKED, Request, seen_in
 WATCHERS_SHARE = 0.75
 # So many clients of a race learn of a change first, and the others so much later.
 FRONT_RUNNERS, HEAD_START_S = 2, 0.025
+# How often to look for other tokens. Another thread reads their file.
+CHECK_TOKENS_S = 0.1
 
 # Set once a request has begun to wait for a change, and once its time is over.
 WAS_HELD = web.RequestKey("was_held", bool)
 HAS_WAITED = web.RequestKey("has_waited", bool)
 _UNTIL_S = web.RequestKey("until_s", float)
 
-Wake = Callable[[], None]
+Wake = Callable[[], object]
 
 T = TypeVar("T")
 
@@ -57,7 +62,7 @@ class Watchers:
         self._loop = asyncio.get_running_loop()
         self._parked: dict[Hashable, _Parked] = {}
         # The requests of ``admitted``, by their ``id``.
-        self._admitted: dict[int, Request] = {}
+        self._admitted: dict[int, tuple[Request, Wake]] = {}
         self._is_closed = False
         self._random = Random(0)  # With a seed, simulations repeat exactly.
         self.count = 0
@@ -66,15 +71,15 @@ class Watchers:
 
     @contextmanager
     def admitted(
-        self, request: web.Request, listener: ConnectionListener
+        self, request: web.Request, listener: ConnectionListener, wake: Wake
     ) -> Iterator[None]:
         """Count a client while the block lasts. Raises TooManyWatchers.
 
-        ``listener`` hears of changes of its connection.
+        ``listener`` hears of changes of its connection, and ``wake`` of its rights.
         """
         connection = cast(ApiProtocol, request.protocol)
         self._admit()
-        self._admitted[id(request)] = request
+        self._admitted[id(request)] = request, wake
         try:
             with connection.listened_by(listener, is_watching=True):
                 yield
@@ -84,24 +89,49 @@ class Watchers:
 
     def lookups(self) -> Iterator[Seen]:
         """Yield what the waiting callers watch. The consumer may pause in between."""
-        requests = list(self._admitted.values())
-        for parked in self._parked.values():
-            requests += [request for request, _ in parked.requests.values()]
-        for request in requests:
+        for request, _ in self._waiting():
             if ASKED in request:
                 yield from seen_in(*request[ASKED])
 
-    async def hold(self, request: web.Request, waiting: asyncio.Future[T]) -> None:
+    def _waiting(self) -> Iterator[tuple[Request, Wake]]:
+        """Yield each request that still waits when its turn comes."""
+        yield from filter(None, map(self._admitted.get, list(self._admitted)))
+        for key, parked in list(self._parked.items()):
+            for wake in list(parked.requests):
+                if self._parked.get(key) is parked and wake in parked.requests:
+                    yield parked.requests[wake][0], partial(self._wake, key, wake)
+
+    async def follow_tokens(self, gate: Gate, lane: Lane) -> None:
+        """Wake the clients whose rights have changed, until cancelled."""
+        swept = None
+        while True:
+            await asyncio.sleep(CHECK_TOKENS_S)
+            if swept is gate.tokens:
+                continue
+            swept = gate.tokens
+            for request, wake in self._waiting():
+                try:
+                    if judge_again(request):
+                        wake()
+                except RegistryError:  # The request will meet the same error.
+                    wake()
+                await lane.pause()
+
+    async def hold(self, request: web.Request, waiting: asyncio.Future[T]) -> T | None:
         """Count a request as a watcher until ``waiting`` is done, then wait for a turn.
 
-        ``waiting`` is cancelled if the client goes. Raises TooManyWatchers.
+        ``waiting`` is cancelled if the client goes, or its rights change. Raises
+        TooManyWatchers, or like ``judge_again``.
         """
         try:
-            with self.admitted(request, CancelWhenLost(waiting)):
-                await asyncio.wait((waiting,))
+            with self.admitted(request, CancelWhenLost(waiting), waiting.cancel):
+                if not judge_again(request):
+                    await asyncio.wait((waiting,))
         finally:
-            waiting.cancel()
+            is_cancelled = waiting.cancel() or waiting.cancelled()
         await wait_for_turn(self._queue, cast(ApiProtocol, request.protocol))
+        judge_again(request, may_have_expired=True)
+        return None if is_cancelled else waiting.result()
 
     def park(self, request: Request, held: Held, wake: Wake) -> Callable[[], None]:
         """Call ``wake`` when a request must be handled again. Raises TooManyWatchers.
@@ -159,8 +189,7 @@ class Watchers:
         if parked is not None and parked.change is change:
             waiting = list(parked.requests)
             for wake in self._random.sample(waiting, min(FRONT_RUNNERS, len(waiting))):
-                self._remove(key, wake)
-                wake()
+                self._wake(key, wake)
             if parked.requests:
                 self._loop.call_later(HEAD_START_S, self._wake_all, key, change)
 
@@ -175,6 +204,9 @@ class Watchers:
 
     def _time_out(self, key: Hashable, wake: Wake) -> None:
         self._parked[key].requests[wake][0][HAS_WAITED] = True
+        self._wake(key, wake)
+
+    def _wake(self, key: Hashable, wake: Wake) -> None:
         self._remove(key, wake)
         wake()
 

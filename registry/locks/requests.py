@@ -110,12 +110,14 @@ class Locks:
         rights: tuple[str, ...] | None = None,
         deadline_s: float,
         is_abandoned: Callable[[], bool] = _never,
+        permit: Callable[[], object] = _never,
     ) -> Lock:
         """Take a lock, or renew it if the contender has it. It waits for no holder.
 
         An election needs a ``service_id``, and takes ``rights`` like a registration.
         Its ``holder`` may be empty, and is then the address of the instance. With an
         ``address``, the id must be registered there, as two processes may share an id.
+        ``permit`` raises if the contender has lost its right during a wait.
         """
         name, clock = contender.lock, self._context.clock
         service = elected_service(name)
@@ -124,6 +126,7 @@ class Locks:
         is_current = False
         has_waited = False
         while (left_s := deadline_s - clock.now_s()) > 0:
+            permit()
             if (ahead := self._taking.get(name)) is not None:
                 with suppress(TimeoutError):
                     async with asyncio.timeout(left_s):

@@ -13,6 +13,7 @@ from registry.errors import (
     RegistrationChanged,
     RegistryError,
     ServiceIdTaken,
+    TokenUnconfirmed,
     Unauthenticated,
 )
 from registry.http.mounts import Route
@@ -82,7 +83,7 @@ def error_response(_request: Request, error: RegistryError) -> web.Response:
     if isinstance(error, RegistrationChanged | ServiceIdTaken):
         # The write lost every race. eureka-js-client tries again only after a 5xx.
         status = web.HTTPServiceUnavailable.status_code
-    if isinstance(error, NoLeader):
+    if isinstance(error, NoLeader | TokenUnconfirmed):
         # After a 503, Spring waits for a second and asks the same server again.
         status = web.HTTPGatewayTimeout.status_code
     return plain_error(error, status, text)

@@ -20,11 +20,12 @@ from registry.catalog.outages.callers import EVERYTHING
 from registry.discovery.watch import LATE_WAIT_S
 from registry.errors import NoLeader, NotFound, RegistryError
 from registry.http.access.grants import EVERY, Right
+from registry.http.access.judged import judge_again
 from registry.http.access.rules import Rule
 from registry.http.answers import AGE_HEADER, pieces_response
 from registry.http.callers import note
 from registry.http.connections.request_queue import Priority
-from registry.http.guard import admit_again, judged_grant, permit
+from registry.http.guard import judged_grant, permit
 from registry.http.mounts import Mount, Route
 from registry.http.problems import error_response
 from registry.http.request import Request
@@ -109,7 +110,7 @@ class RestDiscovery:
         host = request.headers.get("Host", "")
         body = await self._context.read_large_body(request, MAX_BODY_BYTES, _TOO_LARGE)
         asked = rest_requests.read(body, kind, host)
-        question = self._question(request, kind, asked)
+        question, grant = self._question(request, kind, asked), judged_grant(request)
         await self._reach()
         self._note(request, kind, asked)
         with self._answers.using(question) as answer:
@@ -131,8 +132,9 @@ class RestDiscovery:
                 due_s = self._routes_due_s(asked, held_s)
                 is_new = await self._wait_for(due_s, request, answer, until_s)
             headers = await self._reach()
-            if WAS_HELD in request:
-                admit_again(request, gate, request.headers.get("Authorization"))
+            judge_again(request)
+            if judged_grant(request) is not grant:  # After 304, Envoy asks again.
+                is_new &= self._question(request, kind, asked) == question
             if not is_new:
                 return web.Response(status=304, headers=headers)
             if self._is_behind(asked):

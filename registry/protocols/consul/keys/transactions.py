@@ -5,6 +5,7 @@ from contextlib import suppress
 
 from registry.catalog.outcomes import Code
 from registry.errors import BodyTooLarge, InvalidField, InvalidJson, NotPermitted
+from registry.http.access.judged import judge_again
 from registry.http.answers import Answer, Headers
 from registry.http.reading.json_body import parse_json
 from registry.http.request import Request
@@ -98,6 +99,9 @@ class TransactionPath:
             report = await context.key_writes.transact(operations, client, deadline_s)
         else:
             await self._queries.reach(request)
+            if judge_again(request):
+                for operation in operations:
+                    rights.permit_operation(request, context, operation)
             report = transact(context.keys.store, 0, operations)
             context.key_writes.within_limits(report.code)
             headers = self._queries.contact()

@@ -20,12 +20,12 @@ from registry.http.access.grants import Right
 from registry.http.access.rules import KNOWN
 from registry.http.answers import pieces_response
 from registry.http.connections.request_queue import Priority
-from registry.http.guard import admit_again, judged_grant, may
+from registry.http.guard import judged_grant, may
 from registry.http.mounts import Route
 from registry.machines.records import is_within
 from registry.model import Registration
 from registry.protocols.consul import annotations, nodes
-from registry.protocols.consul.conventions import authorization, json_response
+from registry.protocols.consul.conventions import json_response
 from registry.protocols.consul.reading import documents, options
 from registry.protocols.consul.reading.catalog_paths import NAMED
 from registry.protocols.consul.reading.checks import CRITICAL, PASSING, WARNING, worst
@@ -165,7 +165,6 @@ class AgentPaths:
             deadline_s = self._context.clock.now_s() + wait_s
             waiting = self._until_changed(registration, self._catalog.index, deadline_s)
             await self._context.watchers.hold(request, asyncio.ensure_future(waiting))
-            admit_again(request, gate, authorization(request))
             registration = await self._in_path(request)
         document = self._hashed(registration)
         response = json_response(request, document)

@@ -9,7 +9,7 @@ from aiohttp import web
 from registry.errors import IndexUnknownHistory, NoLeader, NotPermitted
 from registry.http.access.grants import EVERY, Right, home_of
 from registry.http.answers import INDEX_HEADER, json_response
-from registry.http.guard import admit_again, judged_grant
+from registry.http.guard import judged_grant
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import export
@@ -42,10 +42,8 @@ class ExportApi(Endpoints):
         page, scope = await self._next(request, wanted, None if is_rewound else cursor)
         while page.is_complete and not page.addresses and wait_s:
             waiting = asyncio.ensure_future(self._change(page.cursor.index, until_s))
-            await context.watchers.hold(request, waiting)
-            if not waiting.result():
+            if not await context.watchers.hold(request, waiting):
                 wait_s = 0.0
-            admit_again(request, context.gate, request.headers.get("Authorization"))
             page, scope = await self._next(request, wanted, page.cursor)
         answer = Export(
             cluster_id=page.cursor.cluster_id,

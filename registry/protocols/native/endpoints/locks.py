@@ -14,6 +14,7 @@ from registry.catalog.records import POSITION_BITS
 from registry.diagnosis.barred_names import barred_warnings
 from registry.discovery.reads import CONSISTENT
 from registry.http.access.grants import EVERY, Right
+from registry.http.access.judged import judge_again
 from registry.http.answers import (
     INDEX_HEADER,
     Answer,
@@ -69,6 +70,7 @@ class LocksApi(Endpoints):
             deadline_s=context.deadline_s(),
             # Other contenders would wait a whole TTL for a client that has gone.
             is_abandoned=partial(connection.has_given_up, context.clock.now_s()),
+            permit=partial(self._contender, request),
         )
         if leader := context.catalog.instance(service_id):
             for text in barred_warnings(leader.registration):
@@ -183,6 +185,7 @@ class LocksApi(Endpoints):
 
     def _contender(self, request: web.Request) -> Contender:
         """Raises NotPermitted unless the client may hold the lock in the path."""
+        judge_again(request)
         name, grant = parameters.LOCK.read(request), judged_grant(request)
         service = elected_service(name)
         permit(request, Right.REGISTER if service else Right.LOCK, service or name)

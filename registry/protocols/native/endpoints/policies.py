@@ -26,6 +26,7 @@ from registry.errors import (
     UpgradePending,
 )
 from registry.http.access.grants import Right, home_of
+from registry.http.access.judged import judge_again
 from registry.http.answers import (
     INDEX_HEADER,
     age_headers,
@@ -125,9 +126,10 @@ class PolicyApi(Endpoints):
         context, name = self._context, own_name(request)
         _, consistency = options.services_options(request.rel_url)
         policy, position = _taken(json_object(await context.read_body(request)), name)
+        headers = age_headers(await context.reach(consistency))
+        judge_again(request)
         # The answer says whether these services have instances.
         permit(request, Right.DISCOVER, *policy.failover)
-        headers = age_headers(await context.reach(consistency))
         headers[INDEX_HEADER] = str(context.catalog.index)
         strategy = context.config.load_balancing.strategy
         preview = await Previewer(context, name, policy, strategy).preview(position)

@@ -17,6 +17,7 @@ from registry.callers.lookups import FOUND, PICK, UNMATCHED
 from registry.discovery.reads import EVERY, PLAIN, Consistency
 from registry.errors import NoAvailableInstance, RegistryError, UnknownService
 from registry.http.access.grants import Right
+from registry.http.access.judged import judge_again
 from registry.http.answers import (
     INDEX_HEADER,
     JSON_TYPE,
@@ -108,9 +109,10 @@ class RouteApi(Endpoints):
         """Several picks. Each succeeds or fails by itself."""
         body = await self._context.read_body(request)
         wanted = route_options.many(body, partial(warn, request))
-        picks = [_permitted(request, each) for each in wanted]
         consistency = _consistency(request)
         provenance = await self._context.reach(consistency)
+        judge_again(request)
+        picks = [_permitted(request, each) for each in wanted]
         is_fresh = consistency is not PLAIN
         # A hundred picks of large services take long.
         paced = self._context.pacer.lane("picks").paced(picks)

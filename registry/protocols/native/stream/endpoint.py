@@ -18,18 +18,17 @@ from aiohttp.http import HttpVersion11
 from registry.callers.lookups import WATCH
 from registry.catalog.outages.callers import EVERYTHING
 from registry.errors import Overloaded, RegistryError
-from registry.http.access.gate import Gate, demand
-from registry.http.access.grants import Right
+from registry.http.access.gate import Gate
+from registry.http.access.judged import judge_again
 from registry.http.access.token_file import Tokens
 from registry.http.answers import NODE_HEADER, pieces_response, read_headers
 from registry.http.callers import note
-from registry.http.guard import grant_of, judged_grant
+from registry.http.guard import judged_grant
 from registry.http.problems import unexpected
 from registry.http.warnings import header_of, warn, warnings_of
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import datacenters, options, parameters
-from registry.protocols.native.rules import watched
 from registry.protocols.native.stream.catch_up import OTHER_HISTORY, Feed
 from registry.protocols.native.stream.client_stream import FAILED, LOST, Stream
 from registry.protocols.native.stream.event_text import Block, end_event, retry
@@ -47,8 +46,8 @@ class HttpWire:
     def __init__(self, request: web.Request, gate: Gate) -> None:
         self._request = request
         self._gate = gate
-        # The last tokens that permitted the stream; None if there are none, or not yet.
-        self._permitted_by: Tokens | None = None
+        # The last tokens that judged the stream; None if there are none, or not yet.
+        self._judged_by: Tokens | None = None
         self._is_refused = False
         self._protocol = request.protocol
         self._is_chunked = request.version >= HttpVersion11
@@ -62,23 +61,20 @@ class HttpWire:
 
     def write(self, block: Block) -> None:
         """See ``Wire``."""
-        if self._gate.tokens is not self._permitted_by:
-            self._judge_again()
+        if self._gate.tokens is not self._judged_by:
+            self.judge()
         transport = None if self._is_refused else self._protocol.transport
         if transport is not None and not transport.is_closing():
             transport.write(block.chunk if self._is_chunked else block.text)
 
-    def _judge_again(self) -> None:
+    def judge(self) -> None:
         """End the stream if its token is withdrawn. The next request learns why."""
-        request = self._request
+        self._judged_by = self._gate.tokens
         try:
-            grant = grant_of(request, self._gate, request.headers.get("Authorization"))
-            demand(grant, Right.DISCOVER, *watched(request))
+            judge_again(self._request)
         except RegistryError:
             self._is_refused = True
             self.lost()
-        else:
-            self._permitted_by = self._gate.tokens
 
     async def drained(self) -> None:
         """See ``Wire``."""
@@ -135,12 +131,13 @@ class EventsApi(Endpoints):
         reset, at = await self._feed.resume(last_id, deadline_s=deadline_s)
         if reset == OTHER_HISTORY:
             self._context.new_cluster.note_watcher(request.remote)
+        judge_again(request)
         wire = HttpWire(request, self._context.gate)
         follows = options.follows_policies(request.headers)
         wire.stream = stream = Stream(
             wire, names, at, wants_policies=follows, datacenters=added
         )
-        with self._context.watchers.admitted(request, wire):
+        with self._context.watchers.admitted(request, wire, wire.judge):
             services = _used(request, names)
             note(self._context.lookups, request, WATCH, lambda _: services)
             headers = self._headers() | header_of(warnings_of(request))

@@ -131,7 +131,7 @@ class LogStream:
             raise BadRequest("this is no StreamAccessLogsMessage") from None
         if self._access is None:
             node = parsed.identifier.node
-            self._access = Access.admitted(shared, self._call, node)
+            self._access = await Access.admitted(shared, self._call, node)
             self._said = said_name(node.cluster or node.id)
         self.check(shared.context.clock.now_s())
         if not (entries := parsed.http_logs.log_entry):

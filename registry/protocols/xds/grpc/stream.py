@@ -5,9 +5,10 @@ import re
 from collections import Counter
 from collections.abc import Collection, Iterator, Sequence
 from collections.abc import Set as AbstractSet
+from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import islice
-from math import ceil
+from math import ceil, inf
 from typing import Any, Protocol
 
 import structlog
@@ -22,11 +23,13 @@ from registry.catalog.outages.callers import EVERYTHING
 from registry.errors import (
     BadRequest,
     BodyTimeout,
+    KeysMissing,
     NotCaughtUp,
     NotPermitted,
     RegistryError,
     TooManyRequests,
     TooManyWatchers,
+    Unauthenticated,
 )
 from registry.http.access.audit import Audit
 from registry.http.access.gate import LOCAL, Gate
@@ -62,6 +65,8 @@ _MAX_UNKNOWN_TYPES = 32
 _SHOWN_CHARS = 200
 # A request notes so many look-ups. The reporter finds the others within seconds.
 _NOTED_AT_ONCE = 100
+# A stream is admitted again so often, so that its token counts as in use.
+ADMIT_EVERY_S = 600.0
 CUT_OFF = "this replica has lost its leader; ask another one"
 
 log = structlog.get_logger()
@@ -166,26 +171,28 @@ class Access:
         self._authorization = authorization
         self._tokens = gate.tokens
         self._grant: Grant | None = None
+        self._until_s = 0.0
 
     @classmethod
-    def admitted(cls, shared: Shared, call: Call, node: Any) -> "Access":
+    async def admitted(cls, shared: Shared, call: Call, node: Any) -> "Access":
         """Admit a stream by its first message. Raises RegistryError."""
         token = node.metadata.fields.get("token")
         authorization = call.authorization or (token and token.string_value) or ""
         access = cls(
             shared.context.gate, shared.audit, call.caller, call.method, authorization
         )
+        admission, admit = shared.context.admission, shared.context.gate.admit
+        with suppress(Unauthenticated, KeysMissing):  # ``admit`` records the refusal.
+            await admission.admit(admit, call.caller, authorization, is_read=True)
         access.admit()
         access.count(shared.context.clock.now_s())
         return access
 
     @property
     def is_outdated(self) -> bool:
-        """True if the token has expired, or tokens or keys changed, since ``admit``."""
-        expires_s = None if self._grant is None else self._grant.expires_s
-        if expires_s is not None and self._gate.wall_s() >= expires_s:
-            return True
-        return self._gate.tokens is not self._tokens
+        """True if the client must be admitted again."""
+        gate = self._gate
+        return gate.tokens is not self._tokens or gate.wall_s() >= self._until_s
 
     @property
     def token_name(self) -> str:
@@ -199,6 +206,8 @@ class Access:
         except RegistryError as error:
             self._refuse(error.code, client=error.client)
             raise
+        expires_s = self._grant.expires_s if self._grant else None
+        self._until_s = min(expires_s or inf, self._gate.wall_s() + ADMIT_EVERY_S)
         return _rights(former) != _rights(self._grant)
 
     def count(self, now_s: float) -> None:
@@ -321,13 +330,19 @@ class Stream:
             return
         if now_s - min(self._sent_s.values(), default=now_s) > bounds.answer_s:
             raise BodyTimeout(f"no ACK or NACK within {bounds.answer_s:g} s")
-        if self._access.is_outdated and self._access.admit():
-            self.touch_all()
+        self._judge_again()
         if self._conversation.is_returning and age_s > bounds.expected_request_s:
             self._conversation.is_returning = False
             self._wake.set()
         if self._transitions:
             self._wake.set()
+
+    def _judge_again(self) -> bool:
+        """Return True if the rights have changed. Raises like ``Gate.admit``."""
+        if self._access and self._access.is_outdated and self._access.admit():
+            self.touch_all()
+            return True
+        return False
 
     async def run(self) -> None:
         """Serve until the client ends the stream. Raises RegistryError."""
@@ -341,7 +356,7 @@ class Stream:
                     message = reading.result()
                     if not isinstance(message, bytes):
                         return
-                    self._take(message)
+                    await self._take(message)
                     reading = self._read()
                 await self._respond()
         finally:
@@ -356,7 +371,7 @@ class Stream:
 
     # Requests.
 
-    def _take(self, message: bytes) -> None:
+    async def _take(self, message: bytes) -> None:
         is_delta = self._call.is_delta
         kind_of_request = DeltaDiscoveryRequest if is_delta else DiscoveryRequest
         try:
@@ -364,7 +379,7 @@ class Stream:
         except DecodeError:
             raise BadRequest(f"this is no {kind_of_request.__name__}") from None
         if self._access is None:
-            self._greet(request.node)
+            await self._greet(request.node)
         has_state = (
             request.initial_resource_versions if is_delta else request.version_info
         )
@@ -438,9 +453,9 @@ class Stream:
         if names > (limit := self._shared.bounds.names):
             raise TooManyWatchers(f"a stream may name {limit} resources of a type")
 
-    def _greet(self, node: Any) -> None:
+    async def _greet(self, node: Any) -> None:
         """Only the first request need say who the client is."""
-        self._access = Access.admitted(self._shared, self._call, node)
+        self._access = await Access.admitted(self._shared, self._call, node)
         self._client = Client.of(node.user_agent_name)
         self._caller = resources.Caller(
             zone=node.locality.zone[:_SHOWN_CHARS],
@@ -485,6 +500,8 @@ class Stream:
                 await self._look_up(kind, subscription)
             self._count_names()
             await shared.lane.pause()
+            if self._judge_again():
+                continue
             if (found := self._conversation.respond()) is None:
                 return
             kind, response = found

@@ -83,11 +83,12 @@ class OpenStreams(ABC, Generic[S]):
 
     async def run(self) -> None:
         """Check the streams, until cancelled."""
-        shared = self._shared
+        # In the lane of the streams, it would wait behind all the busy ones.
+        shared, lane = self._shared, self._shared.context.pacer.lane("xds checks")
         while True:
             await asyncio.sleep(shared.bounds.check_every_s)
             for stream in list(self._open):
-                await shared.lane.pause()
+                await lane.pause()
                 try:
                     stream.check(shared.context.clock.now_s())
                 except RegistryError as error:
