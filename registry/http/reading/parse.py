@@ -15,7 +15,6 @@ from registry.errors import (
     MalformedRequest,
 )
 from registry.fields import STRING, Field
-from registry.http.access.judged import judge_again
 from registry.http.problems import body_too_large
 from registry.http.reading.json_body import parse_json
 from registry.http.reading.known_fields import KnownFields
@@ -49,8 +48,7 @@ async def read_body(
 ) -> bytes:
     """Read the whole body, with ``read`` in place of aiohttp's method.
 
-    Raises BodyTooLarge, BodyTimeout, MalformedRequest or EncodedBody, or like
-    ``judge_again``.
+    Raises BodyTooLarge, BodyTimeout, MalformedRequest or EncodedBody.
     """
     try:
         async with asyncio.timeout(within_s):
@@ -62,7 +60,6 @@ async def read_body(
     except (ClientError, ConnectionError, web.RequestPayloadError) as error:
         raise MalformedRequest("the body broke off or is badly framed") from error
     request[BODY] = body
-    judge_again(request)
     encoding = request.headers.get("Content-Encoding", "").strip().lower()
     if body and encoding not in _PLAIN:
         raise EncodedBody("send it as it is, without Content-Encoding")

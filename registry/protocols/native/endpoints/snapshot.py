@@ -22,6 +22,7 @@ from typing import cast
 import structlog
 from aiohttp import web
 
+from registry.http.access.judged import judge_again
 from registry.catalog.rules import rules_of
 from registry.catalog.snapshots.snapshot import without_tokens
 from registry.errors import Overloaded
@@ -117,6 +118,7 @@ class SnapshotApi(Endpoints):
         will_confirm = options.CONFIRM.read(request.query)
         wanted = options.consistency(request.rel_url)
         provenance = await self._context.reach(wanted)
+        judge_again(request)
         if self._running >= MAX_AT_ONCE:
             raise Overloaded(f"{MAX_AT_ONCE} snapshots are being taken here already")
         headers = {
@@ -144,7 +146,7 @@ class SnapshotApi(Endpoints):
             try:
                 await response.prepare(request)
                 async with asyncio.timeout(WHOLE_WITHIN_S):
-                    await _send(response, pieces)
+                    await _send(request, response, pieces)
                 # A client that has stopped sending may have gone.
                 is_read = not cast(ApiProtocol, request.protocol).has_input_ended
                 is_backup = not left_out and not self._is_refused_by(request)
@@ -190,12 +192,13 @@ def _without(parts: tuple[str, ...], chunks: Iterable[bytes]) -> Iterable[bytes]
     return chunks
 
 
-async def _send(response: web.StreamResponse, pieces: AsyncIterator[bytes]) -> None:
-    """Send all pieces. Raises TimeoutError, and errors of the disk or connection."""
+async def _send(request: web.Request, response: web.StreamResponse, pieces: AsyncIterator[bytes]) -> None:
+    """Send all pieces. Raises TimeoutError, a refusal, or an error of I/O."""
     while True:
         async with asyncio.timeout(PIECE_WITHIN_S):
             piece = await anext(pieces, b"")
             if not piece:
                 break
+            judge_again(request)
             await response.write(piece)
     await response.write_eof()

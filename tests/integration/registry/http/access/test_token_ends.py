@@ -199,14 +199,15 @@ async def test_a_long_answer_breaks_off_only_if_it_loses_its_right(
             await api.get(path, team)
 
 
-async def test_a_stream_of_a_starting_replica_ends_when_it_learns_of_the_removal():
+async def test_a_wait_at_a_starting_replica_ends_when_it_learns_of_the_removal():
     async with with_team() as (api, team):
+        index = (await api.get("/v1/kv/a", team)).headers["X-Consul-Index"]
         api.consensus.not_caught_up()
-        stream = asyncio.create_task(api.get("/events?service=shop&stale=true", team))
+        wait = asyncio.create_task(api.get(f"/v1/kv/a?stale&index={index}", team))
         await until(lambda: api.context.watchers.count == 1)
         await api.consensus.elect()
         await remove(api)
-        assert (await stream).status == 200
+        assert (await wait).status == 403
 
 
 async def test_an_unconfirmed_token_gets_the_status_that_its_client_retries():

@@ -123,8 +123,7 @@ async def test_a_token_that_is_revoked_during_its_read_cannot_repeat_it():
         read = get("/services/web", f"Authorization: {by('ops')['Authorization']}")
         told = await side.exchange([read, read])
 
-    assert told.answers.startswith(b"HTTP/1.1 200 ")
-    assert b"HTTP/1.1 401 " in told.answers
+    assert told.answers.count(b"HTTP/1.1 401 ") == 2
 
 
 async def test_plain_picks_take_turns_and_follow_changes():
