@@ -22,11 +22,11 @@ from typing import cast
 import structlog
 from aiohttp import web
 
-from registry.http.access.judged import judge_again
 from registry.catalog.rules import rules_of
 from registry.catalog.snapshots.snapshot import without_tokens
 from registry.errors import Overloaded
 from registry.http.access.gate import LOCAL
+from registry.http.access.judged import judge_again
 from registry.http.answers import (
     INDEX_HEADER,
     NODE_HEADER,
@@ -192,7 +192,9 @@ def _without(parts: tuple[str, ...], chunks: Iterable[bytes]) -> Iterable[bytes]
     return chunks
 
 
-async def _send(request: web.Request, response: web.StreamResponse, pieces: AsyncIterator[bytes]) -> None:
+async def _send(
+    request: web.Request, response: web.StreamResponse, pieces: AsyncIterator[bytes]
+) -> None:
     """Send all pieces. Raises TimeoutError, a refusal, or an error of I/O."""
     while True:
         async with asyncio.timeout(PIECE_WITHIN_S):

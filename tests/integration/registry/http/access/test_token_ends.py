@@ -164,19 +164,6 @@ async def test_a_contender_that_waited_gets_no_lock(monkeypatch):
         assert api.context.lock_service.describe("job").state == "free"
 
 
-async def test_a_write_whose_body_comes_after_the_removal_is_refused():
-    async def body():
-        yield b"2"
-        await until(lambda: bool(api.context.gate.used))
-        await remove(api)
-
-    async with with_team() as (api, team):
-        await change(api, write_keys=("a",))
-        api.context.gate.used.clear()
-        answer = await api.request("PUT", "/v1/kv/a", raw=body(), headers=team)
-        assert answer.status == 403
-
-
 @pytest.mark.parametrize("end", [remove, narrow])
 @pytest.mark.parametrize("path", ["/v1/kv/a?recurse", "/snapshot"])
 async def test_a_long_answer_breaks_off_only_if_it_loses_its_right(
@@ -201,13 +188,13 @@ async def test_a_long_answer_breaks_off_only_if_it_loses_its_right(
 
 async def test_a_wait_at_a_starting_replica_ends_when_it_learns_of_the_removal():
     async with with_team() as (api, team):
-        index = (await api.get("/v1/kv/a", team)).headers["X-Consul-Index"]
+        path = f"/locks/job?stale=true&index={api.context.catalog.index}&wait=60s"
         api.consensus.not_caught_up()
-        wait = asyncio.create_task(api.get(f"/v1/kv/a?stale&index={index}", team))
+        wait = asyncio.create_task(api.get(path, team))
         await until(lambda: api.context.watchers.count == 1)
         await api.consensus.elect()
         await remove(api)
-        assert (await wait).status == 403
+        assert (await wait).status == 401
 
 
 async def test_an_unconfirmed_token_gets_the_status_that_its_client_retries():

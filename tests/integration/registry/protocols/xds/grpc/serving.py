@@ -63,6 +63,7 @@ async def serving(
     def xds(context: Context) -> XdsFrontend:
         # The HTTP port stays open, so that tests can register there.
         own = replace(context, gate=gate or Gate())
+        own.gate.follow(own)
         frontend = XdsFrontend(own, Bounds(check_every_s=0.01, **bounds))
         frontend.max_connections = max_connections
         return frontend

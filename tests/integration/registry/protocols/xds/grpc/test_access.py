@@ -21,6 +21,8 @@ from tests.support.api.harness import LOOPBACK
 from tests.support.api.tokens import ENTRIES, TOKENS, by, gate_of
 from tests.support.xds_client import OPTIONS, XdsStream, clusters_of, ports_of
 
+pytestmark = pytest.mark.usefixtures("token_kind")
+
 OPS = '[[token]]\nname = "ops"\ncertificate = "ops.example.com"\nadmin = true\n'
 
 

@@ -20,7 +20,6 @@ async def test_stream_with_a_new_token_waits_for_the_replica_or_tries_again():
 
     async with serving(gate=gate) as xds:
         context, consensus = xds.api.context, xds.api.consensus
-        gate.follow(context)
         consensus.silent_leader(2)
         stream = xds.stream(headers=bearer(secret))
         await stream.ask(ResourceType.CLUSTER)
