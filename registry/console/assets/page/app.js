@@ -23,6 +23,7 @@ import { formerScrollY, link, replace, route, useRoute } from "./router.js";
 import { Service } from "./service.js";
 import { Services } from "./services.js";
 import { entered, may, pageRefusal, session, useSession } from "./session.js";
+import { Tokens } from "./tokens.js";
 import { plural, clock } from "./words.js";
 
 const RETRY_MS = 3_000;
@@ -38,12 +39,13 @@ const VIEWS = {
   keys: (_, query) => html`<${Keys} view="keys" query=${query} />`,
   sessions: (_, query) => html`<${Keys} view="sessions" query=${query} />`,
   locks: (_, query) => html`<${Locks} query=${query} />`,
+  tokens: (_, query) => html`<${Tokens} query=${query} />`,
   register: (_, query) => html`<${Register} query=${query} />`,
   access: () => html`<${Access} />`,
   replicas: ([, id]) => id ? html`<${Replica} key=${id} id=${id} />` : html`<${Overview} />`,
 };
 
-const TITLES = new Map([["services", "Services"], ["map", "Map"], ["machines", "Machines"], ["keys", "Keys"], ["sessions", "Sessions"], ["locks", "Locks"], ["register", "Register an instance"], ["access", "Your permissions"]]);
+const TITLES = new Map([["services", "Services"], ["map", "Map"], ["machines", "Machines"], ["keys", "Keys"], ["sessions", "Sessions"], ["locks", "Locks"], ["tokens", "Tokens"], ["register", "Register an instance"], ["access", "Your permissions"]]);
 
 const ICON = document.querySelector("link[rel=icon]"), PLAIN_ICON = ICON.href;
 const ICON_COLOURS = { down: "c0262d", unknown: "8a94a0" };
@@ -124,7 +126,7 @@ function Header() {
       <a class="skip" href="#main" onClick=${(event) => { event.preventDefault(); document.getElementById("main").focus(); }}>Skip to the content</a>
       <a class="brand" href=${link([])}>service-registry${cluster.state ? html` <small>${cluster.state.node_id}</small>` : ""}</a>
       <${OwnDatacenter} />
-      <nav aria-label="Views">${tab("", "Overview")}${tab("services", "Services")}${tab("map", "Map")}${tab("machines", "Machines")}${showsKeys && tab("keys", "Keys")}${showsLocks.current && tab("locks", "Locks")}<a href="docs">API</a></nav>
+      <nav aria-label="Views">${tab("", "Overview")}${tab("services", "Services")}${tab("map", "Map")}${tab("machines", "Machines")}${showsKeys && tab("keys", "Keys")}${showsLocks.current && tab("locks", "Locks")}${session.access.tokens && may("admin") && tab("tokens", "Tokens")}<a href="docs">API</a></nav>
       <${Search} />
       ${catalog.isFollowing && html`<span id="live" data-state=${isLive ? "on" : "off"}>${isLive ? "live" : "not connected"}</span>`}
       <${Troubles} />

@@ -51,7 +51,7 @@ async function look() {
 }
 
 // A pasted token often comes with other text: the name of a header or a variable, "Bearer", quotes, line ends.
-const MADE = /srt_(?:keys_)?[\w-]{43}(?![\w-])/; // by `registry token create`
+const MADE = /srt_(?:keys_|cluster_)?[\w-]{43}(?![\w-])/; // by `registry token create`
 export function tokenIn(typed) {
   const made = MADE.exec(typed);
   if (made) return made[0];

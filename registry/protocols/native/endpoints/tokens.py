@@ -5,7 +5,8 @@ from typing import Any
 import msgspec
 from aiohttp import web
 
-from registry.fields import Table, invalid
+from registry.errors import InvalidField
+from registry.fields import Table
 from registry.http.access.gate import demand
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.managing import Author, TokenManager
@@ -80,9 +81,14 @@ class TokensApi(Endpoints):
     @handles("DELETE /tokens/{token_name}")
     async def remove(self, request: web.Request) -> web.Response:
         by, name = self._author(request), parameters.TOKEN.read(request)
-        keep_newest = bool(tokens.KEEP_NEWEST.read(request.query))
-        if (entry_id := tokens.ID.read(request.query) or "") and keep_newest:
-            raise invalid("id", "contradicts keep_newest")
+        try:
+            keep_newest = bool(tokens.KEEP_NEWEST.read(request.query))
+            entry_id = tokens.ID.read(request.query) or ""
+        except InvalidField as error:
+            # Without a field, no hint drops the option and so removes all entries.
+            raise InvalidField(error.detail) from None
+        if entry_id and keep_newest:
+            raise InvalidField("id contradicts keep_newest")
         written = await self._manager.remove(
             by, name, keep_newest=keep_newest, entry_id=entry_id
         )

@@ -158,6 +158,7 @@ async def test_entries_with_different_rights_are_chosen_by_id():
         new = (await admin("POST /x/rotate", id=a, overlap_seconds=0))["secret"]
         await admin("PATCH /x", id=b, discover="c")
         assert [await admin.rights(s) for s in ("a", "b", new)] == [None, ["c"], ["a"]]
+        assert (await admin("DELETE /x?ID=wrong"))["code"] == "invalid_field"
         assert (await admin(f"DELETE /x?id={b}"))["removed"] == 1
 
 

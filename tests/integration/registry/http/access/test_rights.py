@@ -99,6 +99,7 @@ class Client:
             ("instance", f"{host}:80"),
             ("action", "open"),
             ("node_id", "b"),
+            ("token_name", "other"),
         ):
             path = path.replace(f"{{{variable}}}", value)
         path = path.replace("=NAME", f"={name}").replace("fence=N", "fence=1")
