@@ -24,7 +24,6 @@ from registry.errors import (
 )
 from registry.http.access import pages
 from registry.http.access.admission import Admit
-from registry.http.access.audit import Audit
 from registry.http.access.certificates import caller_at
 from registry.http.access.forwarded import FORWARDED
 from registry.http.access.gate import Gate, demand, demand_for_found
@@ -50,7 +49,7 @@ class Guard:
 
     def __init__(self, context: ServerContext) -> None:
         self._context = context
-        self._audit = Audit(context.clock)
+        self._audit = context.audit
         self._admit = context.admission.admit
 
     async def run(
@@ -99,15 +98,15 @@ class Guard:
         except RegistryError as error:
             is_routine = error.is_routine and rule.right is not Right.ADMIN
             if (is_logged and not is_routine) or error.status in _DENIED:
-                self._audit.refused(
-                    request, route_template(request), client or error.client, error.code
-                )
+                path, client = route_template(request), client or error.client
+                self._audit.refused(request, path, client, error.code, rule.kind)
             raise
         if isinstance(answer, Held):
             wait_s = gate.longest_wait_s(grant, answer.wait_s)
             return Held(answer.key, answer.change, wait_s, answer.is_race)
         if is_logged:
-            self._audit.done(request, route_template(request), client, answer.status)
+            path = route_template(request)
+            self._audit.done(request, path, client, answer.status, rule.kind)
         if type(answer) is Stream and (grant := judged_grant(request)):
             check = partial(_keeps, request, rule.right, grant.patterns(rule.right))
             return msgspec.structs.replace(answer, check=check)

@@ -58,23 +58,13 @@ class Audit:
         self.complete_after_ms = dict.fromkeys(KINDS, self.started_ms)
 
     def done(
-        self,
-        request: Request,
-        path: str,
-        client: str,
-        status: int,
-        kind: AuditKind = "write",
+        self, request: Request, path: str, client: str, status: int, kind: AuditKind
     ) -> None:
         """Record a change. ``path`` is a template."""
         self._record(kind, _fields_of(request, path, client, str(status)), {})
 
     def refused(
-        self,
-        request: Request,
-        path: str,
-        client: str,
-        code: str,
-        kind: AuditKind = "write",
+        self, request: Request, path: str, client: str, code: str, kind: AuditKind
     ) -> None:
         """Record a failure. It keeps its ``kind`` if it may have taken effect."""
         if code != OutcomeUnknown.code:

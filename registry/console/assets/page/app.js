@@ -1,6 +1,7 @@
 // The frame of the console: who is logged in, which view the address selects, and whether the data is up to date.
 
 import { Access, ChooseService, Who } from "./access.js";
+import { Audit } from "./audit.js";
 import { catalog, useCatalog } from "./catalog.js";
 import { cluster, useCluster } from "./cluster.js";
 import { OwnDatacenter, datacenterStyle, givenName } from "./datacenter.js";
@@ -40,12 +41,13 @@ const VIEWS = {
   sessions: (_, query) => html`<${Keys} view="sessions" query=${query} />`,
   locks: (_, query) => html`<${Locks} query=${query} />`,
   tokens: (_, query) => html`<${Tokens} query=${query} />`,
+  audit: (_, query) => html`<${Audit} query=${query} />`,
   register: (_, query) => html`<${Register} query=${query} />`,
   access: () => html`<${Access} />`,
   replicas: ([, id]) => id ? html`<${Replica} key=${id} id=${id} />` : html`<${Overview} />`,
 };
 
-const TITLES = new Map([["services", "Services"], ["map", "Map"], ["machines", "Machines"], ["keys", "Keys"], ["sessions", "Sessions"], ["locks", "Locks"], ["tokens", "Tokens"], ["register", "Register an instance"], ["access", "Your permissions"]]);
+const TITLES = new Map([["services", "Services"], ["map", "Map"], ["machines", "Machines"], ["keys", "Keys"], ["sessions", "Sessions"], ["locks", "Locks"], ["tokens", "Tokens"], ["audit", "Audit"], ["register", "Register an instance"], ["access", "Your permissions"]]);
 
 const ICON = document.querySelector("link[rel=icon]"), PLAIN_ICON = ICON.href;
 const ICON_COLOURS = { down: "c0262d", unknown: "8a94a0" };
@@ -126,7 +128,7 @@ function Header() {
       <a class="skip" href="#main" onClick=${(event) => { event.preventDefault(); document.getElementById("main").focus(); }}>Skip to the content</a>
       <a class="brand" href=${link([])}>service-registry${cluster.state ? html` <small>${cluster.state.node_id}</small>` : ""}</a>
       <${OwnDatacenter} />
-      <nav aria-label="Views">${tab("", "Overview")}${tab("services", "Services")}${tab("map", "Map")}${tab("machines", "Machines")}${showsKeys && tab("keys", "Keys")}${showsLocks.current && tab("locks", "Locks")}${session.access.tokens && may("admin") && tab("tokens", "Tokens")}<a href="docs">API</a></nav>
+      <nav aria-label="Views">${tab("", "Overview")}${tab("services", "Services")}${tab("map", "Map")}${tab("machines", "Machines")}${showsKeys && tab("keys", "Keys")}${showsLocks.current && tab("locks", "Locks")}${session.access.tokens && may("admin") && tab("tokens", "Tokens")}${session.access.tokens && may("admin") && tab("audit", "Audit")}<a href="docs">API</a></nav>
       <${Search} />
       ${catalog.isFollowing && html`<span id="live" data-state=${isLive ? "on" : "off"}>${isLive ? "live" : "not connected"}</span>`}
       <${Troubles} />

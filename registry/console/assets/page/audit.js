@@ -29,7 +29,8 @@ const COLUMNS = Object.entries({
 });
 
 function Records({ records, notes, missing }) {
-  const row = (one) => html`<tr>${COLUMNS.map(([title, draw]) => html`<td data-title=${title}>${draw(one)}</td>`)}</tr>`;
+  const row = (one) =>
+    html`<tr>${COLUMNS.map(([title, draw]) => html`<td data-title=${title}>${draw(one)}</td>`)}</tr>`;
   const table = html`
     <table>
       <thead><tr>${COLUMNS.map(([title]) => html`<th scope="col">${title}</th>`)}</tr></thead>

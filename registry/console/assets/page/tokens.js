@@ -109,7 +109,7 @@ function lastUse({ last_used_at: used, created_at: created }, since) {
 
 function Row({ token, since, button }) {
   const cells = [
-    html`<b>${token.name}</b> ${token.replaced_at && html`<${Mark} level="warn">replaced<//>`}<br /><small class="dim">${knownBy(token) || token.id}</small>`,
+    html`<a href=${link(["audit"], { who: token.name })} title="Its audit records"><b>${token.name}</b></a> ${token.replaced_at && html`<${Mark} level="warn">replaced<//>`}<br /><small class="dim">${knownBy(token) || token.id}</small>`,
     RIGHTS.filter((right) => token[right]).map(
       (right) => html`<div>${right}${!FLAGS.includes(right) && `: ${some([token[right]].flat()) || "none"}`}</div>`,
     ),

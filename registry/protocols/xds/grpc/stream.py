@@ -130,7 +130,7 @@ class Shared:
         self.cache = cache
         self.rejections = rejections
         self.bounds = bounds
-        self.audit = Audit(context.clock)
+        self.audit = context.audit
         self.lane = cache.lane
         self.encoder = Encoder(self.lane)
         self.responses: Counter[ResourceType] = Counter()

@@ -16,10 +16,12 @@ async def test_an_administrator_sees_records_as_text_and_what_is_missing() -> No
         serving(gate=gate_of("ops", "shop")) as api,
         browsing(width=360, height=700) as page,
     ):
+        await api.request("PUT", "/cluster/members/b", headers=by("ops"))
         for body in (SHOP, SHOP | {"name": MARKUP}):
             await api.request("POST", "/register", body=body, headers=by("shop"))
         url = api.url.replace("//", f"//me:{TOKENS['ops'][0]}@")
-        await page.open(f"{url}/#/audit?who=shop")
+        await page.open(f"{url}/#/tokens")
+        await page.click("#tokens a", "shop")
         await page.until_shows(MARKUP, "POST /register", "Successful reads")
         await page.until("document.documentElement.scrollWidth <= innerWidth")
 

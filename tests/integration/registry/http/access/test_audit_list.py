@@ -4,7 +4,8 @@ from contextlib import asynccontextmanager
 
 from registry.http.access.audit import MAX_REFUSALS
 from registry.protocols.native.endpoints import audit
-from tests.support.api.crowds import read, serving
+from tests.support.api.crowds import read
+from tests.support.api.harness import running
 from tests.support.api.tokens import SHOP, TOKENS, by, gate_of
 
 OPS = by("ops")
@@ -12,7 +13,7 @@ OPS = by("ops")
 
 @asynccontextmanager
 async def with_records():
-    async with serving(gate=gate_of("ops", "shop", "guest")) as api:
+    async with running(gate=gate_of("ops", "shop", "guest")) as api:
         await api.request("POST", "/register", body=SHOP, headers=by("shop"))
         await api.request("POST", "/instances/shop-1/drain", headers=by("shop"))
         await api.request("POST", "/hosts/10.0.0.1/drain", headers=OPS)
@@ -37,7 +38,7 @@ async def test_records_are_chosen_by_token_kind_and_age(monkeypatch) -> None:
 
 
 async def test_an_empty_list_says_what_it_does_not_cover() -> None:
-    async with serving() as api:
+    async with running() as api:
         api.consensus.not_caught_up()
         for _ in range(10 * MAX_REFUSALS):
             api.context.audit.refused_call("10.0.0.1", "Stream", "", "unknown_token")
@@ -65,7 +66,7 @@ async def test_a_cut_list_covers_a_shorter_period(monkeypatch) -> None:
 
 
 async def test_texts_are_redacted_and_shortened_as_in_the_log() -> None:
-    async with serving() as api:
+    async with running() as api:
         sent = f"{TOKENS['shop'][0]} \udcff {'x' * 10_000}"
         api.context.audit.refused_call("10.0.0.1", "Stream", "", "not_permitted", sent)
         (record,) = (await read(api, "/audit"))["records"]
