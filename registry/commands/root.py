@@ -46,7 +46,7 @@ COMMANDS = {
     "status": "diagnose.status:status",
     "sync": "connect.syncing.command:sync",
     "systemd": "operate.systemd.command:systemd",
-    "token": "operate.token:token",
+    "token": "operate.token.command:token",
     "undrain": "change.registrations:undrain",
     "upgrade": "operate.upgrade:upgrade",
     "watch": "look.watch:watch",

@@ -79,7 +79,9 @@ def broken(promised: Names, present: Names) -> Iterator[str]:
 
 
 def _holds(promised: str, present: str) -> bool:
-    """Tell whether nothing changed, or a choice has only got more values."""
+    """Tell whether nothing changed, or callers only have more choices."""
+    if promised.replace(REQUIRED, "") == present:
+        return True
     values, *notes = promised.split("; ")
     now, *notes_now = present.split("; ")
     if not values.startswith(ONE_OF) or not now.startswith(ONE_OF):

@@ -101,7 +101,8 @@ def target_options(command: F, *, has_ca_option: bool = True) -> F:
         values.pop(login_files.TOKEN)
         values.pop(login_files.CA, None)
         for parameter in context.command.params:
-            if isinstance(parameter, click.Argument) and values[parameter.name] == "":
+            is_empty = values.get(parameter.name) == ""
+            if isinstance(parameter, click.Argument) and is_empty:
                 name = parameter.human_readable_name
                 raise WrongSetting(f"{name} is empty; is a shell variable unset?")
         for name, value in values.items():

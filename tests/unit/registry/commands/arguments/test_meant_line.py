@@ -27,7 +27,7 @@ from registry.commands.root import root
         ("members", "member list"),
         ("snapshot list", "snapshot inspect FILE"),
         ("snapshot create a.snap", "snapshot save a.snap"),
-        ("token revoke", "token remove TOKENS_FILE --name NAME"),
+        ("token revoke", "token remove --name NAME"),
         ("token revoke t.toml --name x", "token remove t.toml --name x"),
         ("config print", "config show"),
         ("config validate", "config check"),

@@ -10,6 +10,7 @@ from click.testing import CliRunner
 from registry.commands.root import root
 from registry.http.access.grants import Right
 from registry.http.access.token_file import read_tokens
+from tests.support.command_line import run, unused_url
 
 OTHER_USER = 12_345
 
@@ -93,3 +94,48 @@ def test_a_star_that_the_shell_has_replaced_is_no_service(
     assert result.exit_code == 2
     assert "write '*' with its quotes" in result.output
     assert not file.exists()
+
+
+@pytest.mark.parametrize(
+    ("files", "words", "exit_code"),
+    [
+        ("ops.token t.toml", "--discover ops.token t.toml", 2),
+        ("team-a team-b t.toml", "--register team-a team-b", 2),
+        ("shop t.toml", "t.toml --register shop", 0),
+        ("shop t.toml notes", "--register shop t.toml", 0),
+    ],
+)
+def test_the_second_match_of_a_star_is_not_the_tokens_file(
+    tmp_path, monkeypatch, files, words, exit_code
+):
+    monkeypatch.chdir(tmp_path)
+    for name in files.split():
+        Path(name).write_text("# A comment.\n")
+    Path("redirected.token").touch()
+    result = run(unused_url(), "token", "create", "--name", "shop", *words.split())
+
+    assert result.exit_code == exit_code, result.output
+    assert ("with its quotes" in result.output) == bool(exit_code)
+
+
+@pytest.mark.parametrize(
+    ("line", "reason"),
+    [
+        ("create t --name a --admin --expires 90d", "--expires is only for tokens in"),
+        ("remove t --name a --id 1", "--id is only for tokens in the cluster"),
+        ("list t --json", "--json is only for tokens in the cluster"),
+        ("create --name a", "needs a right"),
+        ("create --name a --admin --certificate=", "--certificate is empty"),
+        ("remove --name a --id=", "--id is empty"),
+        ("change --name a", "name what to change"),
+        ("change --name a --admin --without admin", "contradicts"),
+        ("rotate --name a --token-file t", "If that was your own token"),
+    ],
+)
+def test_wrong_usage_changes_nothing(tmp_path, monkeypatch, line, reason):
+    monkeypatch.chdir(tmp_path)
+    Path("t").touch()
+    result = run(unused_url(), "token", *line.split())
+
+    assert (result.exit_code, result.stdout, Path("t").read_text()) == (2, "", "")
+    assert reason in result.stderr

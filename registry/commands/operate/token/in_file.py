@@ -1,31 +1,30 @@
-"""`registry token`: makes, lists and removes tokens with their rights."""
+"""What `registry token` does with a TOKENS_FILE. It asks no replica."""
 
 import os
 import re
-import sys
 from collections.abc import Sequence
 from pathlib import Path
 
-import click
-
-from registry.commands.failures import CommandFailed, WrongSetting
+from registry.commands.failures import CommandFailed
+from registry.commands.operate.token.rights import (
+    as_word,
+    note_single_keys,
+    patterns_of,
+    require_a_right,
+)
+from registry.commands.operate.token.secret import print_secret, require_stdout
 from registry.commands.printing.output import print_table, say
-from registry.config.parsers import items
 from registry.http.access import token_file
 from registry.http.access.grants import (
     EVERY,
     PER_KEY,
-    PER_NAME,
     PER_SERVICE,
     Grant,
     Right,
 )
 from registry.http.access.token_file import Tokens, read_tokens
-from registry.names.prefix_patterns import prefix_of
-from registry.parsing.text_files import toml_texts
 from registry.wording.enumerations import listed
 
-TOKENS = click.argument("tokens_file", type=click.Path(path_type=Path))
 MAX_NAMED = 10
 # The file of a folder to which `create` adds.
 FILE_IN_FOLDER = "tokens.toml"
@@ -50,59 +49,6 @@ _IN_ENTRY = re.compile(
 _NEWER_RIGHTS = (Right.LOCK, Right.LINK)
 
 
-@click.group()
-def token() -> None:
-    """Create, list and remove tokens with their rights.
-
-    \b
-    Examples:
-      registry token create tokens.toml --name ops --admin
-      registry token list tokens.toml
-    """
-
-
-@token.command(context_settings={"allow_extra_args": True})
-@TOKENS
-@click.option("--name", required=True, help="The token's name, as logs show it.")
-@click.option(
-    "--register", multiple=True, help="Services it may register: NAME, PREFIX* or '*'."
-)
-@click.option("--discover", multiple=True, help="Services it may look up.")
-@click.option(
-    "--report",
-    multiple=True,
-    help="Services for which it may report calls; default: those of --discover.",
-)
-@click.option("--policy", multiple=True, help="Services for which it may set policies.")
-@click.option(
-    "--lock",
-    multiple=True,
-    help="Locks it may hold: NAME, PREFIX* or '*'. An election needs only --register.",
-)
-@click.option(
-    "--link",
-    multiple=True,
-    help="Datacenters whose copies it may write, with `registry sync datacenter`.",
-)
-@click.option(
-    "--read-keys",
-    multiple=True,
-    help="A key it may read: KEY, 'PREFIX*' or '*'. Repeat the option for more.",
-)
-@click.option(
-    "--write-keys", multiple=True, help="A key it may write, lock and read; likewise."
-)
-@click.option(
-    "--backup",
-    is_flag=True,
-    help="May save snapshots. Tokens with only --discover '*' then lose that right.",
-)
-@click.option("--admin", is_flag=True, help="All rights, also over the cluster.")
-@click.option(
-    "--per-second",
-    type=float,
-    help="Rate limit, in requests per second at each replica; default: no limit.",
-)
 def create(
     tokens_file: Path,
     name: str,
@@ -112,38 +58,16 @@ def create(
     per_second: float | None,
     **rights: tuple[str, ...],
 ) -> None:
-    """Create a token, and add it with its rights to TOKENS_FILE.
-
-    The token is printed on stdout, and is not stored. The file holds only its digest.
-    Give the same file to every replica; they read it again when it changes. If
-    TOKENS_FILE is a folder, the entry goes into its tokens.toml.
-
-    \b
-    Examples:
-      registry token create tokens.toml --name ops --admin > ops.token
-      registry token create tokens.toml --name shop --register shop --discover db
-    """
-    # A shell replaces an unquoted * by the names of the files in the current folder.
-    given = {word for words in rights.values() for word in words}
-    if strange := click.get_current_context().args or given & {tokens_file.name}:
-        raise WrongSetting(
-            f"{next(iter(strange))!r} is no service: write '*' with its quotes, commas"
-            " between services, and an option of its own for each key"
-        )
-    if not (admin or backup or any(rights.values())):
-        raise WrongSetting(
-            "the token needs a right: --register, --discover, … or --admin"
-        )
-    if sys.stdout is None:
-        raise WrongSetting("stdout is closed, and the token would be lost")
-    patterns = {right: items(",".join(rights[right])) for right in PER_NAME}
-    # A comma may be part of a key, as in Spring's config/shop,prod/.
+    """Add an entry to the file, and print its secret."""
+    require_a_right()
+    require_stdout()
+    patterns = patterns_of(rights)
     of_keys = {right: rights[right] for right in PER_KEY}
     made, digest = token_file.mint(for_keys=any(of_keys.values()))
     try:
         entry = token_file.entry(
             name,
-            {**patterns, **of_keys},
+            patterns,
             admin=admin,
             backup=backup,
             per_second=per_second,
@@ -157,13 +81,9 @@ def create(
         raise CommandFailed("; ".join(map(str, error.args))) from None
     except OSError as error:
         raise CommandFailed(f"{tokens_file}: {error.strerror}") from None
-    try:
-        click.echo(made)
-    except OSError as error:
-        raise CommandFailed(
-            f"the token is lost, as stdout takes nothing: {error.strerror}. Its entry"
-            f" is in {tokens_file}; remove it, and make another one"
-        ) from None
+    print_secret(
+        made, f"Its entry is in {tokens_file}; remove it, and make another one"
+    )
     if backup and not former.has_backup_entry:
         if readers := _snapshot_readers(former):
             say(
@@ -179,7 +99,7 @@ def create(
             say(FIRST_USE.format(f"`{right}`"), err=True)
     if of_keys[Right.WRITE_KEYS] and not (backup or former.has_backup_entry):
         say(NO_BACKUP, err=True)
-    _note_single_keys([key for keys in of_keys.values() for key in keys])
+    note_single_keys(rights)
 
 
 def _of_option(mistake: str, name: str) -> str:
@@ -192,16 +112,6 @@ def _of_option(mistake: str, name: str) -> str:
             f"{option} {'' if found[1] else 'needs a value '}{mistake[found.end() :]}"
         )
     return mistake
-
-
-def _note_single_keys(patterns: Sequence[str]) -> None:
-    """A pattern without a star is often meant as a folder."""
-    for key in dict.fromkeys(patterns):
-        if prefix_of(key) is None and (folder := f"{key}/{EVERY}") not in patterns:
-            say(
-                f"{key!r} matches only this one key. The keys below it need {folder!r}",
-                err=True,
-            )
 
 
 def _is_given(tokens: Tokens, right: Right) -> bool:
@@ -245,15 +155,8 @@ def _add(tokens_file: Path, name: str, entry: str) -> Tokens:
     return known
 
 
-@token.command("list")
-@TOKENS
 def list_tokens(tokens_file: Path) -> None:
-    """Show the tokens in TOKENS_FILE, and their rights.
-
-    \b
-    Example:
-      registry token list tokens.toml
-    """
+    """Show the entries of the file."""
     try:
         found = read_tokens(tokens_file)
     except ValueError as error:
@@ -277,34 +180,12 @@ def _row(grant: Grant, known_by: str, further: Sequence[Right]) -> tuple[object,
     backup: object = grant.allows(Right.BACKUP, EVERY)
     if grant.backs_up_by_discover:
         backup = "by discover"
-    rest = (" ".join(map(_word, grant.services[right])) for right in further)
+    rest = (" ".join(map(as_word, grant.services[right])) for right in further)
     return grant.name, known_by, *services, grant.is_admin, per_second, backup, *rest
 
 
-def _word(pattern: str) -> str:
-    """Return a pattern, in quotes if it would not read as one word."""
-    quoted = toml_texts([pattern])
-    return pattern if quoted[1:-1] == pattern and " " not in pattern else quoted
-
-
-@token.command()
-@TOKENS
-@click.option("--name", required=True, help="As `registry token list` shows it.")
-@click.option(
-    "--keep-newest",
-    is_flag=True,
-    help="Keep the token of this name that was created last. It replaces the others,"
-    " and keeps their locks and sessions.",
-)
 def remove(tokens_file: Path, name: str, *, keep_newest: bool) -> None:
-    """Remove a token from TOKENS_FILE.
-
-    The token is refused as soon as every replica has the new file.
-
-    \b
-    Example:
-      registry token remove tokens.toml --name shop
-    """
+    """Remove the entries of a name from the file."""
     try:
         texts, former = token_file.read_files(tokens_file)
         files = [file for file in texts if name in token_file.names_in(texts[file])]

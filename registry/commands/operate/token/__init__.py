@@ -1,0 +1,1 @@
+"""`registry token`: manages the tokens of the cluster, or those of a file."""

@@ -1,0 +1,74 @@
+"""Asks the routes under /tokens, and judges whether a write holds at every replica."""
+
+from http import HTTPStatus
+
+from registry.client.asking.addresses import path_of
+from registry.commands.asking.answer import JsonAnswer
+from registry.commands.asking.replicas import MAX_PAGES, PAGE, ask, parse_urls
+from registry.commands.failures import CommandFailed
+from registry.errors import UnknownTokenName
+from registry.wire.tokens import TokenList, TokensConfirmed
+from registry.wording.enumerations import listed
+
+# A replica waits some seconds for silent members, before and after a write.
+TIMEOUT_S = 20.0
+TOO_OLD = (
+    "this replica is too old to keep tokens in the cluster: upgrade all replicas to"
+    " 0.5.0, and run `registry upgrade finalize`. Until then, use a file, as in"
+    " `registry token list tokens.toml`"
+)
+
+
+def ask_tokens(
+    url: str, method: str, *segments: str, body: object = None, **query: object
+) -> JsonAnswer:
+    """Send one request, which is safe to repeat. Raises CommandFailed."""
+    urls, path = parse_urls(url), path_of("tokens", *segments, **query)
+    has = "tokens" if method == "GET" else "unconfirmed"
+    try:
+        return ask(urls, method, path, body, has=has, timeout_s=TIMEOUT_S)
+    except CommandFailed as error:
+        if error.status != HTTPStatus.NOT_FOUND or error.has_code(
+            UnknownTokenName.code
+        ):
+            raise
+        raise CommandFailed(TOO_OLD, error.problem, detail=TOO_OLD) from None
+
+
+def all_tokens(url: str, name: str | None) -> TokenList:
+    """Return all pages of the list as one."""
+    found = ask_tokens(url, "GET", name=name, limit=PAGE).read(TokenList)
+    for _ in range(MAX_PAGES):
+        if found.next is None:
+            break
+        answer = ask_tokens(url, "GET", name=name, limit=PAGE, after=found.next)
+        page = answer.read(TokenList)
+        found.tokens += page.tokens
+        found.unanswered = sorted({*found.unanswered, *page.unanswered})
+        found.next = page.next
+    return found
+
+
+def gaps(write: TokensConfirmed, *, with_files: bool = True) -> list[str]:
+    """Name each replica at which a write is not in force, with the remedy."""
+    lines = [
+        f"{member} has not confirmed this, and its tokens file was not checked. It"
+        " applies the change when it reaches the leader; see `registry doctor`"
+        for member in write.unconfirmed
+    ]
+    lines += [
+        f"{member} admits every client: give it the tokens file, and restart it"
+        for member in write.without_tokens
+    ]
+    return lines + [
+        f"{member} still admits it by its tokens file, as {listed(names)}: take it out"
+        " there (`registry token remove FILE --name NAME`, or Helm's tokens.entries)"
+        for member, names in write.files.items()
+        if with_files
+    ]
+
+
+def require_everywhere(write: TokensConfirmed, danger: str) -> None:
+    """Raise CommandFailed, which begins with ``danger``, if a write has ``gaps``."""
+    if lines := gaps(write):
+        raise CommandFailed("\n  ".join((danger, *lines)))

@@ -1,0 +1,317 @@
+"""The commands of `registry token`. With a TOKENS_FILE, `in_file` does the work."""
+
+from collections.abc import Callable
+from functools import wraps
+from pathlib import Path
+from typing import Any, cast
+
+import click
+import msgspec
+from click.core import ParameterSource
+
+from registry.commands.arguments.login_files import to_copy
+from registry.commands.arguments.options import F, Seconds
+from registry.commands.asking.replicas import target_options
+from registry.commands.failures import Unavailable, WrongSetting
+from registry.commands.operate.token import in_file, rights
+from registry.commands.operate.token.asking import (
+    all_tokens,
+    ask_tokens,
+    gaps,
+    require_everywhere,
+)
+from registry.commands.operate.token.importing import import_
+from registry.commands.operate.token.secret import (
+    print_secret,
+    require_stdout,
+    warns_of_emptied_file,
+)
+from registry.commands.operate.token.words import described, print_list
+from registry.commands.printing.output import json_text, note, print_json, print_result
+from registry.config.parsers import items
+from registry.errors import UpgradePending
+from registry.http.access.token_file import mint
+from registry.wire.tokens import TokenWritten
+
+
+def _expires(default: str) -> Callable[[F], F]:
+    return click.option(
+        "--expires",
+        "expires_seconds",
+        type=_Lifetime(min=1),
+        metavar="TIME",
+        help=f"Its lifetime from now on, such as 90d, or never. Default: {default}.",
+    )
+
+
+class _Lifetime(Seconds):
+    def convert(self, value: Any, *where: Any, **named: Any) -> Any:
+        return 0 if value == "never" else super().convert(value, *where, **named)
+
+
+NAME = click.option("--name", required=True, help="As `registry token list` shows it.")
+ID = click.option("--id", help="Only this one of the name's entries, as listed.")
+
+
+def _or_in_file(act: Callable[..., object], *takes: str) -> Callable[[F], F]:
+    """Add TOKENS_FILE. If it is given, ``act`` runs with the options that it takes."""
+
+    def decorate(in_cluster: F) -> F:
+        @wraps(in_cluster)
+        def either(tokens_file: Path | None, **values: object) -> object:
+            if tokens_file is None:
+                return in_cluster(**values)
+            context = click.get_current_context()
+            for option in context.command.params:
+                source = context.get_parameter_source(option.name)
+                if (
+                    source is ParameterSource.COMMANDLINE
+                    and option.name in values.keys() - takes
+                ):
+                    raise WrongSetting(
+                        f"{option.opts[0]} is only for tokens in the cluster: leave it"
+                        f" out, or leave out the file {str(tokens_file)!r}"
+                    )
+            return act(tokens_file, **{name: values[name] for name in takes})
+
+        path = click.Path(path_type=Path)
+        return click.argument("tokens_file", type=path, required=False)(cast(F, either))
+
+    return decorate
+
+
+@click.group(commands=[import_])
+def token() -> None:
+    """Manage tokens and their rights, in the cluster or in a file.
+
+    The file turns tokens on, and needs an administrator and an entry for backups. An
+    administrator can keep all other tokens in the cluster.
+
+    \b
+    Examples:
+      registry token create tokens.toml --name ops --admin > ops.token
+      registry token create --name shop --register shop > shop.token
+      registry token list
+    """
+
+
+@token.command(cls=rights.RefusesExpandedStars)
+@_or_in_file(in_file.create, "name", *rights.CLEARED)
+@click.option("--name", required=True, help="The token's name, as logs show it.")
+@rights.rights_options
+@_expires("never")
+@click.option("--certificate", help="No secret: admit this DNS name or URI.")
+@click.option("--service-account", multiple=True, help="Likewise, NAMESPACE/NAME.")
+@click.option("--subject", multiple=True, help="Likewise, an account of --issuer.")
+@click.option("--issuer", help="The name of an [[issuer]] in the replicas' file.")
+@target_options
+def create(url: str, output: str, **given: Any) -> None:
+    """Create a token in the cluster, or in TOKENS_FILE.
+
+    The token is printed on stdout. Only its digest is stored. In the cluster, it works
+    at once at every replica.
+
+    A file takes only --name and rights. Give the same file to every replica; they read
+    it again when it changes. If TOKENS_FILE is a folder, the entry goes into its
+    tokens.toml.
+
+    \b
+    Examples:
+      registry token create --name shop --register shop --expires 90d > shop.token
+      registry token create --name pods --service-account 'shop/*' --discover '*'
+      registry token create tokens.toml --name ops --admin > ops.token
+    """
+    rights.require_a_right()
+    _refuse_empty()
+    accounts = items(",".join(given["service_account"]))
+    body = _named(given | rights.patterns_of(given) | {"service_account": accounts})
+    if given["certificate"] or given["service_account"] or given["subject"]:
+        answer = ask_tokens(url, "POST", body=body)
+        print_result(output, answer.body)
+        written = answer.read(TokenWritten)
+    else:
+        written = _with_new_secret(url, output, given["name"], body)
+    note(*(f"{one.name}: {described(one)}" for one in written.tokens), *gaps(written))
+    rights.note_single_keys(given)
+
+
+@token.command("list")
+@_or_in_file(in_file.list_tokens)
+@click.option("--name", help="Only the entries of this name.")
+@click.option("--json", is_flag=True, help="The same as --output json.")
+@target_options
+def list_tokens(url: str, output: str, name: str | None, *, json: bool) -> None:
+    """Show the tokens of the cluster, or of TOKENS_FILE.
+
+    The cluster's list includes the files of all replicas. Times are in UTC, and the
+    last use is known to the hour.
+
+    \b
+    Examples:
+      registry token list
+      registry token list tokens.toml
+    """
+    found = all_tokens(url, name)
+    if json or output == "json":
+        print_json(msgspec.to_builtins(found))
+    else:
+        print_list(found)
+
+
+@token.command()
+@_or_in_file(in_file.remove, "name", "keep_newest")
+@NAME
+@click.option(
+    "--keep-newest",
+    is_flag=True,
+    help="Keep the token of this name that was created last. It replaces the others,"
+    " and keeps their locks and sessions.",
+)
+@ID
+@target_options
+def remove(url: str, output: str, name: str, **given: Any) -> None:
+    """Remove a token from the cluster, or from TOKENS_FILE.
+
+    The exit code is 1 if a replica may still admit the cluster's token. Repeat the
+    command to check again. A file's token is refused as soon as every replica has the
+    new file, unless the cluster has imported it.
+
+    \b
+    Examples:
+      registry token remove --name shop
+      registry token remove tokens.toml --name shop
+    """
+    _refuse_empty()
+    answer = ask_tokens(url, "DELETE", name, **_named(given))
+    written = answer.read(TokenWritten)
+    line = f"entries of {name} removed from the cluster: {written.removed}"
+    print_result(output, answer.body, line)
+    require_everywhere(
+        written, "the token may still work; mend this, and remove it again"
+    )
+
+
+@token.command()
+@NAME
+@rights.rights_options
+@click.option(
+    "--without",
+    multiple=True,
+    type=click.Choice([field.replace("_", "-") for field in rights.CLEARED]),
+    metavar="RIGHT",
+    help="Take this away, such as register, admin or per-second; may be repeated.",
+)
+@_expires("as it is")
+@ID
+@target_options
+def change(
+    url: str, output: str, name: str, without: tuple[str, ...], **given: Any
+) -> None:
+    """Change the rights or the expiry of a token in the cluster.
+
+    Each option replaces the whole list of its right. The secret and the other rights
+    stay. The exit code is 1 if a replica may still grant the former rights.
+
+    \b
+    Examples:
+      registry token change --name shop --register shop,cart
+      registry token change --name shop --without policy --expires 30d
+    """
+    _refuse_empty()
+    body = _named(given | rights.patterns_of(given))
+    for option in set(without):
+        if (field := option.replace("-", "_")) in body:
+            raise WrongSetting(f"--{option} contradicts --without {option}")
+        body[field] = rights.CLEARED[field]
+    if body.keys() <= {"id"}:
+        raise WrongSetting("name what to change: a right, --without or --expires")
+    before = [one for one in all_tokens(url, name).tokens if one.source == "cluster"]
+    answer = ask_tokens(url, "PATCH", name, body=body)
+    written = answer.read(TokenWritten)
+    lines = [f"before: {described(one)}" for one in before]
+    lines += [f"after:  {described(one)}" for one in written.tokens]
+    print_result(output, answer.body, *lines)
+    rights.note_single_keys(given)
+    require_everywhere(written, "the change is stored, but may not hold everywhere")
+
+
+@token.command()
+@warns_of_emptied_file
+@NAME
+@click.option(
+    "--overlap",
+    "overlap_seconds",
+    type=Seconds(min=0),
+    metavar="TIME",
+    help="How long the old secret still works; 0 after a leak. Default: 7d.",
+)
+@_expires("as long as the old one's")
+@ID
+@target_options
+def rotate(url: str, output: str, name: str, **given: Any) -> None:
+    """Print a new secret for a token in the cluster.
+
+    Its name, rights, locks and sessions stay. Write the secret to a new file: `>`
+    empties a file even if the command fails. With --overlap 0, the exit code is 1 if a
+    replica may still admit the old secret.
+
+    \b
+    Examples:
+      registry token rotate --name shop > new.token && mv new.token shop.token
+      registry token rotate --name shop --overlap 0 > new.token
+    """
+    _refuse_empty()
+    written = _with_new_secret(url, output, name, _named(given), name, "rotate")
+    note(*(f"{name}: {described(one)}" for one in written.tokens))
+    if given["overlap_seconds"] == 0:
+        require_everywhere(written, "the old secret may still work")
+    note(*gaps(written))
+
+
+@token.command()
+@target_options
+def review(url: str, output: str) -> None:
+    """Confirm that you have checked the tokens after a restore.
+
+    A restore brings removed tokens back, and loses newer ones. First correct what
+    `registry token list` shows. This command then ends the doctor's warning.
+
+    \b
+    Example:
+      registry token review
+    """
+    answer = ask_tokens(url, "POST", "review")
+    print_result(output, answer.body, "the tokens are marked as reviewed")
+
+
+def _refuse_empty() -> None:
+    """An empty --id would mean all entries, and an empty right would stay as it is."""
+    context = click.get_current_context()
+    for option in context.command.params:
+        if context.params[option.name] in ("", ("",)):
+            raise WrongSetting(f"{option.opts[0]} is empty; is a shell variable unset?")
+
+
+def _named(given: dict[str, Any]) -> dict[str, Any]:
+    """Leave out the options that were not given. The number 0 is a value."""
+    return {k: v for k, v in given.items() if v or type(v) in (int, float)}
+
+
+def _with_new_secret(
+    url: str, output: str, name: str, body: dict[str, Any], *segments: str
+) -> TokenWritten:
+    """The secret is made here, so a retry at another replica makes no second token."""
+    require_stdout()
+    secret = {"secret": mint(for_cluster=True)[0]}
+    remedy = f"{to_copy('token', 'rotate', '--name', name)} prints another secret"
+    try:
+        answer = ask_tokens(url, "POST", *segments, body=body | secret)
+    except Unavailable as error:
+        if error.has_code(UpgradePending.code):
+            raise
+        raise error.with_hint(
+            f"If the cluster has stored it anyway, {remedy}"
+        ) from None
+    as_json = json_text(answer.fields() | secret)
+    print_secret(as_json if output == "json" else secret["secret"], remedy)
+    return answer.read(TokenWritten)

@@ -1,0 +1,89 @@
+"""`registry token import`: copies the entries of a file into the cluster."""
+
+import json
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+import click
+import msgspec
+
+from registry.catalog.tokens.entries import TokenEntry
+from registry.commands.asking.replicas import target_options
+from registry.commands.failures import CommandFailed
+from registry.commands.operate.token.asking import ask_tokens, gaps
+from registry.commands.operate.token.in_file import MAX_NAMED
+from registry.commands.printing.output import note, print_result
+from registry.http.access.token_file import read_tokens
+from registry.wire.tokens import (
+    MAX_IMPORT_BYTES,
+    MAX_IMPORTED,
+    ImportedToken,
+    TokensImported,
+)
+from registry.wording.enumerations import listed
+
+_FATES = {
+    "present": "in the cluster already",
+    "differs": "not copied: the cluster has it with another name or other rights",
+    "removed": "not copied: the cluster has revoked it, so take it out of the file",
+    "refused": "not copied: ",
+}
+
+
+@click.command("import")
+@click.argument("tokens_file", type=click.Path(path_type=Path))
+@click.option("--name", "names", multiple=True, help="Only this one; may be repeated.")
+@target_options
+def import_(tokens_file: Path, names: tuple[str, ...], url: str, output: str) -> None:
+    """Copy the entries of TOKENS_FILE into the cluster.
+
+    Clients keep their secrets, and the file is not changed. Entries with admin or
+    backup are copied only by --name: the file needs one of each, and a copy would stay
+    valid when you replace it there.
+
+    \b
+    Example:
+      registry token import tokens.toml
+    """
+    try:
+        entries = read_tokens(tokens_file).entries
+    except ValueError as error:
+        raise CommandFailed(str(error)) from None
+    if unknown := sorted({*names} - {one.name for one in entries}):
+        raise CommandFailed(f"{tokens_file} has no entry for {listed(unknown)}")
+    kept = {one.name for one in entries if one.admin or one.backup} - {*names}
+    chosen = {*names} or {one.name for one in entries} - kept
+    done: list[ImportedToken] = []
+    for batch in _batches(one for one in entries if one.name in chosen):
+        body = {"tokens": msgspec.to_builtins(batch)}
+        answer = ask_tokens(url, "POST", "import", body=body).read(TokensImported)
+        note(*gaps(answer, with_files=False))
+        done += answer.entries
+    lines = (f"{e.name}: {_FATES.get(e.fate, e.fate)}{e.detail}" for e in done)
+    print_result(output, {"entries": msgspec.to_builtins(done)}, *lines)
+    failed = {one.name for one in done if one.fate not in ("imported", "present")}
+    if copied := listed(sorted(chosen - failed), MAX_NAMED):
+        note(f"Files override the cluster, so next remove from every file: {copied}")
+    needed = listed(sorted(kept), MAX_NAMED) or "an entry with admin, one with backup"
+    note(f"Keep in the file: {needed}, and any [[issuer]]")
+    if failed:
+        raise CommandFailed(f"not copied: {listed(sorted(failed), MAX_NAMED)}")
+
+
+def _batches(entries: Iterable[TokenEntry]) -> Iterator[list[TokenEntry]]:
+    """Split into requests. The entries of a name stay together, and in their order."""
+    by_name: dict[str, list[TokenEntry]] = {}
+    for entry in entries:
+        by_name.setdefault(entry.name, []).append(entry)
+    batch: list[TokenEntry] = []
+    size_bytes = 0
+    for group in by_name.values():
+        more_bytes = len(json.dumps({"tokens": msgspec.to_builtins(group)}))
+        is_too_large = size_bytes + more_bytes > MAX_IMPORT_BYTES
+        if batch and (is_too_large or len(batch) + len(group) > MAX_IMPORTED):
+            yield batch
+            batch, size_bytes = [], 0
+        batch += group
+        size_bytes += more_bytes
+    if batch:
+        yield batch

@@ -1,0 +1,148 @@
+"""The options for a token's rights, in a file and in the cluster."""
+
+import glob
+import os
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+
+import click
+
+from registry.commands.arguments.options import F
+from registry.commands.failures import WrongSetting
+from registry.commands.printing.output import note
+from registry.config.parsers import items
+from registry.http.access.grants import EVERY, PER_KEY, PER_NAME, Right
+from registry.names.prefix_patterns import prefix_of
+from registry.parsing.text_files import toml_texts
+
+# The field of each option, with the value that takes it away.
+CLEARED: dict[str, object] = {
+    **dict.fromkeys((*PER_NAME, *PER_KEY), ()),
+    Right.BACKUP: False,
+    Right.ADMIN: False,
+    "per_second": 0,
+}
+_WITH_PATTERNS = (*PER_NAME, *PER_KEY, "service_account", "subject")
+_OPTIONS = (
+    click.option(
+        "--register",
+        multiple=True,
+        help="Services it may register: NAME, PREFIX* or '*'.",
+    ),
+    click.option("--discover", multiple=True, help="Services it may look up."),
+    click.option(
+        "--report",
+        multiple=True,
+        help="Services for which it may report calls; default: those of --discover.",
+    ),
+    click.option(
+        "--policy", multiple=True, help="Services for which it may set policies."
+    ),
+    click.option(
+        "--lock",
+        multiple=True,
+        help="Locks it may hold: NAME, PREFIX* or '*'. An election needs only"
+        " --register.",
+    ),
+    click.option(
+        "--link",
+        multiple=True,
+        help="Datacenters whose copies it may write, with `registry sync datacenter`.",
+    ),
+    click.option(
+        "--read-keys",
+        multiple=True,
+        help="A key it may read: KEY, 'PREFIX*' or '*'. Repeat the option for more.",
+    ),
+    click.option(
+        "--write-keys",
+        multiple=True,
+        help="A key it may write, lock and read; likewise.",
+    ),
+    click.option(
+        "--backup",
+        is_flag=True,
+        help="May save snapshots. Tokens with only --discover '*' then lose that"
+        " right.",
+    ),
+    click.option("--admin", is_flag=True, help="All rights, also over the cluster."),
+    click.option(
+        "--per-second",
+        type=float,
+        help="Rate limit, in requests per second at each replica; default: no limit.",
+    ),
+)
+
+
+def rights_options(command: F) -> F:
+    """Add an option for each field of ``CLEARED``."""
+    for option in reversed(_OPTIONS):
+        command = option(command)
+    return command
+
+
+class RefusesExpandedStars(click.Command):
+    """A shell replaces an unquoted * by file names. None may become TOKENS_FILE."""
+
+    allow_extra_args = True
+
+    def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
+        triples = list(zip(args, args[1:], args[2:], strict=False))
+        strange = super().parse_args(ctx, args)
+        if ctx.resilient_parsing:
+            return strange
+        if not strange and ctx.params["tokens_file"]:
+            file = Path(ctx.params["tokens_file"])
+            if any(file.name in ctx.params[field] for field in _WITH_PATTERNS) or any(
+                option[2:].replace("-", "_") in _WITH_PATTERNS and _is_expanded(a, b)
+                for option, a, b in triples
+                if Path(b) == file
+            ):
+                strange = [file.name]
+        if strange:
+            raise WrongSetting(
+                f"{strange[0]!r} is no service: write '*' with its quotes, commas"
+                " between services, and an option of its own for each key"
+            )
+        return []
+
+
+def _is_expanded(first: str, second: str) -> bool:
+    """True if a pattern matches just these two names. More would be extra arguments."""
+    pair = {first, second}
+    start = os.path.commonprefix([*pair])  # noqa: RUF071
+    found = set(glob.glob(glob.escape(start) + EVERY))
+    # The shell makes the empty file of a `>` only after it has replaced the star.
+    others = map(Path, found - pair)
+    return pair <= found and all(f.is_file() and not f.stat().st_size for f in others)
+
+
+def require_a_right() -> None:
+    """Raise WrongSetting if the command line names no right."""
+    if not any(click.get_current_context().params[right] for right in Right):
+        raise WrongSetting(
+            "the token needs a right: --register, --discover, … or --admin"
+        )
+
+
+def patterns_of(given: Mapping[str, Sequence[str]]) -> dict[Right, Sequence[str]]:
+    """Return what the options list for each right."""
+    names = {right: items(",".join(given[right])) for right in PER_NAME}
+    # A comma may be part of a key, as in Spring's config/shop,prod/.
+    return {**names, **{right: given[right] for right in PER_KEY}}
+
+
+def note_single_keys(given: Mapping[str, Sequence[str]]) -> None:
+    """A pattern without a star is often meant as a folder."""
+    keys = dict.fromkeys(key for right in PER_KEY for key in given[right])
+    for key in keys:
+        if prefix_of(key) is None and (folder := f"{key}/{EVERY}") not in keys:
+            note(
+                f"{key!r} matches only this one key. The keys below it need {folder!r}"
+            )
+
+
+def as_word(pattern: str) -> str:
+    """Return a pattern, in quotes if it would not read as one word."""
+    quoted = toml_texts([pattern])
+    return pattern if quoted[1:-1] == pattern and " " not in pattern else quoted

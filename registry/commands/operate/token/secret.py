@@ -1,0 +1,52 @@
+"""Prints a new secret. It is stored nowhere, so its loss must never be silent."""
+
+import sys
+from functools import wraps
+from typing import cast
+
+import click
+
+from registry.commands.arguments.options import F
+from registry.commands.failures import CommandFailed, WrongSetting
+
+_PRINTED = f"{__name__}.printed"
+
+
+def require_stdout() -> None:
+    """Raise WrongSetting before a token is made that nobody would get."""
+    if sys.stdout is None:
+        raise WrongSetting("stdout is closed, and the token would be lost")
+
+
+def print_secret(text: str, remedy: str) -> None:
+    """Write to stdout. Raises CommandFailed with the ``remedy`` if that fails."""
+    try:
+        click.echo(text)
+    except OSError as error:
+        raise CommandFailed(
+            f"the token is lost, as stdout takes nothing: {error.strerror}. {remedy}"
+        ) from None
+    click.get_current_context().meta[_PRINTED] = True
+
+
+def warns_of_emptied_file(command: F) -> F:
+    """Let each failure say whether the file after `>` has the new secret.
+
+    A secret that the cluster has not confirmed is not printed. A running library keeps
+    its token while the file is empty, but it would switch to a wrong one.
+    """
+
+    @wraps(command)
+    def warning(**values: object) -> object:
+        try:
+            return command(**values)
+        except CommandFailed as error:
+            raise error.with_hint(
+                "The new secret was printed, and is valid."
+                if _PRINTED in click.get_current_context().meta
+                else "No secret was printed. If `>` has emptied the token's file,"
+                " rotate again before its clients restart. If that was your own token,"
+                " use another administrator's, or run this on a replica."
+            ) from None
+
+    return cast(F, warning)

@@ -1,0 +1,67 @@
+"""The cluster's tokens as people read them. Times are in UTC."""
+
+from collections import Counter
+
+from registry.commands.arguments.login_files import to_copy
+from registry.commands.operate.token.rights import CLEARED, as_word
+from registry.commands.printing.output import note, print_table
+from registry.wire.tokens import Token, TokenList
+from registry.wording.enumerations import listed
+
+_KNOWN_BY = ("certificate", "service_account", "subject", "issuer")
+
+
+def print_list(found: TokenList) -> None:
+    """Write a row for each entry, and say what the rows lack."""
+    counts = Counter((one.name, one.source) for one in found.tokens)
+    # An imported entry is older than its ``created_at``.
+    in_files = {one.id: one for one in found.tokens if one.source == "file"}
+    rows = [
+        (
+            one.name,
+            f"file:{','.join(one.only_at)}" if one.only_at else one.source,
+            "expired" if one.expired else _day(one.expires_at or "never"),
+            _last_use(in_files.get(one.id, one), found.counted_since),
+            _rights(one, with_id=counts[one.name, one.source] > 1),
+        )
+        for one in found.tokens
+    ]
+    print_table(("name", "source", "expires", "last use", "rights"), rows)
+    if found.unanswered:
+        note(f"No answer from {listed(found.unanswered)}: their files are not listed")
+    if found.needs_review:
+        note(
+            "These tokens come from a restore, so removed ones may be back, and newer"
+            f" ones are lost. Check them, then run {to_copy('token', 'review')}"
+        )
+
+
+def described(one: Token) -> str:
+    """Return the rights and the expiry of an entry."""
+    return f"{_rights(one)}; expires: {one.expires_at or 'never'}"
+
+
+def _rights(one: Token, *, with_id: bool = False) -> str:
+    words = [f"id={one.id}"] if with_id else []
+    for field in (*_KNOWN_BY, *CLEARED):
+        value, label = getattr(one, field), field.replace("_", "-")
+        # Without `report`, an entry may report on what it may discover.
+        if isinstance(value, tuple) and (value or field == "report"):
+            words.append(f"{label}={', '.join(map(as_word, value)) or '(none)'}")
+        elif value:
+            words.append(label if value is True else f"{label}={value}")
+    return " ".join([*words, "(replaced)"] if one.replaced_at else words) or "none"
+
+
+def _last_use(one: Token, since: str | None) -> str:
+    """The record of uses is complete only from ``since`` on."""
+    if used := one.last_used_at:
+        return f"{used[:13]}h" if since and used >= since else f"{_day(used)} or later"
+    if since is None:
+        return "unknown"
+    is_counted = one.created_at and one.created_at >= since
+    return "never" if is_counted else f"not since {_day(since)}"
+
+
+def _day(time: str) -> str:
+    return time.partition("T")[0]
