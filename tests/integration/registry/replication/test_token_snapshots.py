@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager
 
 import orjson
 import pytest
+from aiohttp import ClientSession, UnixConnector
 from click.testing import CliRunner
 from structlog.testing import capture_logs
 
@@ -26,8 +27,8 @@ NEVER_SAVED = b"\nregistry_snapshot_saved_timestamp_seconds 0"
 
 
 @asynccontextmanager
-async def with_tokens(gate):
-    async with running_consul(gate=gate) as api:
+async def with_tokens(gate, **options):
+    async with running_consul(gate=gate, **options) as api:
         await set_in_cluster(api.context, "team", TEAM)
         await set_in_cluster(api.context, "leaked", LEAKED)
         await set_in_cluster(api.context, "leaked")
@@ -59,10 +60,14 @@ async def test_only_backup_and_admin_get_digests():
         assert (await api.get("/snapshot", reader)).status == 403
 
 
-async def test_a_replica_without_a_file_gives_digests_to_no_client():
-    async with with_tokens(None) as api:
+async def test_a_replica_without_a_file_gives_digests_only_by_its_socket(tmp_path):
+    at = tmp_path / "admin.sock"
+    async with with_tokens(None, admin_socket=at) as api:
         for headers in ({}, OPS, {"Accept-Language": "en"}):
             assert not await revealed(api, headers)
+        async with ClientSession(connector=UnixConnector(str(at))) as session:
+            answer = await session.get("http://localhost/snapshot")
+            assert TEAM.sha256.encode() in await answer.read()
 
 
 @pytest.mark.slow
