@@ -14,19 +14,19 @@ import { ago, localTime, Mark, some } from "./words.js";
 const LISTS = ["register", "discover", "report", "policy", "lock", "link", "read_keys", "write_keys"];
 const FLAGS = ["backup", "admin"];
 const RIGHTS = [...LISTS, ...FLAGS, "per_second"];
-const TITLES = ["Token", "Rights", "Source", "Expires", "Last use"];
+const TITLES = ["Token", "Rights", "Source", "Expires", "Last use, to the hour"];
 
 // A key may hold commas and blanks, so each has a line of its own.
 const isOfKeys = (right) => right.endsWith("_keys");
 const textOf = (token, right) => [token[right] ?? []].flat().join(isOfKeys(right) ? "\n" : ", ");
 const knownBy = (token) => token.certificate ?? some(token.service_account ?? token.subject ?? []);
 const field = (name, label, more) => html`<${Field} name=${name} label=${label} changed=${() => {}} ...${more} />`;
-const only = (id) =>
-  html`<label><input type="checkbox" name="id" value=${id} /> Only the entry ${id}, not all of this name</label>`;
+const only = (id, isChecked) =>
+  html`<label><input type="checkbox" name="id" value=${id} defaultChecked=${isChecked} /> Only the entry ${id}, not all of this name</label>`;
 
 const Form = ({ token }) => html`
   <p id="dialog-facts">Write names such as <code>shop, web-*</code>, and one key in each line.</p>
-  <div class="form">
+  <div class="form token-form">
     ${!token.name && field("name", "Name", { required: true })}
     ${field("days", "Expires in days", { type: "number", min: 0, step: "any", placeholder: token.name ? "unchanged; 0: never" : "never" })}
     ${LISTS.map((right) => field(right, right, { defaultValue: textOf(token, right), as: isOfKeys(right) ? "textarea" : "input", placeholder: right === "report" && !token.report ? "as discover" : "" }))}
@@ -74,11 +74,11 @@ const rotate = (write, { name, id }) => ({
     return write(`Rotated ${name}.`, "POST", path("tokens", name, "rotate"), body);
   },
 });
-const remove = (write, { name, id }) => ({
+const remove = (write, { name, id, replaced_at: replacedAt }) => ({
   title: `Remove ${name}?`,
   body: html`
     <p id="dialog-facts">Its clients are refused at once. A removed secret never works again.</p>
-    ${only(id)}`,
+    ${only(id, Boolean(replacedAt))}`,
   label: "Remove",
   isGrave: true,
   run: (typed) => write(`Removed ${typed.id ?? name}.`, "DELETE", pathOf(path("tokens", name), typed)),
@@ -101,10 +101,9 @@ const Result = ({ message, secret, unconfirmed, without_tokens: open, files, clo
   </section>`;
 
 // A restore loses the uses between its backup and `since`.
-function lastUse({ last_used_at: used, created_at: created }, since) {
+function lastUse({ last_used_at: used }, since) {
   if (used) return `${ago(used)} ago${since && used >= since ? "" : " or later"}`;
-  if (!since) return "unknown";
-  return created >= since ? "never" : `not since ${localTime(since)}`;
+  return since ? `none for ${ago(since)}` : "unknown";
 }
 
 function Row({ token, since, button }) {

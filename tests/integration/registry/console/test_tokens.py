@@ -38,8 +38,11 @@ async def test_the_life_of_a_token() -> None:
         await submit("Change", discover="c")
         await page.until_shows("discover: c")
         assert first not in await page.text()
-        await submit("Rotate", days="0")
+        await submit("Rotate", days="1")
         second = await page.text("#token-result pre")
+        await page.click("tr:has(.mark) button", "Remove")  # Only the replaced secret.
+        await page.click("dialog button", "Remove")
+        await page.until_gone("#tokens .mark")
         access = await read(api, "/access", bearer(second))
         assert (access["report"], access["read_keys"]) == (["c"], ["x, y"])
         assert (await api.get("/access", bearer(first))).status == 401
