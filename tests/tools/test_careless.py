@@ -100,6 +100,15 @@ EXPECTED = {
     "renews-no-repeated-take": "EARLY GRANT",
     "lets-the-drained-lead": "a drained instance still leads",
     "ends-no-lock": "OVERDUE",
+    "refuses-new-tokens": "FALSE REFUSAL",
+    "announces-no-import": "FALSE REFUSAL",
+    "forgets-rights-for-keys": "NO SUCH KEY",
+    "keeps-grants-after-a-snapshot": "STILL WORKS",
+    "keeps-expired-grants": "STILL WORKS",
+    "overlooks-the-end-of-its-log": "STILL WORKS",
+    "confirms-before-the-sync": "STILL WORKS",
+    "confirms-every-token": "NEEDS A LEADER",
+    "writes-for-wrong-tokens": "WRONG TOKENS WRITE",
 }
 
 

@@ -25,6 +25,7 @@ from tests.programs.chaos.run import (
     conclude,
     run_chaos,
 )
+from tests.programs.tokens import faults as token_faults
 
 # Without a terminal, a line so often.
 PLAIN_EACH_S = 10.0
@@ -41,6 +42,8 @@ def main(arguments: list[str]) -> int:
     folder.mkdir(parents=True, exist_ok=True)
     seconds = 60.0 * asked.minutes
     data = Path(tempfile.mkdtemp(prefix="bed-", dir=folder))
+    if asked.tokens:
+        return _with_tokens(console, data, seed=seed, seconds=seconds, size=asked.size)
     with (
         _bed(asked.bed, data, size=asked.size) as bed,
         shown(console, seconds) as show,
@@ -53,6 +56,18 @@ def main(arguments: list[str]) -> int:
     else:
         shutil.rmtree(data)
     return _tell(console, outcome, folder / EVIDENCE)
+
+
+def _with_tokens(
+    console: Console, data: Path, *, seed: int, seconds: float, size: int
+) -> int:
+    console.print(f"chaos with tokens: seed {seed}, in {data}", soft_wrap=True)
+    violations, counts = token_faults.run(data, seed=seed, seconds=seconds, size=size)
+    lines = [f"{name:32} {count:10,}" for name, count in sorted(counts.items())]
+    console.out(*lines, *violations[:20], f"{len(violations)} violations", sep="\n")
+    if not violations:
+        shutil.rmtree(data)
+    return 1 if violations else 0
 
 
 def _judge_again(console: Console, path: Path) -> int:
@@ -68,7 +83,9 @@ def _parse(arguments: list[str]) -> argparse.Namespace:
     add = parser.add_argument
     add("--minutes", type=float, default=5.0, help="of faults (default 5)")
     add("--seed", type=int, help="of faults and clients; default: drawn, and printed")
-    add("--bed", choices=("processes", "containers"), default="processes")
+    kind = parser.add_mutually_exclusive_group().add_argument
+    kind("--tokens", action="store_true", help="manage and use tokens instead; no page")
+    kind("--bed", choices=("processes", "containers"), default="processes")
     add("--size", type=int, choices=(3, 5), default=3, help="replicas (default 3)")
     add("--folder", type=Path, help="for page and evidence; default: a new one")
     add("--judge", type=Path, help="no run: judge the evidence file of an earlier one")

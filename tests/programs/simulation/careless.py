@@ -8,6 +8,7 @@ import asyncio
 import os
 import sys
 from collections.abc import Callable, Iterator
+from contextlib import suppress
 from types import ModuleType
 from typing import Any
 
@@ -24,6 +25,7 @@ from cluster.raft.nearness import Nearness
 from cluster.raft.read_index import ReadIndex
 from cluster.raft.removal import Removal
 from cluster.raft.rollback import Rollback
+from cluster.replica import Replica
 from cluster.transport.addresses import AddressBook
 from registry.callers import reporter
 from registry.callers.reporter import CallerReporter
@@ -41,10 +43,14 @@ from registry.catalog.records import Lease
 from registry.catalog.state import State
 from registry.catalog.syncs.syncs import Syncs
 from registry.discovery.watch import Watch
+from registry.errors import RegistryError
 from registry.health.check_writes import CheckRenewals
 from registry.health.running_check import RunningCheck
 from registry.health.second_opinion import SecondOpinion
 from registry.health.thresholds import Judgement
+from registry.http.access.admission import Admission
+from registry.http.access.cluster_tokens import ClusterTokens
+from registry.http.access.managing import TokenManager
 from registry.keys.barriers import SharedBarriers
 from registry.keys.state import transactions
 from registry.keys.state.commands import Verb
@@ -61,6 +67,8 @@ from registry.locks.state.commands import ExpireLocks, ReleaseLock, TakeLock
 from registry.locks.state.machine import LocksMachine
 from registry.model import Breaker, LockEnd, Status
 from registry.protocols.consul.keys import session_terms
+from registry.replication.confirmations import Confirmations
+from registry.replication.consensus import ReplicaConsensus
 from registry.replication.respelling import Respelling
 from registry.replication.separating import Separating
 from registry.replication.state_machine import ReplicatedCatalog
@@ -609,6 +617,57 @@ def _ends_no_lock() -> None:
     _replace(LockExpiry, "sessions_changed", lambda *_: None)
 
 
+def _refuses_new_tokens() -> None:
+    """A replica takes its own state for current."""
+    _replace(Confirmations, "is_current", lambda _: asyncio.sleep(0, True))
+
+
+def _announces_no_import() -> None:
+    """The replicas are not told that secrets without the prefix may follow."""
+    _replace(TokenManager, "_allow_unmarked", lambda *_: asyncio.sleep(0))
+
+
+def _forgets_rights_for_keys() -> None:
+    """A removed token is like one that never had keys."""
+    _replace(ClusterTokens, "has_lost_keys", lambda *_: False)
+
+
+def _keeps_grants_after_a_snapshot() -> None:
+    """Only a command ends a grant."""
+    _replace(ClusterTokens, "restored", lambda _: None)
+
+
+def _keeps_expired_grants() -> None:
+    """Only the first use checks the expiry."""
+    _replace(ClusterTokens, "_check", lambda _: None)
+
+
+def _overlooks_the_end_of_its_log() -> None:
+    """A restarted replica trusts the tokens that it has applied so far."""
+    _replace(Replica, "may_apply", lambda *_: False)
+
+
+def _confirms_before_the_sync() -> None:
+    """A member confirms a removal that is not on its disk."""
+    _replace(Replica, "wait_stored", Replica.wait_applied)
+
+
+def _confirms_every_token() -> None:
+    """Known tokens need a leader, too."""
+    _replace(Admission, "_trusts", lambda *_, **__: False)
+
+
+def _writes_for_wrong_tokens() -> None:
+    """A replica catches up as for a read, which may fall back to the log."""
+
+    async def catch_up(self: ReplicaConsensus, *, deadline_s: float) -> bool:
+        with suppress(RegistryError):
+            return await self.read_barrier(deadline_s=deadline_s) > 0
+        return False
+
+    _replace(ReplicaConsensus, "catch_up", catch_up)
+
+
 MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "holds-late-heartbeats": (_holds_late_heartbeats, "leases"),
     "forgets-renewals": (_forgets_renewals, "leases"),
@@ -676,6 +735,15 @@ MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "renews-no-repeated-take": (_renews_no_repeated_take, "locks"),
     "lets-the-drained-lead": (_lets_the_drained_lead, "locks"),
     "ends-no-lock": (_ends_no_lock, "locks"),
+    "refuses-new-tokens": (_refuses_new_tokens, "tokens"),
+    "announces-no-import": (_announces_no_import, "tokens"),
+    "forgets-rights-for-keys": (_forgets_rights_for_keys, "tokens"),
+    "keeps-grants-after-a-snapshot": (_keeps_grants_after_a_snapshot, "tokens"),
+    "keeps-expired-grants": (_keeps_expired_grants, "tokens"),
+    "overlooks-the-end-of-its-log": (_overlooks_the_end_of_its_log, "tokens"),
+    "confirms-before-the-sync": (_confirms_before_the_sync, "tokens"),
+    "confirms-every-token": (_confirms_every_token, "tokens"),
+    "writes-for-wrong-tokens": (_writes_for_wrong_tokens, "tokens"),
 }
 
 

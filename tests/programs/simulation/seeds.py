@@ -48,6 +48,8 @@ from tests.programs.simulation.profiles import (
 )
 from tests.programs.simulation.services import draw_lenient
 from tests.programs.simulation.sync_clients import SyncWorkload
+from tests.programs.simulation.token_clients import TokenWorkload, draw_for_tokens
+from tests.programs.simulation.token_replica import TokenReplica
 from tests.programs.simulation.versions import FIRST
 from tests.programs.simulation.world import Result, World
 from tests.support.simulation.host import MakeReplica, ReplicaPort
@@ -129,6 +131,12 @@ def lock_stage() -> Stage:
     return Stage(parts.machine, parts.workload, parts.replica, SCHEMA, draw_for_keys)
 
 
+def token_stage() -> Stage:
+    """Make the stage of one run with tokens."""
+    parts = LeaseStage(make_workload=TokenWorkload, make_replica=TokenReplica)
+    return Stage(parts.machine, parts.workload, parts.replica, SCHEMA, draw_for_tokens)
+
+
 def lenient_stage() -> Stage:
     """Make the stage of one run with duties and lenient checks."""
     parts = LeaseStage(make_workload=partial(LeaseWorkload, draw=draw_lenient))
@@ -162,6 +170,7 @@ WORKLOADS: dict[str, Callable[[], Stage]] = {
     "calls": call_stage,
     "keys": key_stage,
     "locks": lock_stage,
+    "tokens": token_stage,
     "members": lambda: Stage(
         ListMachine, ListWorkload, _replica, draw=draw_for_members
     ),

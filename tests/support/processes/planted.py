@@ -26,10 +26,12 @@ from registry.catalog.outcomes import Code, Outcome, encode
 from registry.catalog.state import State
 from registry.cli import main
 from registry.discovery.reads import Consistency, Discovery, Provenance
+from registry.http.access.cluster_tokens import ClusterTokens
 from registry.keys.barriers import SharedBarriers
 from registry.leases.clock import LeaseClock
 from registry.node.leader_duties import Duties
 from registry.protocols.consul.keys import session_terms
+from registry.replication.confirmations import Confirmations
 
 # How long the hasty one waits for the log before it answers all the same.
 HASTE_S = 0.001
@@ -150,6 +152,16 @@ def _read_keys_without_barrier() -> None:
     setattr(SharedBarriers, "barrier", lambda *_: asyncio.sleep(0))  # noqa: B010
 
 
+def _refuse_new_tokens() -> None:
+    """A replica takes its own tokens for current."""
+    setattr(Confirmations, "is_current", lambda _: asyncio.sleep(0, True))  # noqa: B010
+
+
+def _keep_grants() -> None:
+    """A token that was used once outlives its removal."""
+    setattr(ClusterTokens, "tokens_changed", lambda *_: None)  # noqa: B010
+
+
 DEFECTS: dict[str, Callable[[], None]] = {
     "acknowledge-before-commit": _acknowledge_before_commit,
     "serve-before-catch-up": _serve_before_catch_up,
@@ -160,6 +172,8 @@ DEFECTS: dict[str, Callable[[], None]] = {
     "break-at-some-reads": _break_at_some_reads,
     "take-the-plain-ttl": _take_the_plain_ttl,
     "read-keys-without-barrier": _read_keys_without_barrier,
+    "refuse-new-tokens": _refuse_new_tokens,
+    "keep-grants": _keep_grants,
 }
 
 if __name__ == "__main__":

@@ -54,6 +54,8 @@ class ProcessBed:
     ) -> None:
         self.node_ids = tuple(cluster.replicas)
         self.verbs = VERBS | (SHIM_VERBS if shims else frozenset())
+        # How often each replica was started again.
+        self.starts = dict.fromkeys(self.node_ids, 0)
         self._cluster = cluster
         self._relays = relays
         self._shims = shims
@@ -111,6 +113,7 @@ class ProcessBed:
     def start(self, node_id: str) -> None:
         """See Bed."""
         if not self._cluster[node_id].is_running:
+            self.starts[node_id] += 1
             self._cluster[node_id].start()
 
     def pause(self, node_id: str) -> None:
@@ -232,11 +235,12 @@ def process_bed(
     size: int = 3,
     settings: Callable[[str], Mapping[str, str]] = lambda _: {},
     command: tuple[str, ...] = COMMAND,
+    headers: Mapping[str, str] | None = None,
 ) -> Iterator[ProcessBed]:
     """Run ``size`` replicas until they are ready; end them, and all else, at the end.
 
     ``settings(node_id)`` are put over those made here; ``command`` is instead of
-    `registry serve`. Data and logs lie in ``folder``.
+    `registry serve`. Data and logs lie in ``folder``. ``headers`` has the bed's token.
     """
     folder = folder.absolute()  # the replicas' working directory is another
     library = compile_shim(folder)
@@ -262,6 +266,7 @@ def process_bed(
     ):
         for replica in cluster:
             replica.command = command
+            replica.headers = dict(headers or {})
             replica.is_forked = False  # the library is loaded by a new program alone
         try:
             cluster.start()

@@ -3,7 +3,6 @@
 from dataclasses import dataclass
 
 import aiohttp
-from aiohttp.typedefs import LooseHeaders
 
 READ_S = 2.0
 # The registry itself waits for 5 s, and then says what it knows.
@@ -14,7 +13,7 @@ _TIMEOUTS = {
     seconds: aiohttp.ClientTimeout(total=seconds)
     for seconds in (READ_S, WRITE_S, BEAT_S)
 }
-_JSON: LooseHeaders = {"Content-Type": "application/json"}
+_JSON = {"Content-Type": "application/json"}
 
 
 class Broken(aiohttp.ClientError):
@@ -66,15 +65,16 @@ async def exchange(
     *,
     deadline_s: float,
     body: bytes | None = None,
+    headers: dict[str, str] | None = None,
 ) -> Answer:
     """Send one request. Raises ClientError or TimeoutError when there is no answer."""
     async with session.request(
         method,
         url,
         data=body,
-        headers=_JSON if body is not None else None,
+        headers=({} if body is None else _JSON) | (headers or {}),
         timeout=_TIMEOUTS[deadline_s],
     ) as answer:
-        headers = answer.headers
-        index = int(headers.get("X-Consul-Index") or headers.get("X-Registry-Index", 0))
+        got = answer.headers
+        index = int(got.get("X-Consul-Index") or got.get("X-Registry-Index", 0))
         return Answer(answer.status, index, await answer.read())

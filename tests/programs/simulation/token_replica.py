@@ -1,0 +1,86 @@
+"""A simulated replica that admits clients and manages tokens. Only HTTP is left out."""
+
+from functools import partial
+from typing import Any
+
+from registry.catalog.tokens.entries import TokenEntry
+from registry.errors import NotPermitted, TokenUnconfirmed, Unauthenticated
+from registry.http.access import token_file
+from registry.http.access.admission import Admission
+from registry.http.access.gate import Gate
+from registry.http.access.grants import STRANGER, Right
+from registry.http.access.managing import Author, TokenManager
+from registry.http.request import Caller
+from registry.wire.tokens import TokensConfirmed
+from tests.programs.simulation.duty_replica import DutyReplica
+from tests.programs.tokens.clients import ADMIN, FILE, Order
+from tests.programs.tokens.judge import Op, Result, Token
+
+BY = Author(lambda: ADMIN, within_s=2.0)
+
+
+def entry_of(token: Token, **rights: Any) -> TokenEntry:
+    """Return the entry that recognizes a token."""
+    sha256 = token.secret and token_file.digest_of(token.secret).hex()
+    return TokenEntry(token.name, sha256, token.certificate, **rights)
+
+
+class TokenReplica(DutyReplica):
+    """Adds the gate, the admission and the use case."""
+
+    def __init__(self, *arguments: Any, **named: Any) -> None:
+        super().__init__(*arguments, **named)
+        context, consensus = self.context, self.consensus
+        self._gate = Gate(token_file.read(FILE), lambda: context.clock.wall_ms() / 1000)
+        self._gate.follow(context)
+        self._admission = Admission(self._gate, context, consensus)
+        self._manager = TokenManager(context, self._gate, consensus, consensus)
+
+    @property
+    def is_synced(self) -> bool:
+        """True if its disk has all that it has applied."""
+        return self._running().journal.durable_index >= self.applied_index
+
+    @property
+    def waits_with_whole_log(self) -> bool:
+        """True if it has applied its log as a member, and has heard no leader yet."""
+        view = self.status()
+        is_member = self._running().eligibility.may_vote()
+        is_applied = view.applied_index == view.last_index
+        return is_member and is_applied and view.contact_age_s is None
+
+    async def use(self, token: Token, op: Op) -> Result:
+        """Admit a request, as the guard does."""
+        admit = self._gate.admit
+        if op == "key":
+            admit = partial(self._gate.admit_optional, right=Right.READ_KEYS)
+        caller = Caller("client", names=token.certificate.split())
+        try:
+            grant = await self._admission.admit(
+                admit, caller, token.secret or None, is_read=op != "write"
+            )
+        except TokenUnconfirmed:
+            return Result.TRY_AGAIN
+        except Unauthenticated:
+            return Result.UNKNOWN
+        except NotPermitted:
+            return Result.FORBIDDEN
+        return Result.NO_KEY if grant is STRANGER else Result.ADMITTED
+
+    async def manage(self, order: Order) -> TokensConfirmed:
+        """Call the use case, as the routes do."""
+        manager, entry = self._manager, entry_of(order.token, **order.rights)
+        time_ms = int(order.seconds * 1000)
+        match order.verb:
+            case "create":
+                return await manager.create(BY, entry)
+            case "import":
+                return await manager.import_entries(BY, [entry])
+            case "change":
+                return await manager.change(BY, entry.name, order.rights)
+            case "expire":
+                return await manager.change(BY, entry.name, {}, time_ms)
+            case "rotate":
+                return await manager.rotate(BY, entry.name, entry.sha256, time_ms)
+            case "remove":
+                return await manager.remove(BY, entry.name)
