@@ -13,6 +13,7 @@ from registry.errors import BodyTooLarge
 from registry.http.access.admission import Admission
 from registry.http.access.audit import Audit
 from registry.http.access.gate import Gate
+from registry.http.access.judged import judge_again
 from registry.http.connections.request_queue import SHARES, Priority, RequestQueues
 from registry.http.connections.turn_queue import Share
 from registry.http.problems import MAX_BODY_BYTES, MAX_EXPLAINED_BYTES
@@ -114,11 +115,13 @@ class ServerContext(ReplicaContext):
         return await self.discovery.reach(wanted, deadline_s=self.deadline_s())
 
     async def read_body(self, request: Request) -> bytes:
-        """Read the whole body. Raises like ``parse.read_body``."""
+        """Read the whole body. Raises like ``parse.read_body`` and ``judge_again``."""
         if isinstance(request, PlainRequest):
             body = request[parse.BODY] = request.sent.body
             return body
-        return await parse.read_body(request, within_s=self.body_within_s)
+        body = await parse.read_body(request, within_s=self.body_within_s)
+        judge_again(request)
+        return body
 
     async def read_explained_body(self, request: Request) -> bytes:
         """Read an optional body that may hold a long text, such as a stack trace."""
@@ -152,4 +155,6 @@ class ServerContext(ReplicaContext):
         if isinstance(request, PlainRequest):
             return await self.read_body(request)
         read = partial(self.large_bodies.read, request, max_bytes, too_large)
-        return await parse.read_body(request, within_s=self.body_within_s, read=read)
+        body = await parse.read_body(request, within_s=self.body_within_s, read=read)
+        judge_again(request)
+        return body

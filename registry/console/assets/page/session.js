@@ -59,12 +59,18 @@ export function tokenIn(typed) {
   return text.replace(/^["'\s]+|["'\s]+$/g, "");
 }
 
+// A replica may not know a new token yet. A later try finds it caught up, or reaches another one.
+const accessOf = (token, retries = 3) => ask("access", { headers: withToken(token) }).catch((error) => {
+  if (error.code !== "token_unconfirmed" || !retries) throw error;
+  return pause(1_000).then(() => accessOf(token, retries - 1));
+});
+
 // Throws Refused if the login fails; the session is then unchanged.
 export async function logIn(typed) {
   const token = tokenIn(typed);
   if (!token) throw new Refused(0, { detail: "this text contains no token" });
   if (/\s/.test(token)) throw new Refused(0, { detail: "a token cannot contain spaces" });
-  const { body } = await ask("access", { headers: withToken(token) });
+  const { body } = await accessOf(token);
   keepToken(token);
   if (wasIn) location.reload(); // what the former login has shown must not stay in memory
   else become({ state: "in", access: body, trouble: "" });

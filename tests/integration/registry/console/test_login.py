@@ -3,12 +3,21 @@
 import pytest
 
 from bench.launchers.browser import Page, browsing
+from registry.catalog.tokens.entries import TokenEntry
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
 from registry.http.access.token_file import read
 from tests.support.api.harness import Harness, running
-from tests.support.api.tokens import BILLING, ENTRIES, SHOP, TOKENS, by, gate_of
+from tests.support.api.tokens import (
+    BILLING,
+    ENTRIES,
+    SHOP,
+    TOKENS,
+    by,
+    gate_of,
+    set_in_cluster,
+)
 
 pytestmark = [pytest.mark.browser, pytest.mark.gate]
 
@@ -35,6 +44,22 @@ async def test_a_token_for_keys_is_found_in_pasted_text() -> None:
         await page.open(harness.url)
         await page.until_has(ASKED)
         await page.write(f"CONSUL_HTTP_TOKEN={token}", into="#token")
+        await page.press("Enter")
+        await page.until_has(LIVE)
+
+
+async def test_the_login_tries_again_while_a_new_token_is_unconfirmed() -> None:
+    token, digest = token_file.mint(for_cluster=True)
+
+    async def catch_up_too_late(*, deadline_s: float) -> bool:
+        entry = TokenEntry("new", digest, admin=True)
+        await set_in_cluster(harness.context, "new", entry)
+        return False
+
+    async with running(gate=gate_of("ops")) as harness, browsing() as page:
+        harness.consensus.catch_up = catch_up_too_late
+        await page.open(harness.url)
+        await page.write(token, into="#token")
         await page.press("Enter")
         await page.until_has(LIVE)
 

@@ -151,6 +151,19 @@ async def test_a_read_that_waited_gets_no_data(line, body, end, monkeypatch):
         assert answer.status == (403 if end is narrow or "/v1/" in line else 401)
 
 
+async def test_a_write_whose_body_comes_after_the_removal_is_refused():
+    async def body():
+        yield b"2"
+        await until(lambda: bool(api.context.gate.used))
+        await remove(api)
+
+    async with with_team() as (api, team):
+        await change(api, write_keys=("a",))
+        api.context.gate.used.clear()
+        answer = await api.request("PUT", "/v1/kv/a", raw=body(), headers=team)
+        assert answer.status == 403
+
+
 async def test_a_contender_that_waited_gets_no_lock(monkeypatch):
     async def hand_over(api):
         await remove(api)
