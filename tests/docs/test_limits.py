@@ -30,7 +30,8 @@ from registry.health import scheduler
 from registry.health.probes import bodies as probe_bodies
 from registry.health.probes import http, resolver
 from registry.http import server, watchers
-from registry.http.access import audit, gate, logins, token_edits, token_file
+from registry.http.access import audit, gate, logins, token_file
+from registry.http.access.managing import edits
 from registry.http.answers import MAX_STREAM_S
 from registry.http.connections import connection, open_files
 from registry.http.connections.request_queue import SHARES, Priority
@@ -195,7 +196,7 @@ BOUNDS = {
         f"{limits.MAX_TOKENS:,} entries, {_size(limits.MAX_TOKEN_BYTES)}"
     ),
     "one name among": (
-        f"{token_edits.MAX_ENTRIES} entries of {token_edits.MAX_ENTRY_BYTES:,} bytes"
+        f"{edits.MAX_ENTRIES} entries of {edits.MAX_ENTRY_BYTES:,} bytes"
     ),
     "removed tokens": f"{limits.MAX_TOKENS:,}",
     "fetch of an issuer's": (

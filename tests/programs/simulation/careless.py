@@ -50,7 +50,7 @@ from registry.health.second_opinion import SecondOpinion
 from registry.health.thresholds import Judgement
 from registry.http.access.admission import Admission
 from registry.http.access.cluster_tokens import ClusterTokens
-from registry.http.access.managing import TokenManager
+from registry.http.access.managing.manager import TokenManager
 from registry.keys.barriers import SharedBarriers
 from registry.keys.state import transactions
 from registry.keys.state.commands import Verb

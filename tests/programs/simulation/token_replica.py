@@ -9,7 +9,7 @@ from registry.http.access import token_file
 from registry.http.access.admission import Admission
 from registry.http.access.gate import Gate
 from registry.http.access.grants import STRANGER, Right
-from registry.http.access.managing import Author, TokenManager
+from registry.http.access.managing.manager import Author, TokenManager
 from registry.http.request import Caller
 from registry.wire.tokens import TokensConfirmed
 from tests.programs.simulation.duty_replica import DutyReplica

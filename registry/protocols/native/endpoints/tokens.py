@@ -9,9 +9,9 @@ from registry.errors import InvalidField
 from registry.fields import Table
 from registry.http.access.gate import demand
 from registry.http.access.grants import EVERY, Right
-from registry.http.access.managing import Author, TokenManager
+from registry.http.access.managing.manager import Author, TokenManager
+from registry.http.access.managing.survey import Wanted
 from registry.http.access.token_file import digest_of, mint
-from registry.http.access.token_survey import Wanted
 from registry.http.answers import INDEX_HEADER, fast_struct_response, read_headers
 from registry.http.guard import grant_of
 from registry.http.reading.parse import SUBJECT

@@ -16,7 +16,7 @@ from registry.errors import InvalidField
 from registry.fields import Field, Kind, Reading, Table, invalid, matching
 from registry.http.access import token_file
 from registry.http.access.entries import CLUSTER_PREFIX
-from registry.http.access.token_edits import RIGHTS
+from registry.http.access.managing.edits import RIGHTS
 from registry.http.reading.json_body import Fields, optional_object
 from registry.http.reading.known_fields import MAX_SHOWN_CHARS
 from registry.protocols.native.messages.options import LIMIT

@@ -10,8 +10,9 @@ from structlog.testing import capture_logs
 from registry.catalog.commands import MarkTokens
 from registry.catalog.limits import Limits
 from registry.catalog.tokens.store import RESTORED
-from registry.http.access import token_file, token_survey
+from registry.http.access import token_file
 from registry.http.access.gate import Gate
+from registry.http.access.managing import survey
 from tests.support.api.crowds import serving
 from tests.support.api.tokens import bearer, made_in_cluster, set_in_cluster
 
@@ -75,7 +76,7 @@ async def beside(file):
 
 @pytest.fixture(autouse=True)
 def _short_wait(monkeypatch):
-    monkeypatch.setattr(token_survey, "APPLY_S", 0.01)
+    monkeypatch.setattr(survey, "APPLY_S", 0.01)
 
 
 @pytest.mark.parametrize("name", ["team a/shop.eu %2F?ü", "import"])

@@ -33,11 +33,11 @@ from registry.errors import (
     UnknownTokenName,
     UpgradePending,
 )
-from registry.http.access import token_edits
 from registry.http.access.entries import normalized
 from registry.http.access.gate import Gate
-from registry.http.access.token_edits import MAX_ENTRIES, Entries
-from registry.http.access.token_survey import Concerned, TokenSurvey
+from registry.http.access.managing import edits
+from registry.http.access.managing.edits import MAX_ENTRIES, Entries
+from registry.http.access.managing.survey import Concerned, TokenSurvey
 from registry.ports import AllMembers, Consensus
 from registry.replication.context import ReplicaContext
 from registry.wire.tokens import (
@@ -90,8 +90,8 @@ class TokenManager:
         entry = self._checked(normalized(entry))
         if not entry.sha256:
             await self._allow_unmarked(by)
-        new = token_edits.expiring(self._new(by, entry), life_ms, self._now_ms())
-        await self._edit(by, entry.name, partial(token_edits.created, new=new))
+        new = edits.expiring(self._new(by, entry), life_ms, self._now_ms())
+        await self._edit(by, entry.name, partial(edits.created, new=new))
         return await self._written(Concerned(entry.name, entry.id))
 
     async def change(
@@ -107,8 +107,8 @@ class TokenManager:
         def edit(present: Entries) -> Entries:
             now_ms = self._now_ms()
             kept = [t for t in present if not (t.replaced_ms and t.has_expired(now_ms))]
-            for old in token_edits.chosen(kept, entry_id):
-                new = token_edits.changed(old, rights, life_ms, now_ms)
+            for old in edits.chosen(kept, entry_id):
+                new = edits.changed(old, rights, life_ms, now_ms)
                 self._checked(new.entry)
                 kept[kept.index(old)] = new
             return kept
@@ -130,7 +130,7 @@ class TokenManager:
 
         def edit(present: Entries) -> Entries:
             new = self._new(by, TokenEntry(name, sha256))
-            return token_edits.rotated(present, new, overlap_ms, life_ms, entry_id)
+            return edits.rotated(present, new, overlap_ms, life_ms, entry_id)
 
         await self._begin(by, name, ends_leak=not overlap_ms)
         removed = await self._edit(by, name, edit)
@@ -306,7 +306,7 @@ class TokenManager:
 
     def _checked(self, entry: TokenEntry) -> TokenEntry:
         assert self._gate.tokens is not None
-        return token_edits.checked(entry, [i.name for i in self._gate.tokens.declared])
+        return edits.checked(entry, [i.name for i in self._gate.tokens.declared])
 
     def _new(self, by: Author, entry: TokenEntry) -> StoredToken:
         return StoredToken(entry, self._now_ms(), by.judge()[:MAX_AUTHOR_CHARS])

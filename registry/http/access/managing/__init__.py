@@ -1,0 +1,1 @@
+"""What administrators do with the cluster's tokens: create, change, remove and list."""
