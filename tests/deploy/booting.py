@@ -90,3 +90,5 @@ def _set_up(machine: Machine) -> None:
     folder = f"mkdir {CREDENTIALS}\ncd {CREDENTIALS}\n"
     said = machine.run(f"{_SSH}{folder}{make}{replaced(start, alone)}")
     assert "the replica runs, and " in said
+    create, _ = steps("Give a team a token", "docs/operations/security.md")
+    machine.run(f"cd {CREDENTIALS}\n{create}")

@@ -6,6 +6,7 @@ test_setting_up.py runs those that set up a new one.
 import shutil
 import ssl
 from collections.abc import Mapping
+from itertools import product
 from pathlib import Path
 
 import pytest
@@ -75,8 +76,11 @@ def test_running_cluster_gets_tokens_without_downtime(
     ):
         cluster.start()
         made.run(block_with("bash", "--name ops", PAGE))
-        give, close = steps("Secure a running cluster", PAGE)
-        add, withdraw = steps("Replace a token", PAGE)
+        add, give, close = steps("Secure a running cluster", PAGE)
+        replace_in_file, copy = steps("Change the file of tokens", PAGE)
+        (move,) = steps("Move tokens from the file into the cluster", PAGE)
+        (operator,) = steps("Use the secured cluster", PAGE)
+        made.run(add)
         token = tmp_path / "token"
         shutil.copy(made.folder / "shop.token", token)
         monkeypatch.setenv(FILE_SETTING, str(token))
@@ -91,25 +95,30 @@ def test_running_cluster_gets_tokens_without_downtime(
             made.run(f"{give}\n{register}")
             made.run(close)
             made.run(f"{give}\n{register}")
-            made.run(add)
+            made.run(operator + move + copy)
             wait_read(cluster, 1)
-            shutil.copy(made.folder / "shop.token", token)
-            made.run(withdraw)
-            wait_read(cluster, 2)
+            made.run(operator + steps("Replace a token", PAGE)[0])
+            made.run(f"{give}\n{register}")  # The old secret still works.
+            (made.folder / "new.token").replace(token)
             found = caller.found
             wait_until(lambda: caller.found > found + 5, "calls with the new token")
 
         assert caller.problems == []
         wait_scraped(made.folder, urls)
-        made.run(*steps("Revoke a leaked token", PAGE))
-        wait_read(cluster, 3)
-        for url in urls:
+        files = token, made.folder / "shop.token", made.folder / "backup.token"
+        stolen = [file.read_text().strip() for file in files]
+        revoke, audit = steps("Revoke a leaked token", PAGE)
+        assert "/register" in made.run(operator + revoke + audit)
+        made.run(replace_in_file + copy)
+        wait_read(cluster, 2)
+        for url, secret in product(urls, stolen):
             with (
-                Registry(url, tls=trust) as thief,
-                pytest.raises(Refused, match="token"),
+                Registry(url, token=secret, tls=trust) as thief,
+                pytest.raises(Refused, match="removed"),
             ):
                 thief.discover("shop")
-        made.run(f"{give}\n{register}")
+        made.run(f"mv new.token shop.token\n{give}\n{register}")
+        made.run(f"{operator}registry snapshot save saved --token-file backup.token")
         monkeypatch.delenv(FILE_SETTING)
         with (
             Registry(urls, tls=trust) as stranger,
@@ -254,12 +263,6 @@ def test_authority_without_key_usage_works_and_is_signed_again(
         shell.run(strict_client)
         assert "shop" in run(url, "services", **named).output
         assert CA_SETTING not in replica.log.read_text()
-
-
-def test_a_token_is_made_and_listed(tmp_path: Path) -> None:
-    example = block_with("bash", "registry token list", "docs/reference/tokens.md")
-
-    assert "shop web-*" in Shell(tmp_path).run(example)
 
 
 @pytest.mark.parametrize("page", [PAGE, CERTIFICATES])

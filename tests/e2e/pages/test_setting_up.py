@@ -101,10 +101,13 @@ def test_new_cluster_with_tokens_and_certificates(tmp_path: Path, shell: Shell) 
                 "a ready replica",
                 deadline_s=READY_S,
             )
-        operator, service = steps("Use the secured cluster", SECURITY)
+        (operator,) = steps("Use the secured cluster", SECURITY)
+        create, service = steps("Give a team a token", SECURITY)
         hosts = {f"https://host{n}:8100": url for n, url in enumerate(urls, start=1)}
         operator = replaced(operator, hosts)
-        assert '"members":' in shell.run(operator + service)
+        assert '"members":' in shell.run(operator + create + service)
+        listing = block_with("bash", "registry token list", "docs/reference/tokens.md")
+        assert "web-*" in shell.run(operator + listing)
         as_shop = {"cat ops.token": "cat shop.token", "/cluster": "/services/shop"}
         assert '"host":"10.0.0.9"' in shell.run(replaced(operator, as_shop))
         assert status_of(f"{urls[1]}/services/shop", trust) == 401
