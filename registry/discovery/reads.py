@@ -22,6 +22,7 @@ from registry.catalog.records import ServiceView, key_of
 from registry.discovery.departures import departure
 from registry.errors import IndexNotReached
 from registry.model import Drain, Instance, MetadataValue, Status
+from registry.names.parts import Part
 from registry.names.remote_names import datacenter_of, is_among
 from registry.ports import Consensus
 from registry.replication.readiness import answer_age_ms, not_caught_up
@@ -251,8 +252,12 @@ class Discovery:
         """Return why an instance has gone; empty if that is no longer known."""
         return departure(self._catalog, key)
 
-    def names(self, datacenters: Collection[str] = ()) -> Sequence[str]:
+    def names(
+        self, datacenters: Collection[str] = (), part: Part | None = None
+    ) -> Sequence[str]:
         """Return our services, and those of some datacenters; sorted and immutable."""
+        if part:
+            return list(filter(part.has, self.names(datacenters)))
         own = self._catalog.names()
         if not datacenters:
             return own
@@ -260,14 +265,16 @@ class Discovery:
         return sorted([*own, *(name for name in remote if is_among(name, datacenters))])
 
     def services(
-        self, *, after: str, limit: int, datacenters: Collection[str] = ()
-    ) -> Services:
+        self, *, after: str, limit: int, datacenters: Collection[str] = (),
+        part: Part | None = None,
+    ) -> Services:  # fmt: skip
         """List at most ``limit`` services with names after ``after``, sorted."""
-        names = self.names(datacenters)
+        names = self.names(datacenters, part)
         start = bisect_right(names, after) if after else 0
         page = names[start : start + limit]
         has_more = page and start + limit < len(names)
-        return Services(list(map(self._count, page)), page[-1] if has_more else UNSET)
+        counts = [self._count(name, part) for name in page]
+        return Services(counts, page[-1] if has_more else UNSET, bool(part) or UNSET)
 
     def cluster_id(self) -> str:
         """Return the id of the cluster; empty before it is founded."""
@@ -280,7 +287,7 @@ class Discovery:
         instances = self._catalog.instances
         return CatalogCounts(instances.count, instances.healthy)
 
-    def _count(self, name: str) -> ServiceCounts:
+    def _count(self, name: str, part: Part | None) -> ServiceCounts:
         instances, healthy = self._catalog.counts(name)
         barred = self._catalog.barred(name)
         failover = self._catalog.failovers.get(name)
@@ -290,7 +297,7 @@ class Discovery:
             instances,
             healthy,
             barred=barred or UNSET,
-            barred_by=senior or UNSET,
+            barred_by=senior if senior and (not part or part.has(senior)) else UNSET,
             datacenter=datacenter_of(name) or UNSET,
             failed_over_to=UNSET if failover is None else failover.datacenter,
         )

@@ -68,6 +68,7 @@ class Changes(Struct):
     """The last changes of all services, newest first."""
 
     history: list[Change]
+    partial: bool | UnsetType = UNSET
 
 
 class Lease(Struct):

@@ -184,6 +184,7 @@ class Services(Struct):
 
     services: Essential[list[ServiceCounts]]
     next: str | UnsetType = UNSET
+    partial: bool | UnsetType = UNSET
 
 
 class Targets(Struct):

@@ -36,6 +36,7 @@ class Breakers(Struct):
 
     breakers: Essential[list[Breaker]]
     next: str | UnsetType = UNSET
+    partial: bool | UnsetType = UNSET
 
 
 class PickedInstance(Struct, kw_only=True):

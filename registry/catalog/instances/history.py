@@ -10,8 +10,9 @@ and host are empty. Readers take the last line of an address for its status.
 """
 
 from collections.abc import Collection, Container, Iterable, Iterator, Mapping
-from heapq import nlargest
+from heapq import merge, nlargest
 from itertools import islice
+from operator import itemgetter
 
 from registry.catalog.commands import LINKS, OWN_CHECKS, Key
 from registry.catalog.interning import intern, share_transition
@@ -106,10 +107,11 @@ class History:
             return list(
                 islice((x for x in lines if is_among(x[0], datacenters)), count)
             )
-        numbers = (
-            number for name in names for number in self._by_service.get(name, ())
-        )
-        return [self.entries[number] for number in nlargest(count, numbers)]
+        # Of thousands of services, only those that changed last can have such a line.
+        found = filter(None, map(self._by_service.get, names))
+        recent = sorted(found, key=itemgetter(-1))[-count:]
+        numbers = merge(*(some[::-1] for some in recent), reverse=True)
+        return [self.entries[number] for number in islice(numbers, count)]
 
     def names(self) -> tuple[ServiceName, ...]:
         """Return the names of all services that have a history."""

@@ -189,7 +189,7 @@ def _just_before(name: str) -> str:
 def _instances(context: click.Context, incomplete: str, *, status: str) -> list[str]:
     services = [context.params.get("service")]
     if not services[0]:
-        page = _ask(context, f"/services?limit={MAX_SERVICES}", Services)
+        page = _ask(context, f"/services?permitted&limit={MAX_SERVICES}", Services)
         if page.next or sum(one.instances for one in page.services) > MAX_INSTANCES:
             return []
         services = [one.service_name for one in page.services]
@@ -205,7 +205,8 @@ def _instances(context: click.Context, incomplete: str, *, status: str) -> list[
 def _names_after(
     context: click.Context, after: str, incomplete: str, *, limit: int
 ) -> list[str]:
-    page = _ask(context, path_of("services", limit=limit, after=after), Services)
+    path = path_of("services", limit=limit, after=after, permitted="true")
+    page = _ask(context, path, Services)
     names = (one.service_name for one in page.services)
     return [name for name in names if name.startswith(incomplete)]
 

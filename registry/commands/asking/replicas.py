@@ -7,7 +7,7 @@ request. `all_replicas` asks every one.
 
 import re
 import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import AbstractContextManager, suppress
 from dataclasses import replace
@@ -406,18 +406,21 @@ def ask_pages(
     urls: list[str], *segments: str, **query: object
 ) -> list[dict[str, object]]:
     """Read all pages of the list at a path, whose last segment names its field."""
-    name = segments[-1]
-    found: list[dict[str, object]] = []
+    pages = each_page(urls, *segments, **query)
+    return [item for page in pages for item in page.items(segments[-1])]
+
+
+def each_page(urls: list[str], *segments: str, **query: object) -> Iterator[JsonAnswer]:
+    """Yield the answers that ``ask_pages`` reads."""
     after = ""
     for _ in range(MAX_PAGES):
         path = path_of(*segments, **query, limit=PAGE, after=after or None)
-        answer = ask(urls, "GET", path, has=name)
-        found += answer.items(name)
+        answer = ask(urls, "GET", path, has=segments[-1])
+        yield answer
         following = answer.field("next")
         if not isinstance(following, str) or following == after:
             break
         after = following
-    return found
 
 
 def no_answer(urls: list[str], tried: list[dict[str, object]]) -> Unavailable:

@@ -7,7 +7,8 @@ from registry.client.asking.addresses import path_of
 from registry.commands.arguments.known_names import instance_names, service_names
 from registry.commands.arguments.options import for_option, reason_option
 from registry.commands.asking.answer import read_as
-from registry.commands.asking.replicas import ask, ask_pages, parse_urls, target_options
+from registry.commands.asking.lists import Lists, permitted_option
+from registry.commands.asking.replicas import ask, parse_urls, target_options
 from registry.commands.look.outages import callers_of, outage_lines
 from registry.commands.look.services import NOTHING_REGISTERED, is_known
 from registry.commands.printing.output import (
@@ -36,8 +37,11 @@ STATES = ("all", "open", "half_open", "forced_open", "disabled", "monitor", "clo
     type=click.Choice(STATES),
     help="List only this state. With `all`, closed breakers are listed, too.",
 )
+@permitted_option
 @target_options
-def breakers(service: str | None, state: str | None, url: str, output: str) -> None:
+def breakers(
+    service: str | None, state: str | None, url: str, output: str, *, permitted: bool
+) -> None:
     """List the circuit breakers that are not closed, or set one by hand.
 
     A breaker opens when the calls to an instance fail. The instance then gets no calls
@@ -51,10 +55,10 @@ def breakers(service: str | None, state: str | None, url: str, output: str) -> N
     """
     if click.get_current_context().invoked_subcommand is not None:
         return
-    urls = parse_urls(url)
-    listed = ask_pages(urls, "breakers", service=service or None, state=state)
+    urls, lists = parse_urls(url), Lists(output, permitted=permitted)
+    listed = lists.ask(urls, "breakers", service=service or None, state=state)
     if output == "json":
-        print_json({"breakers": listed})
+        print_json({"breakers": listed} | lists.fields())
     elif listed:
         print_table(COLUMNS, map(_row, read_as(listed, list[Breaker])))
     elif service and not is_known(urls, service):
@@ -65,6 +69,7 @@ def breakers(service: str | None, state: str | None, url: str, output: str) -> N
     else:
         what = f"no breaker of {service}" if service else "no breaker"
         say(f"{what} is {'in that state' if state else 'open'}")
+    lists.note_part()
 
 
 def _row(one: Breaker) -> tuple[object, ...]:

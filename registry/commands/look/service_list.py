@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 
 from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
 from registry.commands.asking.answer import as_sent, read_as
-from registry.commands.asking.replicas import ask_pages
+from registry.commands.asking.lists import Lists
 from registry.commands.failures import CommandFailed
 from registry.commands.look.outages import (
     NO_OUTAGES,
@@ -68,15 +68,15 @@ class _Problems:
 
 
 def list_services(
-    urls: list[str], is_wanted: Callable[[str], bool], output: str,
+    urls: list[str], lists: Lists, is_wanted: Callable[[str], bool], output: str,
     *, is_filtered: bool, troubled: bool, every: bool, wide: bool,
 ) -> None:  # fmt: skip
     """Show the wanted services. Raises CommandFailed."""
     limit = MAX_OUTAGES if is_filtered or troubled else MAX_DESCRIBED
     try:
-        listed, sent = _ask_services(urls, is_wanted)
+        listed, sent = _ask_services(urls, lists, is_wanted)
     except CommandFailed as error:
-        # A token for some services may not list all, but it may ask for its problems.
+        # In a pipe, or from older replicas, a team still learns of its problems.
         if error.has_code(NotPermitted.code) and output != "json":
             found = _problems(urls, is_wanted)
             if found.states and is_terminal():
@@ -86,13 +86,13 @@ def list_services(
                 raise CommandFailed(text, error.problem) from None
             _say_outages(found, limit)
         raise
-    shown = _troubled(urls, listed) if troubled else listed
+    shown = _troubled(urls, lists, listed) if troubled else listed
     found = _problems(urls, is_wanted)
     if output == "json":
         outages = None if found.unknown else found.outages
         services = [sent[one.service_name] for one in shown]
         document = {"services": services, "outages": outages, "states": found.states}
-        print_json(as_sent(document, found.sent))
+        print_json(as_sent(document | lists.fields(), found.sent))
         return
     if found.unknown:
         note(f"registry: {found.unknown}")
@@ -115,19 +115,20 @@ def list_services(
         nothing = (
             "no registered service is troubled" if troubled else "nothing is registered"
         )
-        note("no service matches" if is_filtered else nothing)
+        note("no service matches" if is_filtered or lists.is_partial else nothing)
 
 
 def list_remote(
-    urls: list[str], datacenter: str, is_wanted: Callable[[str], bool], output: str,
-    *, troubled: bool,
+    urls: list[str], lists: Lists, datacenter: str, is_wanted: Callable[[str], bool],
+    output: str, *, troubled: bool,
 ) -> None:  # fmt: skip
     """Show the services of linked datacenters. They have no state here."""
-    listed, sent = _ask_services(urls, is_wanted, datacenter=datacenter)
+    listed, sent = _ask_services(urls, lists, is_wanted, datacenter=datacenter)
     remote = (one for one in listed if is_remote(one.service_name))
     shown = [one for one in remote if not troubled or one.healthy != one.instances]
     if output == "json":
-        print_json({"services": [sent[one.service_name] for one in shown]})
+        services = [sent[one.service_name] for one in shown]
+        print_json({"services": services} | lists.fields())
         return
     _print_counts(shown)
     if not shown:
@@ -145,18 +146,20 @@ def _what_is_told(found: _Problems, states: HealthList, *, is_filtered: bool) ->
 
 
 def _ask_services(
-    urls: list[str], is_wanted: Callable[[str], bool], **query: str
+    urls: list[str], lists: Lists, is_wanted: Callable[[str], bool], **query: str
 ) -> tuple[list[ServiceCounts], dict[str, object]]:
     """Return the wanted services, and by name the JSON that the replica has sent."""
-    sent = ask_pages(urls, "services", **query)
+    sent = lists.ask(urls, "services", **query)
     found = read_as(sent, list[ServiceCounts])
     wanted = [one for one in found if is_wanted(one.service_name)]
     return wanted, {one.service_name: raw for one, raw in zip(found, sent, strict=True)}
 
 
-def _troubled(urls: list[str], listed: Sequence[ServiceCounts]) -> list[ServiceCounts]:
+def _troubled(
+    urls: list[str], lists: Lists, listed: Sequence[ServiceCounts]
+) -> list[ServiceCounts]:
     """Return the services that have an instance that gets no calls."""
-    breakers = read_as(ask_pages(urls, "breakers"), list[Breaker])
+    breakers = read_as(lists.ask(urls, "breakers"), list[Breaker])
     cut_off = {one.service for one in breakers if one.state in CUT_OFF}
     return [s for s in listed if s.healthy != s.instances or s.service_name in cut_off]
 

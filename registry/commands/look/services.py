@@ -14,6 +14,7 @@ from registry.catalog.causes.cause_wording import cause_text
 from registry.client.asking.addresses import path_of
 from registry.commands.arguments.known_names import service_names
 from registry.commands.asking.answer import as_sent
+from registry.commands.asking.lists import Lists, permitted_option
 from registry.commands.asking.replicas import ask, parse_urls, target_options
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.look.outages import (
@@ -82,11 +83,12 @@ NOTHING_REGISTERED = "nothing is registered under this name"
     metavar="NAME",
     help="List the services of this linked datacenter instead; '*': of all.",
 )
+@permitted_option
 @wide_option
 @target_options
 def services(
     name: str | None, pattern: str, datacenter: str, url: str, output: str,
-    *, every: bool, troubled: bool, wide: bool,
+    *, every: bool, troubled: bool, permitted: bool, wide: bool,
 ) -> None:  # fmt: skip
     """List the services, or the instances of one.
 
@@ -103,15 +105,17 @@ def services(
     urls = parse_urls(url)
     if datacenter and name is not None:
         raise WrongSetting("--datacenter takes no NAME: write NAME@DATACENTER")
-    if datacenter:
-        is_wanted = partial(_matches, pattern)
-        list_remote(urls, datacenter, is_wanted, output, troubled=troubled)
-        return
     if name is None:
-        list_services(
-            urls, partial(_matches, pattern), output,
-            is_filtered=bool(pattern), troubled=troubled, every=every, wide=wide,
-        )  # fmt: skip
+        lists = Lists(output, permitted=permitted)
+        is_wanted = partial(_matches, pattern)
+        if datacenter:
+            list_remote(urls, lists, datacenter, is_wanted, output, troubled=troubled)
+        else:
+            list_services(
+                urls, lists, is_wanted, output,
+                is_filtered=bool(pattern), troubled=troubled, every=every, wide=wide,
+            )  # fmt: skip
+        lists.note_part()
         return
     every = every or troubled
     path = path_of("services", name, status="all" if every else None)

@@ -22,15 +22,21 @@ def named_own(request: Request) -> Iterable[str]:
     return (parameters.NAME.read(request),)
 
 
+def listed(request: Request) -> Iterable[str]:
+    """All services, unless the handler decides by ``permitted.part_of``."""
+    return () if options.PERMITTED.read(request.query) else (EVERY,)
+
+
 def watched(request: Request) -> Iterable[str]:
     """The services in the query; without any: all."""
     names = options.WATCHED.read(request.query)
-    return (EVERY,) if names is None else names
+    return listed(request) if names is None else names
 
 
 def filtered(request: Request) -> Iterable[str]:
     """The service in the query; without one: all."""
-    return (options.ONE_SERVICE.read(request.query) or EVERY,)
+    name = options.ONE_SERVICE.read(request.query)
+    return (name,) if name else listed(request)
 
 
 def fenced(request: Request) -> Iterable[str]:
@@ -92,7 +98,7 @@ RULES: dict[str, Rule] = {
     "POST /route/{service_name}/trial": Rule(Right.REPORT, named, is_routine=True),
     "POST /heartbeat/{service_id}": RENEW,
     "DELETE /deregister/{service_id}": WRITE_ID,
-    "GET /services": ALL,
+    "GET /services": Rule(Right.DISCOVER, listed),
     "GET /services/{service_name}": READ,
     "GET /services/{service_name}/history": READ,
     "GET /services/{service_name}/registrations": READ,

@@ -30,6 +30,7 @@ from registry.errors import (
 )
 from registry.model import Breaker, BreakerState, Instance, ServiceName
 from registry.names.addresses import host_port, split_host_port
+from registry.names.parts import Part
 from registry.ports import Applied
 from registry.replication.context import ReplicaContext
 
@@ -74,9 +75,12 @@ class BreakerWanted:
     every: bool = False
     after: Key | None = None
     limit: int = 1_000
+    part: Part | None = None
 
     def matches(self, key: Key, breaker: Breaker) -> bool:
         if self.service and key[0] != self.service:
+            return False
+        if self.part and not self.part.has(key[0]):
             return False
         if self.after is not None and key <= self.after:
             return False

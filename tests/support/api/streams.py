@@ -35,11 +35,15 @@ class Watcher:
 
 @asynccontextmanager
 async def watching(
-    harness: Harness, query: str = "", last_id: str = ""
+    harness: Harness,
+    query: str = "",
+    last_id: str = "",
+    headers: dict[str, str] | None = None,
 ) -> AsyncIterator[Watcher]:
     """Open a stream, and hang up at the end."""
     reader, writer = await asyncio.open_connection(LOOPBACK, harness.port)
     header = f"Last-Event-ID: {last_id}\r\n" if last_id else ""
+    header += "".join(f"{k}: {v}\r\n" for k, v in (headers or {}).items())
     writer.write(f"GET /events{query} HTTP/1.1\r\nHost: x\r\n{header}\r\n".encode())
     watcher = Watcher(reader)
     try:

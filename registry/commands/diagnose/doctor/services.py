@@ -12,9 +12,11 @@ from dataclasses import dataclass
 from msgspec.structs import asdict
 
 from registry.catalog.causes.cause_wording import cause_after_status
+from registry.client.asking.addresses import path_of
 from registry.commands.asking.all_replicas import ClusterState
 from registry.commands.asking.answer import read_as
-from registry.commands.asking.replicas import ask, ask_pages
+from registry.commands.asking.lists import PART, Lists
+from registry.commands.asking.replicas import ask
 from registry.commands.diagnose.why import machine_line
 from registry.commands.failures import CommandFailed
 from registry.commands.look.outages import READ_TIMEOUT_S
@@ -94,12 +96,12 @@ def services_of(
     The notes leave out the services that are ``reported`` with their states already.
     The ``excused`` ones need no healthy instance.
     """
-    urls = current_urls(state, named)
+    urls, lists = current_urls(state, named), Lists(permitted=for_people)
     if not urls:
         return _unknown(OLD_LISTS)
     try:
-        found = read_as(ask_pages(urls, "services"), list[ServiceCounts])
-        path = f"/breakers?limit={MAX_BREAKERS}"
+        found = read_as(lists.ask(urls, "services"), list[ServiceCounts])
+        path = path_of("breakers", limit=MAX_BREAKERS, permitted=lists.permitted)
         answer = ask(urls, "GET", path, has="breakers", timeout_s=READ_TIMEOUT_S)
         breakers = answer.read(Breakers)
     except CommandFailed as error:
@@ -117,6 +119,9 @@ def services_of(
         *_barred([one.service_name for one in found if one.barred]),
         *_machines(urls),
     )
+    if lists.is_partial:
+        text = f"{PART} were checked, and no syncs or links"
+        notes += (ServiceNote("services_unknown", text),)
     return Services(len(healthy), none_healthy, notes)
 
 

@@ -1,7 +1,7 @@
 // What the person at this page may do, and with which login.
 
 import { hasToken } from "./api.js";
-import { html, useState } from "./dom.js";
+import { html } from "./dom.js";
 import { TokenForm } from "./login.js";
 import { link } from "./router.js";
 import { logOut, pageRefusal, useSession } from "./session.js";
@@ -24,23 +24,6 @@ export function Who() {
       ${hasToken() && html`<button type="button" onClick=${logOut}>Log out</button>`}</span>`;
 }
 
-// The registry streams services by name, so with a pattern such as web-* the user must name a service.
-export function ChooseService({ patterns }) {
-  const [name, set] = useState("");
-  const submit = (event) => {
-    event.preventDefault();
-    location.search = new URLSearchParams({ service: name.trim() });
-  };
-  if (!patterns.length) return html`Your token may not see any service: its entry in the token file has no <code>discover</code>.`;
-  return html`
-    <form class="choose" onSubmit=${submit}>
-      <label>Your token may see only ${services(patterns)}. Show the service${" "}
-        <input name="service" value=${name} required autocomplete="off" spellcheck="false" autocapitalize="none"
-          onInput=${(event) => set(event.target.value)} /></label>
-      <button>Show</button>
-    </form>`;
-}
-
 export function Access() {
   const { access } = useSession();
   const may = access.admin ? html`<p>You may do everything${access.tokens ? "" : ", because you are connected from the replica's own machine"}.</p>` : html`
@@ -50,7 +33,6 @@ export function Access() {
       ${access.link?.length > 0 && html`<dt>Run the links to the datacenters</dt><dd data-right="link"><b>${access.link.join(", ")}</b></dd>`}
       <dt>Drain hosts, set circuit breakers, break locks, change the cluster</dt><dd><b>no</b></dd>
     </dl>`;
-  const isPartly = access.tokens && access.discover.some((pattern) => pattern !== "*" && pattern.endsWith("*"));
   return html`
     <h1 tabindex="-1">Your permissions</h1>
     <section class="card" aria-label="Your permissions">
@@ -58,7 +40,6 @@ export function Access() {
       ${pageRefusal() ? html`<p>This page cannot change anything: ${pageRefusal()}</p>` : may}
       ${access.tokens && !access.admin && html`<p class="dim">For more permissions, ask the operator of this registry. They are set in the token file.</p>`}
     </section>
-    ${isPartly && html`<section class="card"><${ChooseService} patterns=${access.discover} /></section>`}
     ${access.tokens && html`
       <section aria-label="Another token">
         <h2>Use another token</h2>

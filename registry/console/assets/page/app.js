@@ -1,6 +1,6 @@
 // The frame of the console: who is logged in, which view the address selects, and whether the data is up to date.
 
-import { Access, ChooseService, Who } from "./access.js";
+import { Access, Who } from "./access.js";
 import { Audit } from "./audit.js";
 import { catalog, useCatalog } from "./catalog.js";
 import { cluster, useCluster } from "./cluster.js";
@@ -23,9 +23,9 @@ import { Replica } from "./replica.js";
 import { formerScrollY, link, replace, route, useRoute } from "./router.js";
 import { Service } from "./service.js";
 import { Services } from "./services.js";
-import { entered, may, pageRefusal, session, useSession } from "./session.js";
+import { entered, may, maySeeAny, pageRefusal, session, useSession } from "./session.js";
 import { Tokens } from "./tokens.js";
-import { plural, clock } from "./words.js";
+import { plural, clock, some } from "./words.js";
 
 const RETRY_MS = 3_000;
 
@@ -78,12 +78,12 @@ function Troubles() {
 }
 
 // The query of GET /events for the services to follow: those in the page's address, or else all that the token may see.
-// null if the token names no service that we could ask for: it has only patterns such as web-*, or nothing.
+// null if the token may see none.
 function followed() {
-  if (location.search) return location.search;
-  if (may("discover")) return "";
-  const names = session.access.discover.filter((pattern) => !pattern.endsWith("*"));
-  return names.length ? `?${new URLSearchParams(names.map((name) => ["service", name]))}` : null;
+  if (may("discover") || catalog.chosen.length) return location.search;
+  const query = new URLSearchParams(location.search);
+  query.set("permitted", "true");
+  return maySeeAny() ? `?${query}` : null;
 }
 
 function Search() {
@@ -149,7 +149,7 @@ function Freshness() {
     told.push(`No live connection to this replica${picture.trouble ? ` (${picture.trouble})` : ""}; reconnecting.${when}`);
   }
   if (tooMany) told.push(`${plural(tooMany, "instance")} are registered, more than this page can hold. To see one service, open /?service=NAME.`);
-  if (catalog.query === null) told.push(html`<${ChooseService} patterns=${session.access.discover} />`);
+  if (catalog.query === null) told.push(html`Your token may not see any service: it lacks the right <code>discover</code>.`);
   if (picture.doubt) told.push(`${picture.doubt}.`);
   return html`<ul id="freshness" role="status">${told.map((text) => html`<li>${text}</li>`)}</ul>`;
 }
@@ -179,6 +179,7 @@ function App() {
     <${Header} />
     <${Freshness} />
     ${pageRefusal() && html`<p id="read-only" class="dim">Read-only: ${pageRefusal()}</p>`}
+    ${maySeeAny() && !may("discover") && html`<p id="partial" class="dim">This console shows only services that your token may see: ${some(session.access.discover)}.</p>`}
     <${View} />
     <${Dialogs} />`;
 }

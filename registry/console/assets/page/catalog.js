@@ -6,7 +6,7 @@ import { ask } from "./api.js";
 import { links } from "./links.js";
 import { outages } from "./outages.js";
 import { isRemote } from "./remotenames.js";
-import { may, maySeeAny } from "./session.js";
+import { may, maySeeAny, reloadIfRightsChanged } from "./session.js";
 import { HEALTHS, states } from "./states.js";
 import { describe } from "./verdicts.js";
 
@@ -39,7 +39,7 @@ class Catalog {
 
   // True if the page asks for all our services.
   get isWhole() {
-    return this.query !== null && !new URLSearchParams(this.query).has("service");
+    return may("discover") && !this.chosen.length;
   }
 
   // query: of GET /events; empty: all services; null: none.
@@ -65,6 +65,7 @@ class Catalog {
 
   heard(event) {
     this.drawSoon();
+    if (event ? event.kind === "reset" && this.picture.isKnown : this.picture.isRefused) reloadIfRightsChanged();
     if (!event) {
       this.names = null; // the whole list may be new
       return;

@@ -81,7 +81,7 @@ export function RemoteChoice({ count }) {
   const others = links.all.map((one) => one.datacenter).filter((name) => !catalog.datacenters.includes(name));
   const isShown = catalog.datacenters.length > 0;
   const offered = catalog.datacenters.includes("*") ? [] : others;
-  if (!catalog.isWhole || !(isShown || offered.length)) return null;
+  if (catalog.chosen.length || !(isShown || offered.length)) return null;
   return html`
     <p class="dim remote-choice">
       ${isShown && html`<span>This page also has ${plural(count, "service")} of other datacenters.</span> <a href=${listWith("")}>Show only our own</a>`}

@@ -39,9 +39,8 @@ export function stateOf(instances) {
   return `${newest} ${instances.size}`;
 }
 
-// True if this page follows the service. The page's address or the token may limit it to other services.
-const isFollowed = ({ query, tooMany, isWhole }, name) =>
-  query !== null && !tooMany && (isWhole || new URLSearchParams(query).getAll("service").includes(name));
+// True if this page follows the service. The page's address may limit it to other services.
+const isFollowed = ({ query, tooMany, chosen }, name) => query !== null && !tooMany && (!chosen.length || chosen.includes(name));
 
 const places = new WeakMap(); // instance -> its address, padded so that 10.0.0.9 comes before 10.0.0.10
 

@@ -149,5 +149,5 @@ export function Services({ query }) {
       sort=${sort} sorted=${(next) => replace(["services"], { ...kept, level, sort: next })} />
     ${isKnown && !shown.length && (isFiltered
       ? html`<p>No ${unmatched.length > 0 && "other "}service matches this filter.</p>${kept.text && html`<${Explanation} query=${kept.text} withMatches />`}`
-      : html`<p>Nothing is registered.</p>`)}`;
+      : html`<p>Nothing ${catalog.isWhole ? "" : "that this page may show "}is registered.</p>`)}`;
 }

@@ -50,6 +50,12 @@ async function look() {
   return session.state === "in";
 }
 
+// A stream ends when its token may see other services. What the former rights have shown must not stay in memory.
+export async function reloadIfRightsChanged() {
+  const answer = session.access.tokens && await ask("access").catch(() => null);
+  if (answer && String(answer.body.discover) !== String(session.access.discover)) location.reload();
+}
+
 // A pasted token often comes with other text: the name of a header or a variable, "Bearer", quotes, line ends.
 const MADE = /srt_(?:keys_|cluster_)?[\w-]{43}(?![\w-])/; // by `registry token create`
 export function tokenIn(typed) {

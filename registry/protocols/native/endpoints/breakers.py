@@ -4,9 +4,11 @@ The instance of an order is looked up in this replica's catalog. So the replica 
 catches up with all acknowledged writes, such as a registration at another replica.
 """
 
+from dataclasses import replace
 from functools import partial
 
 from aiohttp import web
+from msgspec import UNSET
 
 from registry.catalog.causes.cause_kinds import kind_of
 from registry.catalog.causes.cause_texts import BreakerCause
@@ -21,6 +23,7 @@ from registry.model import Breaker, BreakerState, Instance, ServiceName
 from registry.names.addresses import canonical_host, split_host_port
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, orders, parameters
+from registry.protocols.native.messages.permitted import part_headers, part_of
 from registry.syncs.linked import refuse_copy
 from registry.wire import routing as wire
 from registry.wire.times import time_of
@@ -34,12 +37,14 @@ class BreakerApi(Endpoints):
         """By default, list the breakers that are not closed."""
         wanted, consistency = options.breakers_options(request.rel_url)
         provenance = await self._context.reach(consistency)
-        answer = await self._context.breakers.listed(wanted)
+        part = None if wanted.service else part_of(request)
+        answer = await self._context.breakers.listed(replace(wanted, part=part))
         page = wire.Breakers([*map(_breaker_of, answer.instances)])
+        page.partial = bool(part) or UNSET
         if answer.next is not None:
             name, host, port = answer.next
             page.next = f"{name}/{host}:{port}"
-        headers = read_headers(answer.index, provenance)
+        headers = read_headers(answer.index, provenance) | part_headers(part)
         return struct_response(page, headers)
 
     @handles("POST /breakers/{service_name}/{instance}/{action}")

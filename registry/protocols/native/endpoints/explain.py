@@ -29,7 +29,7 @@ from registry.http.problems import problem_response
 from registry.http.warnings import warn
 from registry.model import Drain, Instance, Transition
 from registry.names.hidden_names import Sees, cause_for, line_for
-from registry.names.remote_names import is_remote
+from registry.names.remote_names import is_among, is_remote
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import datacenters, options, parameters
 from registry.protocols.native.messages.explained import (
@@ -38,6 +38,7 @@ from registry.protocols.native.messages.explained import (
     probes_of,
     registered_as,
 )
+from registry.protocols.native.messages.permitted import part_headers, part_of
 from registry.protocols.native.messages.render import (
     cause_fields,
     without_secrets,
@@ -70,12 +71,17 @@ class ExplainApi(Endpoints):
         added = options.datacenters(request.query, partial(warn, request), names)
         linked = datacenters.asked_for(self._context, request, names, added)
         headers |= datacenters.oldest_link(self._context, linked)
-        lines = self._context.catalog.history.latest(limit, names, added)
+        history, own = self._context.catalog.history, list[str]()
+        if part := None if names else part_of(request):
+            async for some in self._context.pacer.lane("why").slices(history.names()):
+                own += (one for one in some if part.has(one) and is_among(one, added))
+        lines = history.latest(limit, own if part else names, added)
         shown = [
             wire.Change(name, **asdict(_line_for(request, name, line)))
             for name, line in lines
         ]
-        return struct_response(wire.Changes(shown), headers)
+        answer = wire.Changes(shown, partial=bool(part) or UNSET)
+        return struct_response(answer, headers | part_headers(part))
 
     @handles("GET /services/{service_name}/history")
     async def history(self, request: web.Request) -> web.Response:

@@ -28,6 +28,7 @@ from registry.names.remote_names import is_remote
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import datacenters, options
+from registry.protocols.native.messages.permitted import part_headers, part_of
 from registry.wire.instances import Targets
 
 # Far more than one Prometheus can scrape.
@@ -78,9 +79,9 @@ class PrometheusApi(Endpoints):
         added = options.datacenters(request.query, partial(warn, request), names)
         linked = datacenters.asked_for(self._context, request, names, added)
         headers |= datacenters.oldest_link(self._context, linked)
-        matching = await self._matching(
-            sorted(names) if names else self._context.discovery.names(added), wanted
-        )
+        part = None if names else part_of(request)
+        listed = sorted(names) if names else self._context.discovery.names(added, part)
+        matching = await self._matching(listed, wanted)
         pieces, texts = [b"["], []
         async for number, instance in self._lane.paced(enumerate(matching, 1)):
             texts.append(msgspec.json.encode(target(instance)))
@@ -88,7 +89,7 @@ class PrometheusApi(Endpoints):
                 pieces.append(b",".join((*texts, b"")))
                 texts.clear()
         pieces.append(b",".join(texts) + b"]")
-        return pieces_response(pieces, headers)
+        return pieces_response(pieces, headers | part_headers(part))
 
     async def _matching(
         self, names: Iterable[str], wanted: InstanceFilter

@@ -46,6 +46,7 @@ from registry.protocols.native.messages import (
     options,
     parameters,
 )
+from registry.protocols.native.messages.permitted import part_headers, part_of
 from registry.protocols.native.messages.render import written
 from registry.protocols.native.messages.service_lists import Body, ServiceBodies
 from registry.protocols.native.messages.short_lists import ShortList
@@ -277,17 +278,18 @@ class ServicesApi(Endpoints):
         page, consistency = options.services_options(request.rel_url)
         blocking = options.blocking_options(request.rel_url)
         added = options.datacenters(request.query, partial(warn, request))
+        part = part_of(request)
         if blocking and (held := await self._held(request, added or None, blocking)):
             return held
         provenance = await self._context.reach(consistency)
         answer = self._context.discovery.services(
-            after=page.after, limit=page.limit, datacenters=added
+            after=page.after, limit=page.limit, datacenters=added, part=part
         )
         headers = read_headers(self._context.discovery.index, provenance)
         sources = {*datacenters.asked_for(self._context, request, None, added)}
         sources.update(one.failed_over_to or "" for one in answer.services)
         headers |= datacenters.oldest_link(self._context, filter(None, sources))
-        return struct_response(answer, headers)
+        return struct_response(answer, headers | part_headers(part))
 
     async def _held(
         self, request: Request, name: Watched, asked: options.Blocking

@@ -326,6 +326,9 @@ WATCHED = Option(
     Kind(_services, list_schema(ANY_SERVICE.schema, MAX_WATCHED)),
     "Default: all of our own services",
 )
+PERMITTED = Option(
+    "permitted", _FLAG, "Instead of all services, those that the token may discover"
+)
 
 
 def _datacenters(given: list[str], field: str, _: object) -> frozenset[str]:

@@ -75,6 +75,7 @@ _HEADERS = {
     "X-Registry-Changed": "`false`: there was no policy to remove",
     "X-Registry-Datacenter": "The datacenter of these instances, if they are remote",
     "X-Registry-Link-Age-Ms": "How old the copies may be, if a link is not current",
+    "X-Registry-Partial": "`true`: only services that the token may discover are here",
     "ETag": "For `If-None-Match`",
 }
 _WARNINGS = {
@@ -195,6 +196,8 @@ def _responses(operation: Operation, kinds: Problems) -> Iterator[tuple[str, Sch
         headers.append("X-Registry-Index")
     if operation.answer is Service:
         headers += "X-Registry-Policy", "X-Registry-Hidden"
+    if options.PERMITTED in operation.takes:
+        headers.append("X-Registry-Partial")
     if options.UNCHANGED in operation.takes:
         headers.append("ETag")
         yield "304", {"description": "Not changed since the `ETag` in `If-None-Match`"}

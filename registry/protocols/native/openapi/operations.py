@@ -180,6 +180,7 @@ _MEMBERS: Problems = (
     AskAnotherMember,
 )
 _READ = options.CONSISTENCY
+_OF_ALL = (options.DATACENTERS, options.PERMITTED)
 _LINK_AGE = ("X-Registry-Link-Age-Ms",)
 _LINK = ("X-Registry-Datacenter", *_LINK_AGE)
 _NEVER_STALE = (options.CONSISTENT, options.MIN_INDEX)
@@ -213,7 +214,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "All services by name. With `index`, it waits for a change",
             Services,
             problems.WATCH,
-            (options.DATACENTERS, *options.PAGE, *_READ, *options.BLOCKING),
+            (*_OF_ALL, *options.PAGE, *_READ, *options.BLOCKING),
             headers=_LINK_AGE,
         ),
         "GET /services/{service_name}": Operation(
@@ -235,7 +236,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             problems.WATCH,
             (
                 options.WATCHED,
-                options.DATACENTERS,
+                *_OF_ALL,
                 options.USES,
                 options.POLICIES,
                 *options.RESUMED,
@@ -246,7 +247,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "All instances as targets for Prometheus, of every status by default",
             list[Targets],
             problems.READ,
-            (options.WATCHED, options.DATACENTERS, *options.FILTERS, *_NEVER_STALE),
+            (options.WATCHED, *_OF_ALL, *options.FILTERS, *_NEVER_STALE),
             headers=_LINK_AGE,
         ),
     },
@@ -377,7 +378,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "Circuit breakers that are not closed, with their causes",
             Breakers,
             problems.READ,
-            (*options.BREAKERS, *_READ),
+            (*options.BREAKERS, options.PERMITTED, *_READ),
         ),
         "POST /breakers/{service_name}/{instance}/{action}": Operation(
             "Force a breaker open or closed, or reset it",
@@ -691,7 +692,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             "The last changes of all services, with their causes",
             Changes,
             problems.READ,
-            (options.WATCHED, options.DATACENTERS, options.LIMIT, *_READ),
+            (options.WATCHED, *_OF_ALL, options.LIMIT, *_READ),
             headers=_LINK_AGE,
         ),
         "GET /audit": Operation(

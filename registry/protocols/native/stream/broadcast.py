@@ -161,12 +161,10 @@ class Broadcast:
             names = None
             if stream.names is not None:
                 names = tuple([name for name in events if name in stream.names])
-            key = (after, names, stream.datacenters, events is plain)
+            key = (after, names, stream.datacenters, stream.part, events is plain)
             if key not in blocks:
                 if names is None:
-                    names = tuple(
-                        [n for n in events if is_among(n, stream.datacenters)]
-                    )
+                    names = tuple(filter(stream.wants, events))
                 blocks[key] = self._block(events, names, after)
             if (found := blocks[key]) is not None:
                 stream.write(found)

@@ -23,7 +23,6 @@ from registry.discovery.reads import Discovery
 from registry.discovery.watch import Change, Watch, is_policy
 from registry.errors import IndexUnknownHistory
 from registry.names.hidden_names import Sees, sees_all
-from registry.names.remote_names import is_among
 from registry.protocols.native.stream.broadcast import Broadcast
 from registry.protocols.native.stream.client_stream import SLOW, STOPPING, Stream
 from registry.protocols.native.stream.event_source import PIECE_BYTES, EventSource
@@ -170,13 +169,13 @@ class Feed:
             to = self._discovery.index
             changes = self._watch.since(stream.at, stream.names)
             if changes and stream.names is None:
-                changes = [c for c in changes if is_among(c[1][0], stream.datacenters)]
+                changes = [c for c in changes if stream.wants(c[1][0])]
             if changes is None or self._is_whole_list_shorter(changes, stream):
                 return None
             # In the same turn, so that this is the state at ``to``.
             policies: PolicyMap = {}
             if stream.wants_policies and is_first:
-                policies = self._policies.of(stream.names, stream.datacenters)
+                policies = self._policies.wanted_by(stream)
             elif stream.wants_policies:
                 policies = self._policies.changed(changes)
             found = await self._source.changed(changes)
@@ -204,8 +203,8 @@ class Feed:
         policies: PolicyMap = {}
         if stream.wants_policies:
             await self._lane.pause()  # There may be thousands, for each stream.
-            policies = self._policies.of(stream.names, stream.datacenters)
-        names = stream.names or self._discovery.names(stream.datacenters)
+            policies = self._policies.wanted_by(stream)
+        names = stream.names or self._discovery.names(stream.datacenters, stream.part)
 
         async def pieces() -> AsyncIterator[bytes]:
             yield reset_event(reason)

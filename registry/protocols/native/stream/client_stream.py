@@ -5,6 +5,8 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Protocol
 
+from registry.names.parts import Part
+from registry.names.remote_names import is_among
 from registry.protocols.native.stream.event_text import Block
 
 # Its lifetime is over, so that clients spread over the replicas and renew their tokens.
@@ -44,6 +46,7 @@ class Stream:
         "knows_silence",
         "late_links",
         "names",
+        "part",
         "reason",
         "wants_policies",
         "wire",
@@ -57,14 +60,16 @@ class Stream:
         *,
         wants_policies: bool = False,
         datacenters: frozenset[str] = frozenset(),
+        part: Part | None = None,
     ) -> None:
         """``names`` is None for all our services, and those of ``datacenters``.
 
-        ``at`` is 0 before the first event.
+        ``part`` then narrows them down. ``at`` is 0 before the first event.
         """
         self.wire = wire
         self.names = names
         self.datacenters = datacenters
+        self.part = part
         self.at = at
         self.wants_policies = wants_policies
         # The number of events sent so far.
@@ -76,6 +81,11 @@ class Stream:
         # Why the stream has ended.
         self.reason = ""
         self._span: asyncio.Timeout | None = None
+
+    def wants(self, name: str) -> bool:
+        """True if a stream without ``names`` gets this service."""
+        part = self.part
+        return is_among(name, self.datacenters) and (not part or part.has(name))
 
     def write(self, block: Block) -> None:
         """Send a block, or a part of one."""

@@ -29,7 +29,8 @@ from registry.http.warnings import header_of, warn, warnings_of
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import datacenters, options, parameters
-from registry.protocols.native.stream.catch_up import OTHER_HISTORY, Feed
+from registry.protocols.native.messages.permitted import part_headers, part_of
+from registry.protocols.native.stream.catch_up import OTHER_HISTORY, START, Feed
 from registry.protocols.native.stream.client_stream import FAILED, LOST, Stream
 from registry.protocols.native.stream.event_text import Block, end_event, retry
 
@@ -68,12 +69,15 @@ class HttpWire:
             transport.write(block.chunk if self._is_chunked else block.text)
 
     def judge(self) -> None:
-        """End the stream if its token is withdrawn. The next request learns why."""
+        """End the stream if its token is withdrawn, or gets another part."""
         self._judged_by = self._gate.tokens
         try:
             judge_again(self._request)
-        except RegistryError:
+            if (stream := self.stream) and not stream.names:
+                self._is_refused |= part_of(self._request) != stream.part
+        except RegistryError:  # The next request learns why.
             self._is_refused = True
+        if self._is_refused:
             self.lost()
 
     async def drained(self) -> None:
@@ -132,16 +136,19 @@ class EventsApi(Endpoints):
         if reset == OTHER_HISTORY:
             self._context.new_cluster.note_watcher(request.remote)
         judge_again(request)
+        part = None if names else part_of(request)
+        if not names and options.PERMITTED.read(request.query):
+            reset = reset or START  # The last stream may have had other rights.
         wire = HttpWire(request, self._context.gate)
         follows = options.follows_policies(request.headers)
         wire.stream = stream = Stream(
-            wire, names, at, wants_policies=follows, datacenters=added
+            wire, names, at, wants_policies=follows, datacenters=added, part=part
         )
         with self._context.watchers.admitted(request, wire, wire.judge):
             services = _used(request, names)
             note(self._context.lookups, request, WATCH, lambda _: services)
             headers = self._headers() | header_of(warnings_of(request))
-            response = web.StreamResponse(headers=headers)
+            response = web.StreamResponse(headers=headers | part_headers(part))
             response.force_close()
             with suppress(ConnectionError):  # The client has gone; ``lost`` has run.
                 await response.prepare(request)

@@ -33,7 +33,7 @@ class LinkNews:
         catalog = self._catalog
         if ALL_DATACENTERS in stream.datacenters:
             return catalog.failovers.datacenters()
-        names = catalog.failovers.entries if stream.names is None else stream.names
+        names = stream.names or filter(stream.wants, catalog.failovers.entries)
         return stream.datacenters | {source_of(catalog, name) for name in names} - {""}
 
     def _ages(self, datacenters: Iterable[str]) -> dict[str, int]:

@@ -1,7 +1,7 @@
 """Renders policies as events, for clients that pick instances by themselves."""
 
 import asyncio
-from collections.abc import AsyncIterator, Callable, Container, Iterable
+from collections.abc import AsyncIterator, Callable, Iterable
 from math import inf
 
 from registry.budgets.cache import Cache
@@ -10,7 +10,7 @@ from registry.catalog.policies.policy import DEFAULT, Policy, for_callers
 from registry.catalog.records import key_of
 from registry.discovery.watch import Change, is_policy
 from registry.model import ServiceName
-from registry.names.remote_names import is_among
+from registry.protocols.native.stream.client_stream import Stream
 from registry.protocols.native.stream.event_text import policy_event
 from registry.replication.context import ReplicaContext
 from registry.selection.pools import address_of
@@ -44,15 +44,14 @@ class PolicySource:
         )
         self._rendering = asyncio.Lock()
 
-    def of(
-        self, names: Iterable[str] | None, datacenters: Container[str] = ()
-    ) -> PolicyMap:
-        """Return the present policies of the services that a ``Stream`` wants."""
-        if names is None:
-            with_policy = self._catalog.policies.names()
-            wanted = [n for n in with_policy if is_among(n, datacenters)]
-        else:
-            wanted = sorted(map(ServiceName, names))
+    def wanted_by(self, stream: Stream) -> PolicyMap:
+        """Return the present policies of the services that a stream wants."""
+        policies = self._catalog.policies
+        return self.of(stream.names or filter(stream.wants, policies.names()))
+
+    def of(self, names: Iterable[str]) -> PolicyMap:
+        """Return the present policies of these services."""
+        wanted = sorted(map(ServiceName, names))
         return {name: self._catalog.policies.in_force(name) for name in wanted}
 
     def changed(self, changes: list[Change]) -> PolicyMap:

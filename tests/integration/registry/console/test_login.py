@@ -156,7 +156,7 @@ async def test_a_token_with_a_limit_per_second_is_not_locked_out() -> None:
         await page.until_shows("billing")
 
 
-async def test_a_token_for_names_that_begin_alike_asks_for_one() -> None:
+async def test_a_team_sees_its_part_live_and_follows_its_rights() -> None:
     entry = ENTRIES["guest"].replace("cafe", "sho*") % TOKENS["guest"][1]
     ops = ENTRIES["ops"] % TOKENS["ops"][1]
     async with running(gate=Gate(read(ops + entry))) as harness, browsing() as page:
@@ -164,16 +164,17 @@ async def test_a_token_for_names_that_begin_alike_asks_for_one() -> None:
         await page.open(f"{harness.url}/#/services")
         await page.write(TOKENS["guest"][0], into="#token")
         await page.press("Enter")
-        await page.until_shows("Your token may see only sho*")
-        await page.until_shows("This page cannot list the services.")
-        assert "not connected" not in await page.text()
-
-        await page.write("shop", into="[name=service]")
-        await page.press("Enter")
-
+        await page.until_shows("only services that your token may see: sho*", "shop")
         await page.until_has(LIVE)
-        await page.until_shows("shop")
+
+        new = {"name": "shoes", "host": "10.0.0.3", "port": 80}
+        await harness.request("POST", "/register", body=new, headers=by("ops"))
+        await page.until_shows("shoes")
         assert "billing" not in await page.text()
+
+        harness.context.gate.tokens = read(ops + entry.replace("sho*", "bil*"))
+        await page.until_shows("may see: bil*", "billing")
+        assert "shop" not in await page.text()
         assert _other(page) == []
 
 

@@ -51,7 +51,7 @@ ANSWERS = {
     "GET /outages?limit=5": DOWN,
     "GET /failures": {"total": 7, "summary": SUMMARY},
     "GET /services?limit=1000": {"services": SERVICES},
-    "GET /services?limit=100&after=": {"services": SERVICES},
+    "GET /services?limit=100&after=&permitted=true": {"services": SERVICES},
     "GET /breakers?limit=1000": {"breakers": [{"service": "search", "state": "open"}]},
     "GET /services/shop?status=all": {"instances": INSTANCES},
     "GET /services/checkout": {"instances": []},

@@ -202,18 +202,22 @@ def test_the_owners_of_one_incident_do_not_push_out_another() -> None:
     assert names == ["a", "b", "old"]
 
 
-async def test_a_narrow_token_sees_the_states_of_its_services() -> None:
+async def test_an_older_replica_shows_a_narrow_token_its_states(monkeypatch) -> None:
+    ignored = mock.Mock(read=lambda _: None)
+    monkeypatch.setattr("registry.protocols.native.messages.options.PERMITTED", ignored)
     async with bed("ops", "guest") as at:
         await at.crash("secret", "10.0.0.2")
         calm = await shown(at, "services", TOKENS["guest"][0])
         await at.crash("cafe")
         text = await shown(at, "services", TOKENS["guest"][0])
+        refused = await piped(at, "services", TOKENS["guest"][0])
 
     assert text.startswith("cafe is down")
     assert "secret" not in text
     assert "Error: the lines above show all problems of the services that" in text
     assert "may discover have no problem. Only the full list is refused" in calm
     assert "not_permitted" in calm
+    assert "--permitted" not in refused.stderr
 
 
 # -- why

@@ -1,0 +1,59 @@
+"""Lists of all services, or of the part that the token may discover.
+
+A person reads the line that says so. A script would not, so it needs `--permitted`.
+"""
+
+import click
+
+from registry.commands.asking.replicas import ask, each_page
+from registry.commands.failures import CommandFailed
+from registry.commands.printing.output import is_terminal, note
+from registry.errors import NotPermitted
+
+PART = "only the services that your token may discover"
+
+permitted_option = click.option(
+    "--permitted", is_flag=True, help=f"Show {PART}. A terminal does that by default."
+)
+
+
+class Lists:
+    """Reads lists for one command, and remembers whether any was a part."""
+
+    def __init__(self, output: str = "json", *, permitted: bool = False) -> None:
+        wants_part = permitted or (output != "json" and is_terminal())
+        # The value of the request's option.
+        self.permitted = "true" if wants_part else None
+        self.is_partial = False
+
+    def ask(
+        self, urls: list[str], name: str, **query: object
+    ) -> list[dict[str, object]]:
+        """Like ``ask_pages``."""
+        try:
+            pages = list(each_page(urls, name, **query, permitted=self.permitted))
+        except CommandFailed as error:
+            is_for_all = not (self.permitted or query.get("service"))
+            if is_for_all and error.has_code(NotPermitted.code) and _has_part(urls):
+                raise error.with_hint(f"--permitted shows {PART}") from None
+            raise
+        self.is_partial |= any(page.field("partial") for page in pages)
+        return [item for page in pages for item in page.items(name)]
+
+    def fields(self) -> dict[str, object]:
+        """Return the field that marks a JSON document as a part."""
+        return {"partial": True} if self.is_partial else {}
+
+    def note_part(self) -> None:
+        """Say so if the output is a part."""
+        if self.is_partial:
+            note(f"this shows {PART}")
+
+
+def _has_part(urls: list[str]) -> bool:
+    """Older replicas have none, and neither has a token without ``discover``."""
+    try:
+        ask(urls, "GET", "/services?permitted&limit=1")
+    except CommandFailed:
+        return False
+    return True

@@ -1,0 +1,28 @@
+"""`?permitted`: a list of all services has only those that the client may discover.
+
+A client must ask for that, or it would take the missing services for gone.
+"""
+
+from registry.http.access.grants import EVERY, Right
+from registry.http.guard import judged_grant, permit
+from registry.http.request import Request
+from registry.names.parts import Part
+from registry.protocols.native.messages import options
+
+
+def part_of(request: Request) -> Part | None:
+    """Return the part that a list keeps to; None if the client gets all services.
+
+    Raises NotPermitted if it may discover nothing, as an empty list would look healthy.
+    """
+    grant = judged_grant(request)
+    patterns = grant.patterns(Right.DISCOVER) if grant else ()
+    if options.PERMITTED.read(request.query) and patterns and EVERY not in patterns:
+        return Part.of(patterns)
+    permit(request, Right.DISCOVER, EVERY)
+    return None
+
+
+def part_headers(part: Part | None) -> dict[str, str]:
+    """Return the header that marks a partial answer."""
+    return {"X-Registry-Partial": "true"} if part else {}
