@@ -351,8 +351,13 @@ class Replica:
         return True
 
     def may_apply(self, part: bytes) -> bool:
-        """False if no unapplied entry in this replica's log contains ``part``."""
-        return self._node is None or may_apply(self._node, lambda entry: part in entry)
+        """False if no unapplied entry in this replica's log contains ``part``.
+
+        True while it joins, as the log on a lost disk may have been longer.
+        """
+        if self._node is None or not self._node.eligibility.may_vote():
+            return True
+        return may_apply(self._node, lambda entry: part in entry)
 
     @property
     def applied_index(self) -> int:

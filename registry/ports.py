@@ -67,7 +67,10 @@ class Consensus(Protocol):
         """Like ``wait_applied``, but the entry is also on this replica's disk."""
 
     def may_apply(self, part: bytes) -> bool:
-        """False if no unapplied entry in this replica's log contains ``part``."""
+        """False if no unapplied entry in this replica's log contains ``part``.
+
+        True while it joins, as the log on a lost disk may have been longer.
+        """
 
     def view(self) -> ClusterView:
         """Return the cluster as this replica sees it now. Cheap enough for each

@@ -72,6 +72,7 @@ class FakeConsensus:
         self._open = asyncio.Event()
         self._open.set()
         self.has_leader = True
+        self.has_unapplied = False
         # Commands take effect, but their outcome is not learnt by the deadline.
         self.loses_answers = False
         self.refuses: Callable[[], RegistryError] | None = None
@@ -279,8 +280,7 @@ class FakeConsensus:
 
     def may_apply(self, part: bytes) -> bool:
         """Take every unapplied entry for a match."""
-        view = self.view()
-        return not view.recovered or view.last_index > view.applied_index
+        return self.has_unapplied or not self._view.recovered
 
     async def wait_stored(self, index: int, *, deadline_s: float) -> bool:
         """There is no disk to wait for."""

@@ -31,6 +31,8 @@ FIRST = {
     "follows-at-once": 31,
     "merges-histories": 4,
     "forgets-former-terms": 54,
+    "announces-no-import": 3,
+    "keeps-grants-after-a-snapshot": 7,
 }
 
 EXPECTED = {

@@ -7,7 +7,7 @@
    while no leader is heard.
 3. After a restart, only a leader can tell whether the end of the log is committed. If
    that part changes a token, this replica may have applied it before. So the cluster's
-   tokens wait for it.
+   tokens wait for it. They also wait while a replica refills an empty disk.
 """
 
 from collections.abc import Callable
@@ -81,8 +81,10 @@ class Admission:
         """True if the grant needs no confirmation, by rules 2 and 3."""
         if not grant.is_of_cluster or (view := self._context.view()).caught_up:
             return True
-        if not (is_read and is_leader_silent(view)):
-            return False
+        return is_read and is_leader_silent(view) and self._has_former_tokens()
+
+    def _has_former_tokens(self) -> bool:
+        """True once it has applied each change of tokens from before its restart."""
         self._has_replayed = self._has_replayed or not self._may_apply(_SETS_TOKEN)
         return self._has_replayed
 
@@ -102,5 +104,7 @@ class Admission:
             return True
         # Every member applies that mark in time, but its disk may have been lost since.
         view, rules = self._context.view(), catalog.rules
+        if view.caught_up or not file.allows_cluster_tokens:
+            return False
         is_older = rules.schema and not rules.tokens and is_sure_of_schema(view)
-        return file.allows_cluster_tokens and not view.caught_up and not is_older
+        return not (is_older and self._has_former_tokens())

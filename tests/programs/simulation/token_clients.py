@@ -7,6 +7,7 @@ It also looks into the replicas, and demands more:
 2. A replica that has restarted without a leader, and has applied its whole log, lets
    known tokens read.
 3. Wrong tokens make no replica propose anything, with or without a majority.
+4. Once a fast network is healed, a new token works everywhere without a second try.
 """
 
 import asyncio
@@ -93,6 +94,9 @@ class TokenWorkload(LeaseWorkload):
             return sum(replica_of(node).counters()["batches"] for node in nodes)
 
         await asyncio.sleep(QUIET_S)
+        conditions = self.caller.conditions
+        if conditions.profile != "wan" and not conditions.weather.spike:
+            await self._clients.try_new_tokens()
         before = batches()
         await asyncio.gather(*(self._clients.flood(n.node_id, 5) for n in nodes))
         for node in nodes[1:]:

@@ -16,7 +16,15 @@ from typing import Literal, Protocol
 
 from registry.http.access.entries import CLUSTER_PREFIX, TOKEN_PREFIX
 from registry.http.access.token_file import digest_of
-from tests.programs.tokens.judge import NOTICED_S, OPS, Answer, Op, Token, TokenJudge
+from tests.programs.tokens.judge import (
+    NOTICED_S,
+    OPS,
+    Answer,
+    Op,
+    Result,
+    Token,
+    TokenJudge,
+)
 
 ADMIN, SERVICE, KEY = "ops", "shop", "config"
 FILE = "".join(
@@ -48,6 +56,10 @@ class Order:
         """The fields of a new or changed entry."""
         keys = (KEY,) if self.has_keys else ()
         return {"discover": (SERVICE,), "register": (SERVICE,), "read_keys": keys}
+
+
+def _creation(token: Token, kind: str, *, has_keys: bool) -> Order:
+    return Order("import" if kind == "imported" else "create", token, has_keys)
 
 
 class Cluster(Protocol):
@@ -102,6 +114,16 @@ class TokenClients:
             wrong.ended.note([replica], -inf)
             await self.use(replica, wrong, self._random.choice(OPS))
 
+    async def try_new_tokens(self) -> None:
+        """Demand that no client of a healthy cluster has to try again."""
+        for kind in self._kinds:
+            token = self._new(f"last-{kind}", kind)
+            await self._order(_creation(token, kind, has_keys=True))
+            uses = (self._cluster.use(n, token, "key") for n in self._cluster.node_ids)
+            results = [one and one.result for one in await asyncio.gather(*uses)]
+            if set(results) != {Result.ADMITTED}:
+                self._judge.violated(f"NOT AT ONCE: {token.name} gets {results}")
+
     async def _keep_using(self, replica: str) -> None:
         choice = self._random.choice
         while not self._is_over():
@@ -126,8 +148,7 @@ class TokenClients:
             kind = self._random.choice(self._kinds)
             tokens = [self._new(f"{kind}-{next(self._numbers)}", kind)]
             has_keys = self._random.random() < 0.6
-            verb = "import" if kind == "imported" else "create"
-            if await self._order(Order(verb, tokens[0], has_keys)) is None:
+            if await self._order(_creation(tokens[0], kind, has_keys=has_keys)) is None:
                 await self._pause()
                 continue
             await self._begin(tokens[0], has_keys=has_keys)

@@ -4,7 +4,7 @@ FALSE REFUSAL  A token is refused as unknown after its creation was acknowledged
 NO SUCH KEY    A token that has, or had, rights for keys is told that a key is absent.
 STILL WORKS    A replica takes a token, or a right, whose end it has confirmed. That
                holds across restarts, so it also finds a false confirmation.
-NEEDS A LEADER A process that has let a token write cannot confirm it for a read.
+NEEDS A LEADER A process that has let a token write tells it to try again later.
 
 A request without an answer may take effect at any later time.
 """

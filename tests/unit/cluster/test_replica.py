@@ -16,6 +16,7 @@ from cluster.errors import (
     SchemaNotAgreed,
     Stopping,
 )
+from cluster.identity import Standing
 from cluster.ledger import Ledger
 from cluster.members import Members
 from cluster.ports import Surroundings
@@ -322,3 +323,28 @@ async def test_a_disk_that_hangs_during_the_stop_ends_the_process() -> None:
 
     with pytest.raises(Died, match="the disk did not answer while stopping"):
         await one.replica.stop()
+
+
+@virtually
+async def test_a_replica_tells_what_it_may_still_apply() -> None:
+    one = One()
+    assert one.replica.may_apply(b"other")
+    await one.replica.start()
+    await one.propose(b"first")
+    one.log_worker.eager = False
+    writing = one.loop.create_task(one.propose(b"second"))
+    await asyncio.sleep(0.1)
+
+    assert one.replica.may_apply(b"second")
+    assert not one.replica.may_apply(b"first")
+
+    one.log_worker.eager = True
+    one.log_worker.release()
+    await writing
+    assert not one.replica.may_apply(b"second")
+
+    node = one.replica._running()
+    joining = replace(node.identity, standing=Standing.JOINING)
+    node.durable_identity.adopt(joining, lambda: None)
+    assert one.replica.may_apply(b"other")
+    await one.replica.stop()

@@ -8,6 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from bench.launchers.issuer import CLUSTER, URL
+from registry.catalog.commands import TOKENS as TOKENS_SCHEMA
 from registry.catalog.commands import MarkTokens
 from registry.catalog.tokens.entries import TokenEntry
 from registry.catalog.tokens.store import UNMARKED_ANNOUNCED
@@ -123,3 +124,32 @@ async def test_without_a_leader_only_a_token_that_may_be_new_must_try_again():
         assert await statuses(api, "wrong") == [401, 404]
         await api.context.propose(MarkTokens(mark=UNMARKED_ANNOUNCED, at_ms=1))
         assert await statuses(api, "wrong") == [503, 500]
+
+
+async def test_a_restarted_replica_admits_no_token_that_its_log_may_remove():
+    async with secured() as api:
+        headers = bearer(await made_in_cluster(api.context, "a", admin=True))
+        consensus, paths = api.cases.consensus, ("/services?stale", "/tokens?stale")
+        consensus.see(caught_up=False, leader=None)
+
+        for has_unapplied, status in ((True, 503), (False, 200)):
+            consensus.has_unapplied = has_unapplied
+            for path in paths:
+                answer = await api.request("GET", path, headers=headers)
+                assert answer.status == status
+
+
+@pytest.mark.parametrize(
+    ("may_rise", "has_unapplied", "status"),
+    [(True, False, 503), (False, True, 503), (False, False, 401)],
+)
+async def test_an_old_snapshot_does_not_prove_that_nothing_was_imported(
+    may_rise, has_unapplied, status
+):
+    gate = gate_with('discover = "*"')
+    async with running(gate=gate, schema=TOKENS_SCHEMA - 1) as api:
+        api.cases.consensus.see(caught_up=False, leader=None, may_schema_rise=may_rise)
+        api.cases.consensus.has_unapplied = has_unapplied
+
+        answer = await api.request("GET", "/services?stale", headers=bearer("imported"))
+        assert answer.status == status
