@@ -4,7 +4,7 @@ Two processes differ by more than the target allows, so one replica serves both 
 """
 
 from collections import defaultdict
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from operator import truediv
 from pathlib import Path
 from statistics import median
@@ -12,8 +12,9 @@ from statistics import median
 import orjson
 
 from bench import slices
+from bench.launchers.waiting import wait_until
 from bench.load.answers import body_of
-from bench.load.sockets import ask_all
+from bench.load.sockets import ask_all, try_ask
 from bench.load.stream import request
 from bench.peers.ours import NAME, as_peer, starting
 from bench.peers.peer import SERVICE, Peer
@@ -30,12 +31,10 @@ WORKLOAD = (
     "kinds take turns in short slices. The replica on one core, the load on another"
 )
 COUNTS, QUICK_COUNTS = (4, 10_000), (4,)
-# A pick with an option is never cached.
-READS = {
-    "cached read": f"/services/{SERVICE}",
-    "uncached read": f"/route/{SERVICE}?strategy=round_robin",
-}
-PLAN = slices.Plan(waves=4, slices=160, connections=slices.CONNECTIONS)
+PATH = f"/services/{SERVICE}"
+# Their headers. The read of a client that follows policies is never cached.
+READS = {"cached read": b"", "uncached read": b"X-Registry-Policies: 1\r\n"}
+PLAN = slices.Plan(waves=4, slices=80, connections=slices.CONNECTIONS)
 TURNS = 6
 INSTANCES = 5
 LIMIT = 1.03
@@ -47,31 +46,34 @@ def run(stage: Stage) -> Outcome:
     for count in QUICK_COUNTS if stage.quick else COUNTS:
         stage.tell(f"{count:,} tokens: preparing")
         file = stage.folder / f"{count}.toml"
-        admin, *of_file = _write_file(file, count)
+        admin, digest = token_file.mint()
+        file.write_text(token_file.entry("ops", {}, admin=True, backup=True) % digest)
         settings = {"SERVICE_REGISTRY_TOKENS_FILE": str(file)}
         with starting(stage.folder / str(count), size=1, settings=settings) as cluster:
             peer = as_peer(NAME, cluster, ONE_CORE, TokenWords(admin))
             fill(peer, {SERVICE: INSTANCES})
-            # The file's administrator does not read, so one of these rests, too.
-            _, *of_cluster = _create(peer, admin, count)
-            for read, path in READS.items():
+            # Each creation searches the file, so the file grows last. Its administrator
+            # does not read, and neither does one token of the cluster.
+            secrets = {
+                "cluster": _create(peer, admin, count)[1:],
+                "file": _add_to_file(peer, file, count - 1),
+            }
+            for read, headers in READS.items():
                 what = f"{read}, {count:,} tokens"
-                figures += _compare(
-                    stage, peer, what, path, {"cluster": of_cluster, "file": of_file}
-                )
+                figures += _compare(stage, peer, what, headers, secrets)
     return Outcome("cluster-tokens", WORKLOAD, (), tuple(figures), ())
 
 
-def _write_file(file: Path, count: int) -> list[str]:
-    """Return the secrets, the administrator's first."""
+def _add_to_file(peer: Peer, file: Path, count: int) -> list[str]:
     minted = [token_file.mint() for _ in range(count)]
     rights = {Right.DISCOVER: [SERVICE]}
     entries = (
-        token_file.entry(f"old-{number}", rights, admin=not number, backup=not number)
-        % digest
+        token_file.entry(f"old-{number}", rights, admin=False) % digest
         for number, (_, digest) in enumerate(minted)
     )
-    file.write_text("".join(entries))
+    file.write_text(file.read_text() + "".join(entries))
+    read = request("GET", PATH, headers=_login(minted[-1][0]))
+    wait_until(lambda: try_ask(peer.urls[0], read), "the file's tokens", deadline_s=60)
     return [secret for secret, _ in minted]
 
 
@@ -89,10 +91,14 @@ def _login(secret: str) -> bytes:
 
 
 def _compare(
-    stage: Stage, peer: Peer, what: str, path: str, secrets: dict[str, Sequence[str]]
+    stage: Stage, peer: Peer, what: str, headers: bytes, secrets: dict[str, list[str]]
 ) -> Iterator[Figure]:
     sides = [
-        writing(peer, [request("GET", path, headers=_login(one)) for one in own], kind)
+        writing(
+            peer,
+            [request("GET", PATH, headers=_login(one) + headers) for one in own],
+            kind,
+        )
         for kind, own in secrets.items()
     ]
     for side in sides:
