@@ -34,7 +34,7 @@ COUNTS, QUICK_COUNTS = (4, 10_000), (4,)
 PATH = f"/services/{SERVICE}"
 # Their headers. The read of a client that follows policies is never cached.
 READS = {"cached read": b"", "uncached read": b"X-Registry-Policies: 1\r\n"}
-PLAN = slices.Plan(waves=4, slices=80, connections=slices.CONNECTIONS)
+PLAN = slices.Plan(waves=1, slices=400, connections=slices.CONNECTIONS)
 TURNS = 6
 INSTANCES = 5
 LIMIT = 1.03

@@ -42,7 +42,7 @@ class Admission:
         self._context = context
         self._is_current = Confirmations(consensus).is_current
         self._may_apply = consensus.may_apply
-        self._has_replayed = False
+        self._has_replayed = self._has_caught_up = False
 
     async def admit(
         self, admit: Admit, caller: Caller, authorization: str | None, *, is_read: bool
@@ -79,7 +79,10 @@ class Admission:
 
     def _trusts(self, grant: Grant, *, is_read: bool) -> bool:
         """True if the grant needs no confirmation, by rules 2 and 3."""
-        if not grant.is_of_cluster or (view := self._context.view()).caught_up:
+        if self._has_caught_up or not grant.is_of_cluster:
+            return True
+        if (view := self._context.view()).caught_up:
+            self._has_caught_up = True  # This lasts, and the view is costly.
             return True
         return is_read and is_leader_silent(view) and self._has_former_tokens()
 

@@ -39,9 +39,11 @@ class ClusterTokens(Listener):
         """``renew`` is called when a grant that was given out has become invalid."""
         self._catalog = context.catalog
         self._wall_s = wall_s
-        self._renew = renew
+        self._renew_gate = renew
         # By identity.
         self._grants: dict[str, Grant] = {}
+        # Some of these again, which saves each request the making of its identity.
+        self._by_digest: dict[bytes, Grant] = {}
         # The first expiry among ``_grants``, and the timer that waits for it.
         self._ends_s = inf
         self._timer: asyncio.TimerHandle | None = None
@@ -54,8 +56,10 @@ class ClusterTokens(Listener):
 
     def of_digest(self, digest: bytes) -> Grant | None:
         """Return what a secret permits; None: it is unknown, or has expired."""
-        identity = BY_SECRET + digest.hex()
-        return self._grants.get(identity) or self._grant(identity)
+        grant = self._by_digest.get(digest)
+        if grant is None and (grant := self._grant(BY_SECRET + digest.hex())):
+            self._by_digest[digest] = grant
+        return grant
 
     def of_certificate(self, names: Iterable[str]) -> Grant | None:
         """Like ``of_digest``, for the first name that has an entry."""
@@ -112,6 +116,10 @@ class ClusterTokens(Listener):
         if self._grants or self.store.holders:
             self._grants = {}
             self._renew()
+
+    def _renew(self) -> None:
+        self._by_digest = {}
+        self._renew_gate()
 
     def _index_accounts(self) -> None:
         # It finds identities, also of entries that have been removed since.
