@@ -101,8 +101,9 @@ def _compare(
         )
         for kind, own in secrets.items()
     ]
-    for side in sides:
-        ask_all(peer.urls[0], side.requests)
+    # In turns, or a cache that overflows would keep only the second side's requests.
+    pairs = zip(*(side.requests for side in sides), strict=True)
+    ask_all(peer.urls[0], [one for pair in pairs for one in pair])
     plan = PLAN._replace(slices=2) if stage.quick else PLAN
     ratios, used_us = [], defaultdict[str, list[float]](list)
     for turn in range(1 if stage.quick else stage.turns or TURNS):
