@@ -73,7 +73,9 @@ def _add_to_file(peer: Peer, file: Path, count: int) -> list[str]:
     )
     file.write_text(file.read_text() + "".join(entries))
     read = request("GET", PATH, headers=_login(minted[-1][0]))
-    wait_until(lambda: try_ask(peer.urls[0], read), "the file's tokens", deadline_s=60)
+    wait_until(
+        lambda: bool(try_ask(peer.urls[0], read)), "the file's tokens", deadline_s=60
+    )
     return [secret for secret, _ in minted]
 
 
