@@ -33,6 +33,9 @@ FAILED_ONCE = {
     "a heartbeat may wait beyond its TTL if a check lengthens the lease": (
         "--start 104 --workload leases"
     ),
+    "a removed member does not hear of the first import": (
+        "--start 27 --workload tokens --seconds 20"
+    ),
 }
 
 

@@ -18,7 +18,9 @@ from typing import TypeVar
 
 from cluster.errors import ClusterError
 from registry.catalog.commands import TOKENS
+from registry.catalog.tokens.store import UNMARKED_ANNOUNCED
 from registry.errors import RegistryError, TokensNotReady, UpgradePending
+from registry.http.access.entries import CLUSTER_PREFIX
 from tests.programs.simulation import profiles
 from tests.programs.simulation.clients import Ask, Caller
 from tests.programs.simulation.lease_calm import replica_of
@@ -64,6 +66,8 @@ class TokenWorkload(LeaseWorkload):
         self._first_disks = [node.files for node in caller.nodes]
         self._judge = judge = caller.judge
         self._ends_s = 0.0
+        # The hosts that were no members at some time.
+        self._outsiders: set[str] = set()
         # The share of the removals after which a replica loses its power.
         self._trapped = self._random.choice((0.0, 0.1, 0.4))
         if has_wrong_clocks := self._random.random() < 0.2:
@@ -120,6 +124,10 @@ class TokenWorkload(LeaseWorkload):
                 if error.status <= 500:
                     raise
                 return None
+            finally:
+                for view in (before, own.status()):
+                    ids = {member.node_id for member in view.members}
+                    self._outsiders |= self._nodes.keys() - ids
             # The answer says nothing about hosts that are no members.
             members = before.members if own.status().epoch == before.epoch else ()
             return [m.node_id for m in members if m.node_id not in unconfirmed]
@@ -171,6 +179,11 @@ class TokenWorkload(LeaseWorkload):
             # Only its peers can tell a replica that its disk is an old image.
             may_be_image = self.caller.conditions.images and not is_first_disk
             if may_be_image and stored and is_starting and op != "write":
+                return None
+            # The first import or certificate waits only for the members.
+            is_told = UNMARKED_ANNOUNCED in own.catalog.tokens.marks
+            is_left_out = replica in self._outsiders and not (is_starting or is_told)
+            if is_left_out and not token.secret.startswith(CLUSTER_PREFIX):
                 return None
             return Answer(result, node.lives)
 
