@@ -40,6 +40,7 @@ class Token(Struct, kw_only=True, omit_defaults=True):
     backup: bool = False
     admin: bool = False
     per_second: float | None = None
+    # Unknown for an entry that is in a file, or was imported.
     created_at: Time | None = None
     created_by: str = ""
     expires_at: Time | None = None
@@ -81,6 +82,8 @@ class TokenWritten(TokensConfirmed, kw_only=True, omit_defaults=True):
     tokens: Essential[list[Token]]
     # The number of entries that this request has removed.
     removed: int
+    # After a removal: some other names under which the cluster admits its accounts.
+    also_admitted_as: list[str] = []
     # A new secret. No later answer has it.
     secret: str | None = None
 

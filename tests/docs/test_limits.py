@@ -196,7 +196,8 @@ BOUNDS = {
         f"{limits.MAX_TOKENS:,} entries, {_size(limits.MAX_TOKEN_BYTES)}"
     ),
     "one name among": (
-        f"{edits.MAX_ENTRIES} entries of {edits.MAX_ENTRY_BYTES:,} bytes"
+        f"{edits.MAX_ENTRIES} entries of {edits.MAX_ENTRY_BYTES:,} bytes,"
+        f" {edits.MAX_NAME_BYTES:,} together"
     ),
     "removed tokens": f"{limits.MAX_TOKENS:,}",
     "fetch of an issuer's": (

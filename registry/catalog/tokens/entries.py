@@ -80,6 +80,7 @@ class StoredToken(
     """An entry in the cluster. Each replica judges the expiry by its own clock."""
 
     entry: TokenEntry
+    # 0: unknown, as the entry was imported.
     created_ms: int
     created_by: str = ""
     # 0: never.

@@ -22,18 +22,21 @@ def expiring(
     The notice is the last third of a token's life, or of a rotation's overlap. It lasts
     as long again after the expiry, when clients are refused and so leave no use.
     """
+    uses_ms = [used_ms.get(one.entry.id, 0) for one in tokens]
     for place, token in enumerate(tokens):
         ends_ms = token.expires_ms
-        if ends_ms - token.created_ms < MIN_LIFE_MS:
+        # A secret without a lifetime gets its end from a rotation.
+        life_ms = token.life_ms or ends_ms - token.created_ms
+        if life_ms < MIN_LIFE_MS:
             continue
-        began_ms = token.replaced_ms or token.created_ms
-        notice_ms = min(MAX_NOTICE_MS, (ends_ms - began_ms) // 3)
+        span_ms = ends_ms - token.replaced_ms if token.replaced_ms else life_ms
+        notice_ms = min(MAX_NOTICE_MS, span_ms // 3)
         if abs(ends_ms - now_ms) >= notice_ms:
             continue
-        last_ms = used_ms.get(token.entry.id, 0)
+        last_ms = uses_ms[place]
         is_quiet = min(now_ms, ends_ms) - last_ms > min(QUIET_MS, notice_ms)
-        newer = (one.entry.id for one in tokens[place + 1 :] if one.entry.sha256)
-        is_superseded = any(used_ms.get(one, 0) >= last_ms for one in newer)
+        newer = (n for n in range(place + 1, len(tokens)) if tokens[n].entry.sha256)
+        is_superseded = any(uses_ms[n] >= last_ms for n in newer)
         has_moved_on = token.replaced_ms and is_quiet and is_superseded
         if last_ms > ends_ms - notice_ms - IN_USE_MS and not has_moved_on:
             yield token

@@ -16,7 +16,7 @@ from registry.catalog.tokens.entries import (
     StoredToken,
     TokenEntry,
 )
-from registry.catalog.tokens.store import StoredTokens
+from registry.catalog.tokens.store import UNMARKED_ALLOWED, StoredTokens
 from registry.http.access.accounts import KUBERNETES, Account, AccountIndex
 from registry.http.access.entries import certificate_name, grant_for
 from registry.http.access.grants import Grant
@@ -42,7 +42,7 @@ class ClusterTokens(Listener):
         self._renew_gate = renew
         # By identity.
         self._grants: dict[str, Grant] = {}
-        # Some of these again, which saves each request the making of its identity.
+        # A cache of ``_grants`` by digest, so a request need not build an identity.
         self._by_digest: dict[bytes, Grant] = {}
         # The first expiry among ``_grants``, and the timer that waits for it.
         self._ends_s = inf
@@ -65,16 +65,23 @@ class ClusterTokens(Listener):
         """Like ``of_digest``, for the first name that has an entry."""
         return next(filter(None, map(self._grant, identities_of(names))), None)
 
+    def grants_of_account(self, issuers: Iterable[str], one: Account) -> list[Grant]:
+        """Return the grants of all entries that match an account."""
+        grants = map(self._grant, self.accounts.matching(issuers, one))
+        return list(filter(None, grants))
+
     def with_accounts(self, file: Tokens) -> Tokens:
         """Return the file's tokens with the cluster's accounts and their issuers."""
 
         def grants(issuers: Iterable[str], account: Account) -> list[Grant]:
-            ours = map(self._grant, self.accounts.matching(issuers, account))
-            return [*file.grants_of_account(issuers, account), *filter(None, ours)]
+            ours = self.grants_of_account(issuers, account)
+            return [*file.grants_of_account(issuers, account), *ours]
 
         names = self.issuer_names()
         needed = (issuer for issuer in file.declared if issuer.name in names)
         issuers = tuple(dict.fromkeys((*file.issuers, *needed)))
+        if UNMARKED_ALLOWED in self.store.marks:
+            file = replace(file, listed_in="`registry token list`")
         return replace(file, issuers=issuers, grants_of_account=grants)
 
     def issuer_names(self) -> set[str]:
@@ -122,7 +129,7 @@ class ClusterTokens(Listener):
         self._renew_gate()
 
     def _index_accounts(self) -> None:
-        # It finds identities, also of entries that have been removed since.
+        # Finds the identities that match an account, including removed ones.
         self.accounts = AccountIndex[str]()
         # The issuer of each of these identities.
         self._indexed: dict[str, str] = {}

@@ -130,7 +130,7 @@ class Gate:
             tokens.by_digest.get(digest)
             or (None if cluster is None else cluster.of_digest(digest))
             or self._without_secret(caller, token, tokens)
-            or self._refuse(caller, authorization, token)
+            or self._refuse(caller, authorization, token, tokens)
         )
         self.used.add(grant.entry_ids)
         return grant
@@ -158,20 +158,11 @@ class Gate:
             self._with_accounts = file, self.cluster.with_accounts(file)
         return self._with_accounts[1]
 
-    def _identities(self, caller: Caller, token: str) -> list[str]:
-        """Return the identities that a client may have, or have had, in the cluster."""
-        found = [BY_SECRET + digest_of(token).hex(), *identities_of(caller.names)]
-        tokens, cluster = self.tokens, self.cluster
-        if tokens is not None and cluster and cluster.accounts and _is_jwt(token):
-            claimed = self.logins.claimed(token, tokens.declared)
-            found += cluster.accounts.matching(*claimed)
-        return found
-
     def _refuse(
-        self, caller: Caller, authorization: str | None, token: str
+        self, caller: Caller, authorization: str | None, token: str, file: Tokens
     ) -> NoReturn:
-        # No account is named, as its token is not verified.
-        for one in (BY_SECRET + digest_of(token).hex(), *identities_of(caller.names)):
+        # A former account is not named, because its JWT has not been verified.
+        for one in _identities(caller, token):
             if self.cluster is not None and (ended := self.cluster.why_ended(one)):
                 name, how = ended
                 refusal = UnknownToken(f"the token of {name!r} {how}")
@@ -181,9 +172,10 @@ class Gate:
             raise UnknownToken(
                 f"the token has {len(token)} characters; the limit is {MAX_TOKEN_CHARS}"
             )
+        listed_in = self.with_accounts(file).listed_in
         if is_signed(token):
             raise UnknownToken(
-                "the token is a JWT, but the tokens file has no entry with"
+                f"the token is a JWT, but {listed_in} has no entry with"
                 " service_account or subject"
             )
         if token.startswith(CLUSTER_PREFIX):
@@ -202,7 +194,7 @@ class Gate:
         if caller.names:
             names = ", ".join(islice(caller.names, MAX_ADVISED))
             raise TokenRequired(
-                f"the tokens file has no entry for your certificate ({names}): add"
+                f"{listed_in} has no entry for your certificate ({names}): add"
                 f" one, or {SEND_ONE}"
             )
         raise TokenRequired(SEND_ONE)
@@ -247,8 +239,17 @@ class Gate:
         return STRANGER
 
     def _has_lost_keys(self, caller: Caller, token: str) -> bool:
-        identities, cluster = self._identities(caller, token), self.cluster
-        return cluster is not None and any(map(cluster.has_lost_keys, identities))
+        if (cluster := self.cluster) is None or (tokens := self.tokens) is None:
+            return False
+        identities = _identities(caller, token)
+        if cluster.accounts and _is_jwt(token):
+            claimed = self.logins.claimed(token, tokens.declared)
+            identities += cluster.accounts.matching(*claimed)
+        return any(map(cluster.has_lost_keys, identities))
+
+
+def _identities(caller: Caller, token: str) -> list[str]:
+    return [BY_SECRET + digest_of(token).hex(), *identities_of(caller.names)]
 
 
 def _is_jwt(token: str) -> bool:

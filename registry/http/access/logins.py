@@ -220,7 +220,7 @@ class Logins:
             raise self._ask_for(key_id, lacking)
         raise UnknownToken(
             f"the token's issuer {_shown(url)} (claim iss) is not the issuer of any"
-            " entry in the tokens file"
+            f" entry in {tokens.listed_in}"
         )
 
     def _ask_for(self, key_id: str, issuers: list[Issuer]) -> Exception:
@@ -251,7 +251,7 @@ class Logins:
         if not grants:
             kind = "service_account" if account.namespace else "subject"
             refusal = UnknownToken(
-                f"the token is valid, but the tokens file has no entry with {kind} ="
+                f"the token is valid, but {tokens.listed_in} has no entry with {kind} ="
                 f" {_shown(str(account))} (claim sub) for the issuer {issuers[0]}"
             )
             refusal.client = client

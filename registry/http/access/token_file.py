@@ -100,6 +100,8 @@ _EXAMPLES = {
 }
 
 
+# Takes the names of the issuers that accept the account.
+GrantsOfAccount = Callable[[Iterable[str], Account], list[Grant]]
 _Table = TypeVar("_Table", TokenEntry, Issuer)
 _FIELDS = {
     TokenEntry: Names(TokenEntry.__struct_fields__),
@@ -118,8 +120,7 @@ class Tokens:
     # If False, every client that may discover all services gets snapshots.
     has_backup_entry: bool
     by_account: tuple[AccountEntry, ...]
-    # Takes the names of the issuers that accept the account.
-    grants_of_account: Callable[[Iterable[str], Account], list[Grant]]
+    grants_of_account: GrantsOfAccount
     # Only those that an entry needs.
     issuers: tuple[Issuer, ...]
     # Equal for files that differ only in form. No client may see it.
@@ -128,6 +129,8 @@ class Tokens:
     entries: tuple[TokenEntry, ...]
     declared: tuple[Issuer, ...]
     has_admin_entry: bool
+    # For refusals: where an administrator finds the certificates and accounts.
+    listed_in: str = "the tokens file"
 
     @property
     def allows_cluster_tokens(self) -> bool:

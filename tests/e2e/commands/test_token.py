@@ -36,15 +36,18 @@ def test_one_command_for_each_step_holds_at_every_replica(tmp_path, monkeypatch)
         by_socket = partial(command, at | follower.settings)
 
         (first,) = by_socket(
-            "create --name shop --discover shop --lock a --expires 90d"
+            "create --name shop --discover shop --report a --lock a --expires 90d"
         ).stdout.splitlines()
         assert statuses(first) == {200}
         assert statuses(first, "/services") == {403}
 
         changed = token(
             "change --name shop --discover '*' --without lock --expires never"
+            " --report-as-discover"
         )
-        assert changed.stdout.startswith("before: discover=shop lock=a; expires: 2")
+        assert changed.stdout.startswith(
+            "before: discover=shop report=a lock=a; expires: 2"
+        )
         assert changed.stdout.endswith("after:  discover=*; expires: never\n")
         assert statuses(first, "/services") == {200}
 
@@ -59,7 +62,7 @@ def test_one_command_for_each_step_holds_at_every_replica(tmp_path, monkeypatch)
         assert imported.stdout == "apps: imported\n"
         assert "Keep in the file: ops, saver" in imported.stderr
         assert file.read_text() == before
-        listed = json.loads(token("list --json --name apps").stdout)["tokens"]
+        listed = json.loads(token("list --output json --name apps").stdout)["tokens"]
         assert {one["source"] for one in listed} == {"cluster", "file"}
 
         outranked = token("change --name apps --without register", 1)

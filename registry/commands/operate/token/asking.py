@@ -7,7 +7,7 @@ from registry.commands.asking.answer import JsonAnswer
 from registry.commands.asking.replicas import MAX_PAGES, PAGE, ask, parse_urls
 from registry.commands.failures import CommandFailed
 from registry.errors import UnknownTokenName
-from registry.wire.tokens import TokenList, TokensConfirmed
+from registry.wire.tokens import TokenList, TokensConfirmed, TokenWritten
 from registry.wording.enumerations import listed
 
 # A replica waits some seconds for silent members, before and after a write.
@@ -49,7 +49,7 @@ def all_tokens(url: str, name: str | None) -> TokenList:
     return found
 
 
-def gaps(write: TokensConfirmed, *, with_files: bool = True) -> list[str]:
+def gaps(write: TokensConfirmed) -> list[str]:
     """Name each replica at which a write is not in force, with the remedy."""
     lines = [
         f"{member} has not confirmed this, and its tokens file was not checked. It"
@@ -64,11 +64,13 @@ def gaps(write: TokensConfirmed, *, with_files: bool = True) -> list[str]:
         f"{member} still admits it by its tokens file, as {listed(names)}: take it out"
         " there (`registry token remove FILE --name NAME`, or Helm's tokens.entries)"
         for member, names in write.files.items()
-        if with_files
     ]
 
 
-def require_everywhere(write: TokensConfirmed, danger: str) -> None:
+def require_everywhere(write: TokenWritten, danger: str) -> None:
     """Raise CommandFailed, which begins with ``danger``, if a write has ``gaps``."""
-    if lines := gaps(write):
+    lines = gaps(write)
+    if others := listed(write.also_admitted_as):
+        lines.append(f"the cluster still admits it as {others}, by a pattern")
+    if lines:
         raise CommandFailed("\n  ".join((danger, *lines)))

@@ -138,9 +138,8 @@ def create(url: str, output: str, **given: Any) -> None:
 @token.command("list")
 @_or_in_file(in_file.list_tokens)
 @click.option("--name", help="Only the entries of this name.")
-@click.option("--json", is_flag=True, help="The same as --output json.")
 @target_options
-def list_tokens(url: str, output: str, name: str | None, *, json: bool) -> None:
+def list_tokens(url: str, output: str, name: str | None) -> None:
     """Show the tokens of the cluster, or of TOKENS_FILE.
 
     The cluster's list includes the files of all replicas. Times are in UTC, and the
@@ -152,7 +151,7 @@ def list_tokens(url: str, output: str, name: str | None, *, json: bool) -> None:
       registry token list tokens.toml
     """
     found = all_tokens(url, name)
-    if json or output == "json":
+    if output == "json":
         print_json(msgspec.to_builtins(found))
     else:
         print_list(found)
@@ -201,6 +200,7 @@ def remove(url: str, output: str, name: str, **given: Any) -> None:
     metavar="RIGHT",
     help="Take this away, such as register, admin or per-second; may be repeated.",
 )
+@click.option("--report-as-discover", is_flag=True, help="Undo --report.")
 @_expires("as it is")
 @ID
 @target_options

@@ -24,7 +24,7 @@ from registry.wording.enumerations import listed
 
 _FATES = {
     "present": "in the cluster already",
-    "differs": "not copied: the cluster has it with another name or other rights",
+    "differs": "not copied: the cluster's copy has expired, or has been changed",
     "removed": "not copied: the cluster has revoked it, so take it out of the file",
     "refused": "not copied: ",
 }
@@ -55,12 +55,15 @@ def import_(tokens_file: Path, names: tuple[str, ...], url: str, output: str) ->
     chosen = {*names} or {one.name for one in entries} - kept
     done: list[ImportedToken] = []
     for batch in _batches(one for one in entries if one.name in chosen):
+        if not _fits(len(batch), _size_bytes(batch)):
+            done.append(ImportedToken(batch[0].name, "refused", "too large"))
+            continue
         body = {"tokens": msgspec.to_builtins(batch)}
         answer = ask_tokens(url, "POST", "import", body=body).read(TokensImported)
-        note(*gaps(answer, with_files=False))
+        note(*gaps(answer))
         done += answer.entries
     lines = (f"{e.name}: {_FATES.get(e.fate, e.fate)}{e.detail}" for e in done)
-    print_result(output, {"entries": msgspec.to_builtins(done)}, *lines)
+    print_result(output, {"entries": msgspec.to_builtins(done)}, *dict.fromkeys(lines))
     failed = {one.name for one in done if one.fate not in ("imported", "present")}
     if copied := listed(sorted(chosen - failed), MAX_NAMED):
         note(f"Files override the cluster, so next remove from every file: {copied}")
@@ -78,12 +81,19 @@ def _batches(entries: Iterable[TokenEntry]) -> Iterator[list[TokenEntry]]:
     batch: list[TokenEntry] = []
     size_bytes = 0
     for group in by_name.values():
-        more_bytes = len(json.dumps({"tokens": msgspec.to_builtins(group)}))
-        is_too_large = size_bytes + more_bytes > MAX_IMPORT_BYTES
-        if batch and (is_too_large or len(batch) + len(group) > MAX_IMPORTED):
+        more_bytes = _size_bytes(group)
+        if batch and not _fits(len(batch) + len(group), size_bytes + more_bytes):
             yield batch
             batch, size_bytes = [], 0
         batch += group
         size_bytes += more_bytes
     if batch:
         yield batch
+
+
+def _size_bytes(entries: list[TokenEntry]) -> int:
+    return len(json.dumps({"tokens": msgspec.to_builtins(entries)}))
+
+
+def _fits(count: int, size_bytes: int) -> bool:
+    return count <= MAX_IMPORTED and size_bytes <= MAX_IMPORT_BYTES

@@ -1,7 +1,5 @@
 """The options for a token's rights, in a file and in the cluster."""
 
-import glob
-import os
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 
@@ -22,7 +20,6 @@ CLEARED: dict[str, object] = {
     Right.ADMIN: False,
     "per_second": 0,
 }
-_WITH_PATTERNS = (*PER_NAME, *PER_KEY, "service_account", "subject")
 _OPTIONS = (
     click.option(
         "--register",
@@ -82,39 +79,23 @@ def rights_options(command: F) -> F:
 
 
 class RefusesExpandedStars(click.Command):
-    """A shell replaces an unquoted * by file names. None may become TOKENS_FILE."""
+    """A shell replaces an unquoted * by the names of the files in its folder."""
 
     allow_extra_args = True
 
     def parse_args(self, ctx: click.Context, args: list[str]) -> list[str]:
-        triples = list(zip(args, args[1:], args[2:], strict=False))
         strange = super().parse_args(ctx, args)
         if ctx.resilient_parsing:
             return strange
-        if not strange and ctx.params["tokens_file"]:
-            file = Path(ctx.params["tokens_file"])
-            if any(file.name in ctx.params[field] for field in _WITH_PATTERNS) or any(
-                option[2:].replace("-", "_") in _WITH_PATTERNS and _is_expanded(a, b)
-                for option, a, b in triples
-                if Path(b) == file
-            ):
-                strange = [file.name]
+        file = Path(ctx.params["tokens_file"] or "").name
+        if file and any(file in ctx.params[right] for right in (*PER_NAME, *PER_KEY)):
+            strange = [*strange, file]
         if strange:
             raise WrongSetting(
                 f"{strange[0]!r} is no service: write '*' with its quotes, commas"
                 " between services, and an option of its own for each key"
             )
         return []
-
-
-def _is_expanded(first: str, second: str) -> bool:
-    """True if a pattern matches just these two names. More would be extra arguments."""
-    pair = {first, second}
-    start = os.path.commonprefix([*pair])  # noqa: RUF071
-    found = set(glob.glob(glob.escape(start) + EVERY))
-    # The shell makes the empty file of a `>` only after it has replaced the star.
-    others = map(Path, found - pair)
-    return pair <= found and all(f.is_file() and not f.stat().st_size for f in others)
 
 
 def require_a_right() -> None:

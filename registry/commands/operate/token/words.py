@@ -14,14 +14,12 @@ _KNOWN_BY = ("certificate", "service_account", "subject", "issuer")
 def print_list(found: TokenList) -> None:
     """Write a row for each entry, and say what the rows lack."""
     counts = Counter((one.name, one.source) for one in found.tokens)
-    # An imported entry is older than its ``created_at``.
-    in_files = {one.id: one for one in found.tokens if one.source == "file"}
     rows = [
         (
             one.name,
             f"file:{','.join(one.only_at)}" if one.only_at else one.source,
             "expired" if one.expired else _day(one.expires_at or "never"),
-            _last_use(in_files.get(one.id, one), found.counted_since),
+            _last_use(one, found.counted_since),
             _rights(one, with_id=counts[one.name, one.source] > 1),
         )
         for one in found.tokens

@@ -30,6 +30,7 @@ const Form = ({ token }) => html`
     ${!token.name && field("name", "Name", { required: true })}
     ${field("days", "Expires in days", { type: "number", min: 0, step: "any", placeholder: token.name ? "unchanged; 0: never" : "never" })}
     ${LISTS.map((right) => field(right, right, { defaultValue: textOf(token, right), as: isOfKeys(right) ? "textarea" : "input", placeholder: right === "report" && !token.report ? "as discover" : "" }))}
+    ${token.report && html`<label><input type="checkbox" name="report_as_discover" value="true" /> report as discover</label>`}
     ${field("per_second", "per_second", { defaultValue: textOf(token, "per_second"), placeholder: "no limit" })}
     ${FLAGS.map((right) => html`<label><input type="checkbox" name=${right} value="true" defaultChecked=${token[right]} /> ${right}</label>`)}
   </div>`;
@@ -47,7 +48,7 @@ function edited(token, typed) {
     if (LISTS.includes(right)) body[right] = text.split(isOfKeys(right) ? /\r?\n/ : /[,\s]+/).filter(Boolean);
     else body[right] = FLAGS.includes(right) ? Boolean(text) : text || 0;
   }
-  return body;
+  return typed.report_as_discover ? { ...body, report: undefined, report_as_discover: true } : body;
 }
 
 // Each returns a dialog. write(message, method, path, body) sends the request and shows its result.
@@ -90,13 +91,14 @@ const review = (write) => ({
   run: () => write("The tokens are reviewed.", "POST", "tokens/review"),
 });
 
-const Result = ({ message, secret, unconfirmed, without_tokens: open, files, close }) => html`
+const Result = ({ message, secret, unconfirmed, without_tokens: open, files, also_admitted_as: others, close }) => html`
   <section class="card" id="token-result" role="status">
     <p><b>${message}</b> ${secret && "Copy its secret now: it is shown only once."}</p>
     ${secret && html`<${Copyable} text=${secret} what="the secret" />`}
     ${unconfirmed.length > 0 && html`<p class="refused">Not confirmed by ${some(unconfirmed)}: former secrets and rights may still work there.</p>`}
     ${open.length > 0 && html`<p class="refused">Tokens are off at ${some(open)}: every client gets in there.</p>`}
     ${Object.entries(files).map(([member, names]) => html`<p class="refused">The tokens file of ${member} still admits ${some(names)}: remove the entry there.</p>`)}
+    ${others && html`<p class="refused">The cluster still admits its accounts as ${some(others)}.</p>`}
     <button type="button" onClick=${close}>Close</button>
   </section>`;
 

@@ -1,4 +1,4 @@
-"""What each request makes of the cluster's entries of one name. Pure.
+"""Computes the new entries of one name for each kind of request. Pure.
 
 A repeated request finds its secret among the entries, and leaves them as they are.
 """
@@ -11,10 +11,13 @@ from msgspec.structs import replace
 from registry.catalog.tokens.entries import StoredToken, TokenEntry
 from registry.errors import InvalidField, TokenConflict, UnknownTokenName
 from registry.http.access.entries import mistakes
+from registry.wording.enumerations import listed
 from registry.wording.redaction import redact
 
 # All entries of a name must fit into one command.
-MAX_ENTRIES, MAX_ENTRY_BYTES = 16, 7_000
+MAX_ENTRIES, MAX_NAME_BYTES = 200, 120_000
+# A rotation needs room for an entry twice.
+MAX_ENTRY_BYTES = 50_000
 # An entry without its rights, which a tombstone keeps.
 MAX_IDENTITY_BYTES = 1_000
 _IDENTIFYING = ("name", "sha256", "certificate", "service_account", "subject", "issuer")
@@ -29,7 +32,7 @@ def checked(entry: TokenEntry, issuers: Container[str]) -> TokenEntry:
     if len(encode(entry)) > MAX_ENTRY_BYTES:
         found = [f"has over {MAX_ENTRY_BYTES} bytes: use patterns with *"]
     elif len(encode(entry.without_rights())) > MAX_IDENTITY_BYTES:
-        found = [f"has over {MAX_IDENTITY_BYTES} bytes without its rights"]
+        found = [f"has over {MAX_IDENTITY_BYTES} bytes without its rights: split it"]
     elif name != name.strip() or name in (".", "..") or {"{", "}"} & set(name):
         found = ["needs a name for URLs: no braces, no blank at an end, not . or .."]
     else:
@@ -39,7 +42,18 @@ def checked(entry: TokenEntry, issuers: Container[str]) -> TokenEntry:
     return entry
 
 
-def expiring(token: StoredToken, life_ms: int, now_ms: int) -> StoredToken:
+def require_room(tokens: Entries) -> None:
+    """Raise TokenConflict if one name cannot have all these entries."""
+    size_bytes = len(msgspec.msgpack.encode(tokens))
+    if len(tokens) > MAX_ENTRIES or size_bytes > MAX_NAME_BYTES:
+        raise TokenConflict(
+            f"a name may have {MAX_ENTRIES} entries and {MAX_NAME_BYTES} bytes: use"
+            " more names, or end former secrets with `registry token remove"
+            " --keep-newest`"
+        )
+
+
+def with_lifetime(token: StoredToken, life_ms: int, now_ms: int) -> StoredToken:
     """Begin a lifetime now; 0: without an end."""
     return replace(token, life_ms=life_ms, expires_ms=life_ms and now_ms + life_ms)
 
@@ -62,7 +76,7 @@ def changed(
     """Replace these rights. A replaced secret can only end earlier than before."""
     token = replace(token, entry=replace(token.entry, **rights))
     if life_ms is not None and not token.replaced_ms:
-        return expiring(token, life_ms, now_ms)
+        return with_lifetime(token, life_ms, now_ms)
     return _ending_by(token, now_ms + life_ms) if life_ms else token
 
 
@@ -77,7 +91,7 @@ def chosen(present: Entries, entry_id: str, what: str = "token") -> Entries:
     if len({tuple(getattr(one.entry, r) for r in RIGHTS) for one in found}) > 1:
         raise TokenConflict(
             "the entries of this name have different rights, so choose one by its id:"
-            f" {', '.join(one.entry.id for one in found)}"
+            f" {listed([one.entry.id for one in found], max_named=10)}"
         )
     return found
 
@@ -106,14 +120,15 @@ def rotated(
             one = _ending_by(one, now_ms + overlap_ms)
         if not (one.replaced_ms and one.has_expired(now_ms)):
             kept.append(one)
-    if len(kept) >= MAX_ENTRIES:
-        raise TokenConflict(
-            f"a name may have {MAX_ENTRIES} entries: end its former secrets with"
-            " `registry token remove --keep-newest`"
-        )
     new = replace(new, entry=replace(olds[-1].entry, sha256=sha256))
     life_ms = olds[-1].life_ms if life_ms is None else life_ms
-    return [*kept, expiring(new, life_ms, now_ms)]
+    return [*kept, with_lifetime(new, life_ms, now_ms)]
+
+
+def without_former_secrets(present: Entries) -> Entries:
+    """Keep the newest secret, and all certificates and accounts."""
+    newest = [one for one in present if one.entry.sha256][-1:]
+    return [one for one in present if not one.entry.sha256 or one in newest]
 
 
 def _ending_by(token: StoredToken, end_ms: int) -> StoredToken:

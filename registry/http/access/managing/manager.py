@@ -13,6 +13,8 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, NamedTuple
 
+from msgspec.structs import replace
+
 from registry.catalog.commands import MarkTokens, SetToken
 from registry.catalog.outcomes import Code
 from registry.catalog.tokens.entries import StoredToken, TokenEntry
@@ -36,12 +38,13 @@ from registry.errors import (
 from registry.http.access.entries import normalized
 from registry.http.access.gate import Gate
 from registry.http.access.managing import edits
-from registry.http.access.managing.edits import MAX_ENTRIES, Entries
+from registry.http.access.managing.edits import Entries
 from registry.http.access.managing.survey import Concerned, TokenSurvey
 from registry.ports import AllMembers, Consensus
 from registry.replication.context import ReplicaContext
 from registry.wire.tokens import (
     MAX_IMPORTED,
+    Fate,
     ImportedToken,
     TokensConfirmed,
     TokensImported,
@@ -90,7 +93,8 @@ class TokenManager:
         entry = self._checked(normalized(entry))
         if not entry.sha256:
             await self._allow_unmarked(by)
-        new = edits.expiring(self._new(by, entry), life_ms, self._now_ms())
+        await self._make_room(by)
+        new = edits.with_lifetime(self._new(by, entry), life_ms, self._now_ms())
         await self._edit(by, entry.name, partial(edits.created, new=new))
         return await self._written(Concerned(entry.name, entry.id))
 
@@ -113,7 +117,7 @@ class TokenManager:
                 kept[kept.index(old)] = new
             return kept
 
-        await self._begin(by, name)
+        await self._begin(by)
         removed = await self._edit(by, name, edit)
         return await self._written(Concerned(name, entry_id), removed)
 
@@ -132,27 +136,28 @@ class TokenManager:
             new = self._new(by, TokenEntry(name, sha256))
             return edits.rotated(present, new, overlap_ms, life_ms, entry_id)
 
-        await self._begin(by, name, ends_leak=not overlap_ms)
+        await self._begin(by, ends_leak=not overlap_ms)
         removed = await self._edit(by, name, edit)
         kept = tuple(t.entry.id for t in self._store.of_name(name) if not t.replaced_ms)
-        concerned = Concerned(name, kept_ids=kept, only_secrets=True)
-        return await self._written(concerned, removed)
+        return await self._written(Concerned(name, secrets_except=kept), removed)
 
     async def remove(
         self, by: Author, name: str, *, keep_newest: bool = False, entry_id: str = ""
     ) -> TokenWritten:
-        """May be repeated as a check. Raises UnknownTokenName if nobody knows it."""
+        """A repeated call checks the members again. Raises UnknownTokenName."""
 
         def edit(present: Entries) -> Entries:
             if entry_id:
                 return [one for one in present if one.entry.id != entry_id]
-            return present[-1:] if keep_newest else ()
+            return edits.without_former_secrets(present) if keep_newest else ()
 
-        await self._begin(by, name, ends_leak=True)
+        await self._begin(by, ends_leak=True)
         removed = await self._edit(by, name, edit)
-        kept = tuple(one.entry.id for one in self._store.of_name(name) if keep_newest)
-        concerned = Concerned(name, entry_id, kept)
+        left = tuple(one.entry.id for one in self._store.of_name(name))
+        kept = left if keep_newest else None
+        concerned = Concerned(name, entry_id, kept, is_removal=True)
         written = await self._written(concerned, removed)
+        written.also_admitted_as = await self.survey.admitting_in_cluster(concerned)
         is_known = removed or kept or written.files or written.unconfirmed
         if not is_known and not any(map(concerned.has, self._store.removed.values())):
             raise UnknownTokenName("neither the cluster nor a file has such a token")
@@ -165,13 +170,15 @@ class TokenManager:
         await self._begin(by)
         if entries:
             await self._allow_unmarked(by)
+        await self._make_room(by)
         entries = list(map(normalized, entries))
         by_name = defaultdict(list)
         for entry in entries:
             by_name[entry.name].append(entry)
         fates: dict[TokenEntry, ImportedToken] = {}
         async for some in self._lane.slices(by_name.values(), AT_ONCE):
-            await asyncio.gather(*(self._import(by, own, fates) for own in some))
+            for more in await asyncio.gather(*(self._import(by, e) for e in some)):
+                fates |= more
         listed = [fates[entry] for entry in entries]
         return TokensImported(entries=listed, **await self._confirm())
 
@@ -182,41 +189,38 @@ class TokenManager:
         return TokensConfirmed(**await self._confirm())
 
     async def _import(
-        self,
-        by: Author,
-        entries: list[TokenEntry],
-        fates: dict[TokenEntry, ImportedToken],
-    ) -> None:
+        self, by: Author, entries: list[TokenEntry]
+    ) -> dict[TokenEntry, ImportedToken]:
         """Add the new entries of one name, all or none."""
+        await self._lane.pause()
         name, identities = entries[0].name, {one.identity for one in entries}
-        new: list[TokenEntry] = []
+        fates: dict[TokenEntry, ImportedToken] = {}
+
+        def new() -> list[TokenEntry]:
+            return [one for one in fates if fates[one].fate == "imported"]
 
         def edit(present: Entries) -> Entries:
-            new.clear()
-            for entry in dict.fromkeys(entries):
-                fates[entry] = result = ImportedToken(name, "imported")
-                if found := self._store.by_identity.get(entry.identity):
-                    result.fate = "present" if found.entry == entry else "differs"
-                    result.fate = "removed" if found.replaced_ms else result.fate
-                elif entry.identity in self._store.removed:
-                    result.fate = "removed"
-                else:
-                    new.append(entry)
-            if new and any(one.entry.identity not in identities for one in present):
+            fates.update({e: ImportedToken(name, self._fate(e)) for e in entries})
+            if new() and any(one.entry.identity not in identities for one in present):
                 raise TokenConflict("the cluster has another token of this name")
-            if len(present) + len(new) > MAX_ENTRIES:
-                raise TokenConflict(f"a name may have {MAX_ENTRIES} entries")
-            return [*present, *(self._new(by, self._checked(one)) for one in new)]
+            added = (self._new(by, self._checked(one)) for one in new())
+            return [*present, *(replace(one, created_ms=0) for one in added)]
 
-        await self._lane.pause()
         try:
             await self._edit(by, name, edit)
         except (InvalidField, TokenConflict, TooManyTokens) as error:
-            fates |= dict.fromkeys(new, ImportedToken(name, "refused", error.detail))
+            fates |= dict.fromkeys(new(), ImportedToken(name, "refused", error.detail))
+        return fates
 
-    async def _begin(
-        self, by: Author, name: str = "", *, ends_leak: bool = False
-    ) -> None:
+    def _fate(self, entry: TokenEntry) -> Fate:
+        if (found := self._store.by_identity.get(entry.identity)) is None:
+            return "removed" if entry.identity in self._store.removed else "imported"
+        if found.replaced_ms:
+            return "removed"
+        is_same = found.entry == entry and not found.has_expired(self._now_ms())
+        return "present" if is_same else "differs"
+
+    async def _begin(self, by: Author, *, ends_leak: bool = False) -> None:
         """Catch up with the log, and raise unless tokens may be written."""
         if (file := self._gate.tokens) is None:
             raise TokensNotReady(
@@ -240,10 +244,12 @@ class TokenManager:
                 " backups: add what is missing with `registry token create FILE --name"
                 " NAME` and --admin or --backup"
             )
-        await self._make_room(by, spared=name)
 
     async def _allow_unmarked(self, by: Author) -> None:
-        """A member that lacks the announcement would refuse such clients as unknown."""
+        """Announce entries without ``CLUSTER_PREFIX`` to all members, once.
+
+        Otherwise a member that is behind would refuse their clients as unknown.
+        """
         if UNMARKED_ALLOWED in self._store.marks:
             return
         await self._mark(by, UNMARKED_ANNOUNCED)
@@ -261,15 +267,17 @@ class TokenManager:
     async def _edit(
         self, by: Author, name: str, edit: Callable[[Entries], Entries]
     ) -> int:
-        """Replace a name's entries. Return how many that has removed.
+        """Replace a name's entries. Return the number of removed entries.
 
-        A refused command is applied here, too, so a retry needs no further barrier.
+        After a conflict this replica has applied the other write, so a retry needs no
+        barrier.
         """
         for _ in range(MAX_TRIES):
             by.judge()
             former = self._store.holders.get(name, NO_HOLDER)
             if (tokens := tuple(edit(former.tokens))) == former.tokens:
                 return 0
+            edits.require_room(tokens)
             command = SetToken(
                 name=name, expected=former.position, tokens=tokens, at_ms=self._now_ms()
             )
@@ -287,7 +295,7 @@ class TokenManager:
                     raise InternalRefusal("the tokens were not changed")
         raise Overloaded("other requests keep changing the tokens; try again")
 
-    async def _make_room(self, by: Author, spared: str) -> None:
+    async def _make_room(self, by: Author) -> None:
         """Remove some expired entries if the store is nearly full.
 
         Until then they stay, so that an administrator can renew them.
@@ -300,7 +308,7 @@ class TokenManager:
             return [one for one in present if not one.has_expired(now_ms)]
 
         expired = {one.entry.name for one in stored if one.has_expired(now_ms)}
-        names = sorted(expired - {spared})[:MAX_IMPORTED]
+        names = sorted(expired)[:MAX_IMPORTED]
         async for some in self._lane.slices(names, AT_ONCE):
             await asyncio.gather(*(self._edit(by, name, edit) for name in some))
 

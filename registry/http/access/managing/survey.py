@@ -10,7 +10,9 @@ from msgspec.msgpack import decode, encode
 
 from registry.catalog.tokens.entries import StoredToken, TokenEntry
 from registry.catalog.tokens.store import COUNTED_SINCE_MS, RESTORED
+from registry.http.access.accounts import KUBERNETES, Account
 from registry.http.access.gate import Gate
+from registry.http.access.token_file import GrantsOfAccount, Tokens
 from registry.ports import AllMembers, Consensus
 from registry.replication.context import ReplicaContext
 from registry.wire.times import Time, time_of
@@ -30,15 +32,19 @@ class Concerned(Struct, frozen=True):
     """The present and former clients of a name that a write was meant for."""
 
     name: str
-    # Only the entry with this id; empty: all but those in ``kept_ids``.
+    # If set, only the entry with this id.
     entry_id: str = ""
-    kept_ids: tuple[str, ...] = ()
-    only_secrets: bool = False
+    # If set, only the secrets that have none of these ids.
+    secrets_except: tuple[str, ...] | None = None
+    # Entries may share an account. That needs a warning only after a removal.
+    is_removal: bool = False
 
     def has(self, entry: TokenEntry) -> bool:
-        if entry.name != self.name or (self.only_secrets and not entry.sha256):
+        if entry.name != self.name:
             return False
-        return self.entry_id in ("", entry.id) and entry.id not in self.kept_ids
+        if self.secrets_except is not None:
+            return bool(entry.sha256) and entry.id not in self.secrets_except
+        return self.entry_id in ("", entry.id)
 
 
 class Confirmation(Struct):
@@ -67,7 +73,7 @@ class _Page(Struct):
 
 
 class TokenSurvey:
-    """Both sides of these questions. No digest leaves a member."""
+    """Asks the members, and answers them. No digest leaves a member."""
 
     def __init__(
         self,
@@ -88,8 +94,15 @@ class TokenSurvey:
         """Return each member's answer once it has applied ``index``, or given up."""
         return await self._ask(_CONFIRM, (index, concerned), Confirmation)
 
+    async def admitting_in_cluster(self, removed: Concerned) -> list[str]:
+        """Return some names under which the cluster still admits removed accounts."""
+        assert self._gate.cluster is not None
+        entries = await self._entries(removed)
+        names = await self._covering(entries, self._gate.cluster.grants_of_account)
+        return sorted(names)[:MAX_NAMES]
+
     async def page(self, wanted: Wanted) -> TokenList:
-        """Merge the pages of the cluster and of all files, as far as all reach."""
+        """Merge a page of the cluster and one of each file, up to the earliest end."""
         answers = await self._ask(_LIST, wanted, _Page)
         files = {member: page for member, page in answers.items() if page}
         store = self._context.catalog.tokens
@@ -147,22 +160,37 @@ class TokenSurvey:
         has_applied = await self._consensus.wait_stored(index, deadline_s=until_s)
         if (file := self._gate.tokens) is None:
             return encode(Confirmation(has_applied, False, False, []))
-        names = await self._admitting(file.entries, concerned) if concerned else []
+        names = await self._admitting_in(file, concerned) if concerned else []
         allows = file.allows_cluster_tokens
         return encode(Confirmation(has_applied, True, allows, names))
 
-    async def _admitting(
-        self, file: Iterable[TokenEntry], concerned: Concerned
-    ) -> list[str]:
+    async def _admitting_in(self, file: Tokens, concerned: Concerned) -> list[str]:
+        entries = await self._entries(concerned)
+        same = {one.identity for one in entries}
+        names: set[str] = set()
+        async for some in self._lane.slices(file.entries):
+            names |= {e.name for e in some if concerned.has(e) or e.identity in same}
+        if concerned.is_removal:
+            names |= await self._covering(entries, file.grants_of_account)
+        return sorted(names)[:MAX_NAMES]
+
+    async def _entries(self, concerned: Concerned) -> list[TokenEntry]:
         store = self._context.catalog.tokens
         present = (one.entry for one in store.of_name(concerned.name))
-        clients: set[object] = set()
-        async for some in self._lane.slices([*present, *store.removed.values()]):
-            clients.update(*map(_clients, filter(concerned.has, some)))
+        slices = self._lane.slices([*present, *store.removed.values()])
+        return [one async for some in slices for one in filter(concerned.has, some)]
+
+    async def _covering(
+        self, entries: list[TokenEntry], grants_of: GrantsOfAccount
+    ) -> set[str]:
+        """Return the names whose patterns match a whole pattern of these entries."""
         names: set[str] = set()
-        async for some in self._lane.slices(file):
-            names |= {e.name for e in some if concerned.has(e) or clients & _clients(e)}
-        return sorted(names)[:MAX_NAMES]
+        async for entry in self._lane.paced(entries):
+            issuers = [entry.issuer or KUBERNETES]
+            accounts = [Account(*one.split("/")) for one in entry.service_account]
+            accounts += [Account("", one) for one in entry.subject]
+            names |= {g.name for one in accounts for g in grants_of(issuers, one)}
+        return names
 
     async def _list_file(self, question: bytes) -> bytes:
         file, wanted = self._gate.tokens, decode(question, type=Wanted)
@@ -186,11 +214,6 @@ class TokenSurvey:
             rows += (more := list(map(self.shown, found[place])))
             size_bytes += len(encode(more))
         return _Page(rows, has_more=False)
-
-
-def _clients(entry: TokenEntry) -> set[object]:
-    """Return what recognizes an entry's clients, whatever its name."""
-    return {(entry.issuer, one) for one in entry.accounts} or {entry.identity}
 
 
 def _entry(token: StoredToken | TokenEntry) -> TokenEntry:

@@ -43,7 +43,7 @@ class TokensApi(Endpoints):
 
     @handles("POST /tokens")
     async def create(self, request: web.Request) -> web.Response:
-        sent = await self._body(request, tokens.CREATE)
+        sent = await self._read(request, tokens.CREATE)
         secret, life_ms = sent.pop("secret", None), sent.pop("expires_seconds", 0)
         entry = tokens.entry_of(sent)
         request[SUBJECT] = {"token_name": entry.name[:100]}
@@ -59,7 +59,7 @@ class TokensApi(Endpoints):
     @handles("PATCH /tokens/{token_name}")
     async def change(self, request: web.Request) -> web.Response:
         by, name = self._author(request), parameters.TOKEN.read(request)
-        sent = await self._body(request, tokens.CHANGE)
+        sent = await self._read(request, tokens.CHANGE)
         life_ms, entry_id = sent.pop("expires_seconds", None), sent.pop("id", "")
         rights = tokens.rights_of(sent)
         written = await self._manager.change(by, name, rights, life_ms, entry_id)
@@ -68,7 +68,7 @@ class TokensApi(Endpoints):
     @handles("POST /tokens/{token_name}/rotate")
     async def rotate(self, request: web.Request) -> web.Response:
         by, name = self._author(request), parameters.TOKEN.read(request)
-        sent = await self._body(request, tokens.ROTATE)
+        sent = await self._read(request, tokens.ROTATE)
         secret, sha256 = _minted(sent.get("secret"))
         overlap_ms = sent.get("overlap_seconds", DEFAULT_OVERLAP_S * 1000)
         life_ms, entry_id = sent.get("expires_seconds"), sent.get("id", "")
@@ -81,12 +81,8 @@ class TokensApi(Endpoints):
     @handles("DELETE /tokens/{token_name}")
     async def remove(self, request: web.Request) -> web.Response:
         by, name = self._author(request), parameters.TOKEN.read(request)
-        try:
-            keep_newest = bool(tokens.KEEP_NEWEST.read(request.query))
-            entry_id = tokens.ID.read(request.query) or ""
-        except InvalidField as error:
-            # Without a field, no hint drops the option and so removes all entries.
-            raise InvalidField(error.detail) from None
+        sent = await self._read(request, (), tokens.KEEP_NEWEST, tokens.ID)
+        keep_newest, entry_id = sent.get("keep_newest", False), sent.get("id", "")
         if entry_id and keep_newest:
             raise InvalidField("id contradicts keep_newest")
         written = await self._manager.remove(
@@ -96,7 +92,7 @@ class TokensApi(Endpoints):
 
     @handles("POST /tokens/import")
     async def import_entries(self, request: web.Request) -> web.Response:
-        sent = (await self._body(request, tokens.IMPORT))["tokens"]
+        sent = (await self._read(request, tokens.IMPORT))["tokens"]
         lane = self._context.pacer.lane("tokens")
         entries = [tokens.entry_of(one) async for one in lane.paced(sent)]
         result = await self._manager.import_entries(self._author(request), entries)
@@ -111,11 +107,13 @@ class TokensApi(Endpoints):
     async def review(self, request: web.Request) -> web.Response:
         return self._answer(await self._manager.review(self._author(request)))
 
-    async def _body(self, request: web.Request, table: Table) -> dict[str, Any]:
-        """The request does not keep this body, so no log takes it for a service's."""
+    async def _read(
+        self, request: web.Request, table: Table, *known: parameters.Option[Any]
+    ) -> dict[str, Any]:
+        """The body is not cached in the request, where the logs would read it."""
         rule = f"this body may have at most {MAX_IMPORT_BYTES} bytes"
         body = await self._context.read_large_body(request, MAX_IMPORT_BYTES, rule)
-        return tokens.read(body, table)
+        return tokens.read(body, table, request.query, known)
 
     def _author(self, request: web.Request) -> Author:
         def judge() -> str:

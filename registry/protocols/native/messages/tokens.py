@@ -1,10 +1,12 @@
 """What the requests about tokens have in their options and bodies.
 
-An entry's fields are read by the rules of the tokens file. So an unknown field is
-refused: a mistyped expiry must not make a token that lasts for ever.
+An entry's fields are read by the rules of the tokens file. A write refuses unknown
+fields and options: a typing error must not make a token last for ever, or remove more
+entries than were meant.
 """
 
 import re
+from collections.abc import Iterable, Sequence
 from math import ceil
 from typing import Any
 
@@ -20,7 +22,7 @@ from registry.http.access.managing.edits import RIGHTS
 from registry.http.reading.json_body import Fields, optional_object
 from registry.http.reading.known_fields import MAX_SHOWN_CHARS
 from registry.protocols.native.messages.options import LIMIT
-from registry.protocols.native.messages.parameters import TOKEN, Option
+from registry.protocols.native.messages.parameters import TOKEN, Option, Query, values
 from registry.wire.tokens import MAX_IMPORTED
 from registry.wording.redaction import redact
 
@@ -39,7 +41,8 @@ ID = Option(
     matching(re.compile("[0-9a-f]{16}"), "must be the id of an entry in the list"),
     "Only this entry of the name",
 )
-KEEP_NEWEST = Option("keep_newest", fields.FLAG, "Keep the name's newest entry")
+KEEP_NEWEST = Option("keep_newest", fields.FLAG, "Remove only the older secrets")
+_AS_DISCOVER = Field("report_as_discover", fields.FLAG, "`report` follows `discover`")
 _SECRET = Field(
     "secret",
     matching(
@@ -73,20 +76,32 @@ _ENTRIES = fields.tested(
     ),
 )
 CREATE = (*_rows(*(name for name in _ENTRY if name != "sha256")), _SECRET, _EXPIRES)
-CHANGE = (*_rows(*RIGHTS), _EXPIRES, ID)
+CHANGE = (*_rows(*RIGHTS), _AS_DISCOVER, _EXPIRES, ID)
 ROTATE = (_SECRET, _OVERLAP, _EXPIRES, ID)
 IMPORT = (
     Field("tokens", _ENTRIES, "Keep a name's entries together", is_required=True),
 )
 
 
-def read(body: bytes, table: Table) -> dict[str, Any]:
-    """Return the values of a body, with durations in milliseconds."""
-    sent, known = optional_object(body), [field.name for field in table]
+def read(
+    body: bytes, table: Table, query: Query, options: Sequence[Option[Any]]
+) -> dict[str, Any]:
+    """Return the values of a write, with durations in milliseconds."""
+    try:
+        _refuse_unknown(query, options, "query")
+        given = values(options, query)
+    except InvalidField as error:
+        # If the error named a field, `nearly_right` might retry without that option.
+        raise InvalidField(error.detail) from None
+    _refuse_unknown(sent := optional_object(body), table, "body")
+    return given | Reading(sent).values(table)
+
+
+def _refuse_unknown(sent: Iterable[str], table: Table, place: str) -> None:
+    known = [field.name for field in table]
     if unknown := [name for name in sent if name not in known]:
-        rule = f"is unknown: this request takes {', '.join(known)}"
+        rule = f"is unknown: this {place} takes {', '.join(known) or 'nothing'}"
         raise invalid(redact(unknown[0][:MAX_SHOWN_CHARS]), rule)
-    return Reading(sent).values(table)
 
 
 def entry_of(sent: Fields) -> TokenEntry:
@@ -100,6 +115,11 @@ def entry_of(sent: Fields) -> TokenEntry:
 
 def rights_of(sent: Fields) -> Fields:
     """Return the rights to replace. A ``per_second`` of 0 lifts the limit."""
+    sent = dict(sent)
+    if sent.pop(_AS_DISCOVER.name, False):
+        if "report" in sent:
+            raise invalid(_AS_DISCOVER.name, "contradicts report")
+        sent["report"] = None
     entry = entry_of({"name": "", **sent})
     entry = msgspec.structs.replace(entry, per_second=entry.per_second or None)
     return {name: getattr(entry, name) for name in sent}

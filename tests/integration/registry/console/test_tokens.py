@@ -38,6 +38,12 @@ async def test_the_life_of_a_token() -> None:
         await submit("Change", discover="c")
         await page.until_shows("discover: c")
         assert first not in await page.text()
+        await submit("Change", report="d")
+        await page.until_shows("report: d")
+        await page.click("main button", "Change")
+        await page.click("dialog [name=report_as_discover]")
+        await page.click("dialog button", "Change")
+        await page.until_gone("dialog")
         await submit("Rotate", days="1")
         second = await page.text("#token-result pre")
         await page.click("tr:has(.mark) button", "Remove")  # Only the replaced secret.

@@ -9,17 +9,20 @@ OLD, NEW = TokenEntry("shop", "0" * 64), TokenEntry("shop", "1" * 64)
 ROTATED = {"replaced": 83, "ends": 90}
 
 
-def warns(*, now, ends=90, used=None, replaced=None, new_used=None):
+def warns(*, now, ends=90, used=None, replaced=None, new_used=None, life=0):
     def ms(day):
         return 0 if day is None else int((20_000 + day) * DAY_MS)
 
-    old = StoredToken(OLD, ms(0), expires_ms=ms(ends), replaced_ms=ms(replaced))
+    old = StoredToken(
+        OLD, ms(0), expires_ms=ms(ends), replaced_ms=ms(replaced), life_ms=life * DAY_MS
+    )
     uses = {one.id: ms(day) for one, day in ((OLD, used), (NEW, new_used)) if ms(day)}
     return list(expiring((old, StoredToken(NEW, ms(1))), uses, ms(now))) == [old]
 
 
 WARNED = {
     "busy": {"now": 77, "used": 77},
+    "renewed, and near its end again": {"life": 7, "now": 88, "used": 88},
     "a weekly job": {"now": 77, "used": 70},
     "just expired": {"now": 100, "used": 84},
     "a week's life": {"ends": 7, "now": 5, "used": 5},
@@ -32,6 +35,8 @@ WARNED = {
 SILENT = {
     "no expiry": {"ends": None, "now": 80, "used": 80},
     "much time left": {"now": 75, "used": 75},
+    "just renewed for a week": {"life": 7, "now": 84, "used": 84},
+    "renewed for a day": {"life": 1, "now": 89.9, "used": 89.9},
     "never used": {"now": 89},
     "abandoned": {"now": 89, "used": 60},
     "expired long ago": {"now": 105, "used": 90},

@@ -62,6 +62,7 @@ def test_an_old_replica_is_told_from_an_unknown_name():
     [
         (page(created_at=JULY), "never"),
         (page(created_at=MAY), "not since 2026-06-01"),
+        (page(), "not since 2026-06-01"),
         (page(None, created_at=JULY), "unknown"),
         (page(last_used_at=JULY), "2026-07-01T08h"),
         (page(last_used_at=MAY), "2026-05-01 or later"),
@@ -74,10 +75,24 @@ def test_the_last_use_claims_only_what_was_recorded(answer, last_use):
     assert " ".join(row.split()) == f"shop cluster never {last_use} none"
 
 
-def test_an_imported_entry_may_have_been_used_before():
-    copy, original = page(more={"next": "x"}, created_at=JULY), page(source="file")
-    with canned_server({LIST: copy, f"{LIST}&after=x": original}) as server:
-        assert run(server.url, "token", "list").stdout.count("not since") == 2
+def test_a_removal_fails_while_another_entry_admits_the_account():
+    answer = json.dumps(json.loads(WRITTEN[1]) | {"also_admitted_as": ["pods"]})
+    with canned_server({"DELETE /tokens/a": (200, answer)}) as server:
+        result = run(server.url, "token", "remove", "--name=a")
+
+    assert result.exit_code == 1
+    assert "the cluster still admits it as pods" in result.stderr
+
+
+def test_a_name_with_too_many_entries_does_not_stop_an_import(tmp_path):
+    file, names = tmp_path / "t", "a" * (MAX_IMPORTED + 1) + "b"
+    entries = (f'name="{n}"\ncertificate="c{at}"\n' for at, n in enumerate(names))
+    file.write_text("".join(f"[[token]]\n{one}" for one in entries))
+    with canned_server({"POST /tokens/import": WRITTEN}) as server:
+        result = run(server.url, "token", "import", str(file))
+
+    assert "remove from every file: b\n" in result.stderr
+    assert "not copied: a\n" in result.stderr
 
 
 def test_all_pages_fit_a_terminal_and_say_what_they_lack(monkeypatch):

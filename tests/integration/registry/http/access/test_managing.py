@@ -4,15 +4,21 @@ import asyncio
 from contextlib import asynccontextmanager
 from urllib.parse import quote
 
+import msgspec
 import pytest
 from structlog.testing import capture_logs
 
+from bench.launchers.issuer import CLUSTER, URL
 from registry.catalog.commands import MarkTokens
 from registry.catalog.limits import Limits
 from registry.catalog.tokens.store import RESTORED
+from registry.errors import Unauthenticated
 from registry.http.access import token_file
+from registry.http.access.accounts import Issuer
 from registry.http.access.gate import Gate
-from registry.http.access.managing import survey
+from registry.http.access.logins import KeySet, usable_keys
+from registry.http.access.managing import edits, survey
+from registry.http.request import Caller
 from tests.support.api.crowds import serving
 from tests.support.api.tokens import bearer, made_in_cluster, set_in_cluster
 
@@ -119,7 +125,7 @@ async def test_wrong_entries_are_refused():
             {"sha256": sha("a")},
             {"certificate": "a", "secret": minted()},
             {"certificate": "a" * 1_000},
-            {"discover": ["service"] * 1_000},
+            {"discover": ["service"] * 7_000},
             {"discover": 5},
             {"subject": "a", "issuer": "unknown"},
             {"name": "shop "},
@@ -131,7 +137,8 @@ async def test_wrong_entries_are_refused():
         assert "gives admin" in (await admin("PATCH /all", admin=True))["detail"]
 
 
-async def test_a_rotation_keeps_the_lifetime_and_prolongs_no_secret():
+async def test_a_rotation_keeps_the_lifetime_and_prolongs_no_secret(monkeypatch):
+    monkeypatch.setattr(edits, "MAX_ENTRIES", 16)
     async with managed() as admin:
         await made_in_cluster(admin.api.context, "shop")
         await admin("PATCH /shop", expires_seconds=DAY_S)
@@ -281,3 +288,126 @@ async def test_a_review_ends_the_notice_of_a_restore():
         assert (await admin("GET"))["needs_review"]
         await admin("POST /review")
         assert not (await admin("GET"))["needs_review"]
+
+
+async def test_a_mistyped_or_misplaced_option_changes_nothing():
+    async with managed() as admin:
+        await admin("POST", name="x")
+        before = admin.store.of_name("x")
+        for request, body in (
+            ("DELETE /x?keep_latest", {}),
+            ("DELETE /x?Stale", {}),
+            ("DELETE /x?id=", {}),
+            ("DELETE /x", {"keep_newest": True}),
+            ("PATCH /x?id=0123456789abcdef", {"admin": True}),
+            ("POST /x/rotate?overlap_seconds=0", {}),
+            ("POST ?expires_seconds=60", {"name": "y"}),
+        ):
+            assert (await admin(request, **body)).get("status") == 400, request
+        assert admin.store.of_name("x") == before
+
+
+async def test_keep_newest_removes_only_secrets():
+    known_by = {"certificate": "x"}, {"sha256": sha("a")}, {"sha256": sha("b")}
+    known_by += ({"service_account": "a/b"},)
+    async with managed(FILE + '[[token]]\nname = "x"\ncertificate = "y"') as admin:
+        await admin.fates(*({"name": "x", "discover": "x"} | one for one in known_by))
+        answer = await admin("DELETE /x?keep_newest")
+        assert (answer["removed"], answer["files"]) == (1, {})
+        assert [await admin.rights(secret) for secret in "ab"] == [None, ["x"]]
+
+
+async def test_a_removal_names_the_broader_patterns_that_admit_the_account():
+    pods = '[[token]]\nname = "pods"\nservice_account = "shop/*"'
+    async with managed(FILE + pods) as admin:
+        for name, account in (("web", "shop/web"), ("all", "*/web"), ("db", "a/db")):
+            await admin("POST", name=name, service_account=account)
+        for request, expected in (
+            ("PATCH /web", ({}, None)),
+            ("DELETE /db", ({}, None)),
+            *[("DELETE /web", ({"a": ["pods"]}, ["all"]))] * 2,
+        ):
+            answer = await admin(request)
+            assert (answer["files"], answer.get("also_admitted_as")) == expected
+
+
+async def test_report_can_follow_discover_again():
+    async with managed() as admin:
+        await admin("POST", name="x", discover="a", report="b")
+        assert (await admin("PATCH /x", report=None))["tokens"][0]["report"] == ["b"]
+        both = await admin("PATCH /x", report="a", report_as_discover=True)
+        assert "contradicts" in both["detail"]
+        await admin("PATCH /x", report_as_discover=True)
+        assert admin.store.of_name("x")[0].entry.report is None
+
+
+async def test_imported_clients_keep_their_rights_when_they_leave_the_file():
+    services = [f"payments-backend-{number}" for number in range(1_000)]
+    secrets = [f"host-{number}" for number in range(60)]
+    text = "".join(table("agents", f'register = "{s}"', s) for s in secrets)
+    text += table("wide", f"discover = {services}\nreport = []\nper_second = 5")
+    text += """
+        [[token]]
+        name = "web"
+        certificate = "DNS:Web.Example."
+        write_keys = "a/*"
+        [[token]]
+        name = "pods"
+        service_account = "*/*"
+        discover = "*"
+        register = "{name}.{namespace}"
+    """
+    clients = [((), s) for s in (*secrets, "wide", CLUSTER.token("a/b", padding=None))]
+    clients += [(("web.example",), None)]
+
+    def rights():
+        grants = (gate.admit(Caller("a", names=names), s) for names, s in clients)
+        return [
+            (g.name, g.services, g.is_admin, g.rate_limit and g.rate_limit.per_second)
+            for g in grants
+        ]
+
+    async with managed(FILE + text) as admin:
+        gate = admin.api.context.gate
+        gate.logins.key_sets[Issuer().source] = KeySet(URL, usable_keys([CLUSTER.jwk]))
+        before, entries = rights(), msgspec.to_builtins(gate.tokens.entries[1:])
+        assert set(await admin.fates(*entries)) == {"imported"}
+        assert rights() == before
+        gate.renew(token_file.read(FILE))
+        assert rights() == before
+        # With the time of the import, the list would say that it was never used.
+        assert "created_at" not in (await admin("GET ?name=web"))["tokens"][0]
+
+
+async def test_the_entries_of_a_name_must_fit_into_one_command():
+    large = {"name": "x", "discover": ["s" * 50] * 900}
+    async with managed() as admin:
+        entries = [large | {"sha256": sha(secret)} for secret in "abc"]
+        assert await admin.fates(*entries) == ["refused"] * 3
+        assert await admin.fates(entries[0]) == ["imported"]
+        assert "secret" in await admin("POST /x/rotate")
+        assert (await admin("POST /x/rotate"))["code"] == "token_conflict"
+
+
+async def test_an_expired_copy_does_not_replace_the_files_entry():
+    (entry,) = token_file.read(table("x")).entries
+    async with managed() as admin:
+        await set_in_cluster(admin.api.context, "x", entry, expires_ms=2)
+        assert await admin.fates(msgspec.to_builtins(entry)) == ["differs"]
+
+
+async def test_a_refusal_says_where_certificates_and_accounts_are_listed():
+    def assert_refused(place):
+        signed = CLUSTER.token("other/web", padding=None)
+        for names, token in ((("other",), None), ((), signed)):
+            with pytest.raises(Unauthenticated, match=f"{place} has no entry"):
+                gate.admit(Caller("a", names=names), token)
+
+    async with managed() as admin:
+        gate = admin.api.context.gate
+        gate.logins.key_sets[Issuer().source] = KeySet(URL, usable_keys([CLUSTER.jwk]))
+        await admin("POST", name="secret")
+        assert_refused("the tokens file")
+        for kind in ("certificate", "service_account"):
+            await admin("POST", name=kind, **{kind: "shop/web"})
+            assert_refused("`registry token list`")

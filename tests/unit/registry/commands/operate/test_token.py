@@ -96,26 +96,13 @@ def test_a_star_that_the_shell_has_replaced_is_no_service(
     assert not file.exists()
 
 
-@pytest.mark.parametrize(
-    ("files", "words", "exit_code"),
-    [
-        ("ops.token t.toml", "--discover ops.token t.toml", 2),
-        ("team-a team-b t.toml", "--register team-a team-b", 2),
-        ("shop t.toml", "t.toml --register shop", 0),
-        ("shop t.toml notes", "--register shop t.toml", 0),
-    ],
-)
-def test_the_second_match_of_a_star_is_not_the_tokens_file(
-    tmp_path, monkeypatch, files, words, exit_code
-):
+def test_a_service_may_have_the_name_of_the_only_other_file(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    for name in files.split():
-        Path(name).write_text("# A comment.\n")
-    Path("redirected.token").touch()
-    result = run(unused_url(), "token", "create", "--name", "shop", *words.split())
+    Path("shop").mkdir()
+    Path("t").write_text("# A comment.\n")
+    result = run(unused_url(), "token", "create", "--name=x", "--register", "shop", "t")
 
-    assert result.exit_code == exit_code, result.output
-    assert ("with its quotes" in result.output) == bool(exit_code)
+    assert result.exit_code == 0, result.output
 
 
 @pytest.mark.parametrize(
@@ -123,7 +110,7 @@ def test_the_second_match_of_a_star_is_not_the_tokens_file(
     [
         ("create t --name a --admin --expires 90d", "--expires is only for tokens in"),
         ("remove t --name a --id 1", "--id is only for tokens in the cluster"),
-        ("list t --json", "--json is only for tokens in the cluster"),
+        ("list t --name a", "--name is only for tokens in the cluster"),
         ("create --name a", "needs a right"),
         ("create --name a --admin --certificate=", "--certificate is empty"),
         ("remove --name a --id=", "--id is empty"),
