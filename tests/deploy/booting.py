@@ -91,4 +91,4 @@ def _set_up(machine: Machine) -> None:
     said = machine.run(f"{_SSH}{folder}{make}{replaced(start, alone)}")
     assert "the replica runs, and " in said
     create, _ = steps("Give a team a token", "docs/operations/security.md")
-    machine.run(f"cd {CREDENTIALS}\n{create}")
+    machine.run(f"cd {CREDENTIALS}\numask 077\n{create}")

@@ -56,7 +56,8 @@ def _surroundings(folder, network):
 def projects(tmp_path):
     """The project of the registry, and that of the page."""
     application.build()
-    Shell(tmp_path).run(SECURE + steps("Compose", PAGE)[0])
+    shell = Shell(tmp_path)
+    shell.run(SECURE)
     network = f"registry-{os.urandom(4).hex()}"
     names = {
         "YOUR.REGISTRY/service-registry:0.5.0": engine.IMAGE,
@@ -70,6 +71,8 @@ def projects(tmp_path):
     ours, ports = TOP / "deploy" / "compose.yaml", dict.fromkeys(HOSTS, 8100)
     with composed(ours, ports, changes.parent, changes) as cluster:
         cluster.wait_healthy()
+        inside = f"docker exec {cluster.container('a')} registry token"
+        shell.run(replaced(steps("Compose", PAGE)[0], {"registry token": inside}))
         cluster.execute("a", "registry", "register", "shop", "shop", "8000", "--ttl=0")
         with composed(page, {}, tmp_path) as project:
             project.wait_healthy()

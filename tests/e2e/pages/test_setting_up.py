@@ -1,5 +1,6 @@
 """The commands of the manual that set up a cluster and prepare it for production."""
 
+import re
 import ssl
 import urllib.error
 import urllib.request
@@ -13,6 +14,7 @@ from bench.launchers.http import try_ask
 from bench.launchers.ports import LOOPBACK, ReservedPorts
 from bench.launchers.waiting import wait_until
 from registry.client import Refused, Registry
+from tests.docs.manual import PAGES
 from tests.support.pages import Shell, block_with, replaced, steps
 from tests.support.strict_tls import strictly_trusting
 
@@ -143,19 +145,40 @@ def test_new_cluster_with_tokens_and_certificates(tmp_path: Path, shell: Shell) 
     assert codes == [0, 0, 0]
 
 
-def test_a_team_keeps_to_its_prefix_and_a_backup_is_tried(shell: Shell) -> None:
-    shell.run(block_with("bash", "--name payments", CHECKLIST))
-    shell.run("registry token create tokens.toml --name ops --admin > ops.token")
-    ops, team = (
-        (shell.folder / f"{name}.token").read_text().strip()
-        for name in ("ops", "payments")
-    )
+@pytest.fixture
+def as_operator(shell: Shell) -> Iterator[dict[str, str]]:
+    """The operator's settings for one replica with tokens."""
+    shell.run(*steps("Set up tokens and certificates", SECURITY))
+    ops = (shell.folder / "ops.token").read_text().strip()
     secured = (
         "SERVICE_REGISTRY_DATA_DIR=data SERVICE_REGISTRY_TOKENS_FILE=tokens.toml"
         " SERVICE_REGISTRY_BIND=127.0.0.1:8200 registry serve"
     )
+    with serving(shell, secured) as url:
+        yield {"SERVICE_REGISTRY_URL": url, "SERVICE_REGISTRY_TOKEN": ops}
+
+
+def test_every_token_of_the_manual_can_be_created(
+    shell: Shell, as_operator: dict[str, str]
+) -> None:
+    manual = "".join(page.read_text() for page in PAGES).replace("\\\n", "")
+    shown = re.findall(r"(?m)^ *(registry token create (--name \S+).*)", manual)
+
+    assert shown
+    for create, name in shown:
+        shell.run(f"{create}\nregistry token remove {name}", **as_operator)
+
+
+def test_a_team_keeps_to_its_prefix_and_a_backup_is_tried(
+    shell: Shell, as_operator: dict[str, str]
+) -> None:
+    url, ops = (
+        as_operator["SERVICE_REGISTRY_URL"],
+        as_operator["SERVICE_REGISTRY_TOKEN"],
+    )
+    shell.run(block_with("bash", "--name payments", CHECKLIST), **as_operator)
+    team = (shell.folder / "payments.token").read_text().strip()
     with (
-        serving(shell, secured) as url,
         Registry(url, token=ops) as operator,
         Registry(url, token=team) as payments,
     ):
