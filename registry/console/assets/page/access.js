@@ -38,7 +38,7 @@ export function Access() {
     <section class="card" aria-label="Your permissions">
       ${access.tokens ? html`<p>You are logged in as <b>${access.client}</b>.</p>` : html`<p>This registry does not require a token.</p>`}
       ${pageRefusal() ? html`<p>This page cannot change anything: ${pageRefusal()}</p>` : may}
-      ${access.tokens && !access.admin && html`<p class="dim">For more permissions, ask the operator of this registry. They are set in the token file.</p>`}
+      ${access.tokens && !access.admin && html`<p class="dim">For more permissions, ask the operator of this registry.</p>`}
     </section>
     ${access.tokens && html`
       <section aria-label="Another token">

@@ -20,7 +20,7 @@ const LOOK_EACH_MS = 2_000; // while a dialog is open
 // -- permissions: each function returns why the action is not allowed, or "" if it is
 
 const denied = (line) => session.access?.tokens
-  ? `Your token does not permit this: its entry in the token file needs ${line}.`
+  ? `Your token does not permit this: it needs ${line}.`
   : "This registry has no tokens, so this is allowed only from the replica's own machine.";
 
 export const OBSTACLES = {

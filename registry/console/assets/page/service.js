@@ -187,7 +187,7 @@ function HowToRegister({ name }) {
 export function forbidden(catalog, name) {
   if (!isServiceName(name) && !isRemoteService(name)) return html`<p>This is not a valid service name: only letters, digits and ._:~- are allowed.</p>`;
   if (!may("discover", name)) return html`
-    <p>Your token may not see this service. Its entry in the token file needs <code>discover = ["${plainName(name)}"]</code>; it has ${session.access.discover.join(", ") || "none"}.</p>`;
+    <p>Your token may not see this service. It needs <code>discover = ["${plainName(name)}"]</code>; it has ${session.access.discover.join(", ") || "none"}.</p>`;
   if (!isRemote(name) && !isFollowed(catalog, name)) return html`
     <p>This page has not loaded this service. <a href=${`?${new URLSearchParams({ service: name })}${location.hash}`}>Load only ${name}</a></p>`;
   return null;

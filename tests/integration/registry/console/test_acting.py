@@ -204,8 +204,8 @@ async def test_what_the_token_does_not_permit_is_not_offered() -> None:
         await page.until_shows("Deregister …")
         buttons = "[...document.querySelectorAll('.actions button')]"
         assert await page.tell(f"{buttons}.every(button => button.disabled)")
-        assert 'token file needs register = ["billing"]' in await page.text()
-        assert "token file needs admin = true" in await page.text()
+        assert 'it needs register = ["billing"]' in await page.text()
+        assert "it needs admin = true" in await page.text()
 
 
 async def test_the_back_button_takes_a_dialog_away_with_its_view() -> None:

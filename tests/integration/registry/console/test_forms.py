@@ -124,7 +124,7 @@ async def test_a_form_says_which_services_a_token_may_not_register() -> None:
         await harness.request("POST", "/register", body=SHOP, headers=by("ops"))
         await _log_in(page, f"{harness.url}/{REGISTER}?name=billing", "shop")
 
-        await page.until_shows('token file needs register = ["billing"]')
+        await page.until_shows('it needs register = ["billing"]')
         assert await page.tell("document.querySelector('.form .main').disabled")
         await page.write("shop-2", into="#field-name")
         await page.until("!document.querySelector('.form .main').disabled")
