@@ -8,8 +8,8 @@ HOUR_MS, DAY_MS = 3_600_000, 86_400_000
 # A token with a shorter life is meant to expire while it is in use.
 MIN_LIFE_MS = 2 * DAY_MS
 MAX_NOTICE_MS = 14 * DAY_MS
-# A use counts up to this long before the notice begins, which covers weekly jobs.
-IN_USE_MS = 8 * DAY_MS
+# A use counts up to this long before the notice begins, which covers monthly jobs.
+IN_USE_MS = 32 * DAY_MS
 # The recorded last use of a busy token is never this old.
 QUIET_MS = 2 * HOUR_MS
 

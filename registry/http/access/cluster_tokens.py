@@ -61,9 +61,9 @@ class ClusterTokens(Listener):
             self._by_digest[digest] = grant
         return grant
 
-    def of_certificate(self, names: Iterable[str]) -> Grant | None:
-        """Like ``of_digest``, for the first name that has an entry."""
-        return next(filter(None, map(self._grant, identities_of(names))), None)
+    def of_certificate(self, name: str) -> Grant | None:
+        """Like ``of_digest``, for a name in a certificate."""
+        return self._grant(*identities_of([name]))
 
     def grants_of_account(self, issuers: Iterable[str], one: Account) -> list[Grant]:
         """Return the grants of all entries that match an account."""

@@ -139,9 +139,7 @@ class Gate:
         if token.startswith(CLUSTER_PREFIX):
             return None
         # The header may be meant for a proxy, and the certificate for the registry.
-        found, tokens = file.of_certificate(caller.names), self.with_accounts(file)
-        if found is None and self.cluster is not None:
-            found = self.cluster.of_certificate(caller.names)
+        found, tokens = self._of_certificate(caller, file), self.with_accounts(file)
         if _may_be_of_account(token, tokens):
             try:
                 return self.logins.admit(token, tokens, self.wall_s())
@@ -149,6 +147,18 @@ class Gate:
                 if found is None:
                     raise
         return found
+
+    def _of_certificate(self, caller: Caller, file: Tokens) -> Grant | None:
+        """The first known name decides, but the file's administrator always gets in."""
+        found = file.of_certificate(caller.names)
+        if self.cluster is None or (found is not None and found.is_admin):
+            return found
+        for name in caller.names:
+            if grant := file.of_certificate([name]) or self.cluster.of_certificate(
+                name
+            ):
+                return grant
+        return None
 
     def with_accounts(self, file: Tokens) -> Tokens:
         """Add the cluster's accounts and their issuers to the present ``tokens``."""

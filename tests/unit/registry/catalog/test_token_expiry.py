@@ -23,7 +23,7 @@ def warns(*, now, ends=90, used=None, replaced=None, new_used=None, life=0):
 WARNED = {
     "busy": {"now": 77, "used": 77},
     "renewed, and near its end again": {"life": 7, "now": 88, "used": 88},
-    "a weekly job": {"now": 77, "used": 70},
+    "a monthly job": {"now": 77, "used": 46},
     "just expired": {"now": 100, "used": 84},
     "a week's life": {"ends": 7, "now": 5, "used": 5},
     "a second secret without a rotation": {"now": 80, "used": 75, "new_used": 80},
@@ -38,7 +38,7 @@ SILENT = {
     "just renewed for a week": {"life": 7, "now": 84, "used": 84},
     "renewed for a day": {"life": 1, "now": 89.9, "used": 89.9},
     "never used": {"now": 89},
-    "abandoned": {"now": 89, "used": 60},
+    "abandoned": {"now": 89, "used": 40},
     "expired long ago": {"now": 105, "used": 90},
     "a day's life": {"ends": 1, "now": 0.99, "used": 0.99},
     "just rotated": ROTATED | {"now": 84, "used": 84},

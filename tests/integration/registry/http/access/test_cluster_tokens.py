@@ -109,6 +109,15 @@ async def test_the_file_outranks_the_clusters_entry_of_the_same_secret():
         assert (await api.request("GET", "/access", headers=by("ops"))).json["admin"]
 
 
+@pytest.mark.parametrize(("right", "name"), [("backup", "first"), ("admin", "second")])
+async def test_a_certificates_first_name_yields_only_to_the_files_admin(right, name):
+    gate = gate_with(f'[[token]]\nname = "second"\ncertificate = "b"\n{right} = true')
+    gate.follow(context := UseCases().context)
+    await set_in_cluster(context, "first", TokenEntry("first", certificate="a"))
+
+    assert gate.admit(Caller("192.0.2.1", names=("a", "b")), None).name == name
+
+
 async def test_without_a_leader_only_a_token_that_may_be_new_must_try_again():
     async with secured() as api:
         known = await made_in_cluster(api.context, "a", discover=("*",))
