@@ -31,6 +31,7 @@ from registry.commands.printing.output import json_text, note, print_json, print
 from registry.config.parsers import items
 from registry.errors import UpgradePending
 from registry.http.access.token_file import mint
+from registry.parsing import scalars
 from registry.wire.tokens import TokenWritten
 
 
@@ -44,7 +45,16 @@ def _expires(default: str) -> Callable[[F], F]:
     )
 
 
-class _Lifetime(Seconds):
+class _Period(Seconds):
+    """Needs a unit: people who write 90 mean days, and would lock their clients out."""
+
+    def convert(self, value: Any, *where: Any, **named: Any) -> Any:
+        if scalars.number(value) or scalars.seconds(value) is None:
+            self.fail(f"{value!r} is not a duration with a unit, such as 90d or 12h")
+        return super().convert(value, *where, **named)
+
+
+class _Lifetime(_Period):
     def convert(self, value: Any, *where: Any, **named: Any) -> Any:
         return 0 if value == "never" else super().convert(value, *where, **named)
 
@@ -241,7 +251,7 @@ def change(
 @click.option(
     "--overlap",
     "overlap_seconds",
-    type=Seconds(min=0),
+    type=_Period(min=0),
     metavar="TIME",
     help="How long the old secret still works; 0 after a leak. Default: 7d.",
 )

@@ -122,3 +122,13 @@ def test_a_large_import_keeps_the_entries_of_a_name_together(tmp_path):
     first, second = (json.loads(body)["tokens"] for _, body in server.asked if body)
     assert (len(first), len(second)) == (MAX_IMPORTED, 1)
     assert first[0]["name"] == first[1]["name"]
+
+
+@pytest.mark.parametrize(
+    "time", ["--expires=90", "--overlap=7", "--expires=2027-06-01"]
+)
+def test_a_time_needs_a_unit(time):
+    result = run(unused_url(), "token", "rotate", "--name=a", time)
+
+    assert result.exit_code == 2
+    assert "with a unit, such as 90d" in result.stderr
