@@ -12,7 +12,7 @@ from click.core import ParameterSource
 from registry.commands.arguments.login_files import to_copy
 from registry.commands.arguments.options import F, Seconds
 from registry.commands.asking.replicas import target_options
-from registry.commands.failures import Unavailable, WrongSetting
+from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
 from registry.commands.operate.token import in_file, rights
 from registry.commands.operate.token.asking import (
     all_tokens,
@@ -29,7 +29,7 @@ from registry.commands.operate.token.secret import (
 from registry.commands.operate.token.words import described, print_list
 from registry.commands.printing.output import json_text, note, print_json, print_result
 from registry.config.parsers import items
-from registry.errors import UpgradePending
+from registry.errors import TokenConflict, UpgradePending
 from registry.http.access.token_file import mint
 from registry.parsing import scalars
 from registry.wire.tokens import TokenWritten
@@ -140,7 +140,14 @@ def create(url: str, output: str, **given: Any) -> None:
         print_result(output, answer.body)
         written = answer.read(TokenWritten)
     else:
-        written = _with_new_secret(url, output, given["name"], body)
+        try:
+            written = _with_new_secret(url, output, given["name"], body)
+        except CommandFailed as error:
+            if not error.has_code(TokenConflict.code):
+                raise
+            raise error.with_hint(
+                "If `>` has emptied the token's file, rotate before its clients restart."
+            ) from None
     note(*(f"{one.name}: {described(one)}" for one in written.tokens), *gaps(written))
     rights.note_single_keys(given)
 

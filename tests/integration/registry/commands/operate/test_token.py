@@ -132,3 +132,12 @@ def test_a_time_needs_a_unit(time):
 
     assert result.exit_code == 2
     assert "with a unit, such as 90d" in result.stderr
+
+
+def test_a_repeated_creation_warns_of_the_emptied_file():
+    taken = 409, '{"status": 409, "code": "token_conflict"}'
+    with canned_server({"POST /tokens": taken}) as server:
+        result = run(server.url, "token", "create", "--name=a", "--admin")
+
+    assert (result.exit_code, result.stdout) == (1, "")
+    assert "has emptied the token's file" in result.stderr
