@@ -4,6 +4,7 @@ People bring words and orders from other tools: ``policy edit shop``, ``get serv
 ``token revoke``, ``-o json``. The answer is a whole line, to be copied.
 """
 
+import os
 import shlex
 from collections.abc import Sequence
 from typing import NamedTuple
@@ -106,6 +107,8 @@ def meant_line(root: click.Group, typed: Sequence[str]) -> str | None:
     arguments = _with_known_options(line)
     if arguments is None:
         return None
+    if line.words[0] == "token" and _begins_with_name(line.command, arguments):
+        arguments = ("--name", *arguments)
     made = (*line.words, *arguments)
     if made == tuple(typed):
         return None
@@ -243,6 +246,15 @@ def _with_known_options(line: _Line) -> tuple[str, ...] | None:
             return None
         made += [*found.split(), *([value] if equals else [])]
     return tuple(made)
+
+
+def _begins_with_name(command: click.Command, arguments: Sequence[str]) -> bool:
+    """True for `token remove shop`, where click takes the name for a file."""
+    if not arguments or any(word.startswith("--name") for word in arguments):
+        return False
+    first = arguments[0]
+    is_other = first.startswith("-") or first.endswith(".toml") or os.path.exists(first)
+    return not is_other and any(p.name == "name" and p.required for p in command.params)
 
 
 def _missing(command: click.Command, arguments: Sequence[str]) -> list[str] | None:
