@@ -85,8 +85,9 @@ def chosen(present: Entries, entry_id: str, what: str = "token") -> Entries:
     found = [one for one in present if entry_id in ("", one.entry.id)]
     if not found:
         raise UnknownTokenName(
-            f"the cluster has no such {what}: see `registry token list`. An entry of"
-            " the tokens file needs `registry token import` first"
+            f"the cluster has no such {what}: see `registry token list`. If its source"
+            " is `file`, change it there:"
+            " docs/operations/security.md#change-the-file-of-tokens"
         )
     if len({tuple(getattr(one.entry, r) for r in RIGHTS) for one in found}) > 1:
         raise TokenConflict(

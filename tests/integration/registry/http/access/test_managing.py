@@ -411,3 +411,8 @@ async def test_a_refusal_says_where_certificates_and_accounts_are_listed():
         for kind in ("certificate", "service_account"):
             await admin("POST", name=kind, **{kind: "shop/web"})
             assert_refused("`registry token list`")
+
+
+async def test_a_token_of_the_file_is_replaced_there():
+    async with managed() as admin:
+        assert "#change-the-file" in (await admin("POST /ops/rotate"))["detail"]
