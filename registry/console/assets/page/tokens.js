@@ -56,7 +56,10 @@ const create = (write) => ({
   title: "Create a token",
   body: html`<${Form} token=${{}} />`,
   label: "Create",
-  run: (typed) => write(`Created ${typed.name}.`, "POST", "tokens", edited({}, typed)),
+  run: (typed) => {
+    if (![...LISTS, ...FLAGS].some((right) => typed[right]?.trim())) throw new Error("the token needs a right, such as register or discover");
+    return write(`Created ${typed.name}.`, "POST", "tokens", edited({}, typed));
+  },
 });
 const change = (write, token) => ({
   title: `Change ${token.name}`,

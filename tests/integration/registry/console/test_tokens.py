@@ -31,6 +31,13 @@ async def test_the_life_of_a_token() -> None:
         await submit("Review")
         await page.until_gone(".banner")
 
+        await page.click("main button", "Create")
+        await page.write("useless", into="dialog [name=name]")
+        await page.click("dialog button", "Create")
+        await page.until_shows("needs a right")
+        await page.click("dialog button", "Cancel")
+        await page.until_gone("dialog")
+
         await submit("Create", name="a/<b>", discover="a, b", read_keys="x, y")
         first = await page.text("#token-result pre")
         pasted = f"import('./page/session.js').then((m) => m.tokenIn('TOKEN={first}'))"
