@@ -6,8 +6,14 @@ from registry.client.asking.addresses import path_of
 from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
 from registry.commands.arguments.options import WholeSeconds
 from registry.commands.asking.replicas import ask_upgraded, parse_urls, target_options
-from registry.commands.printing.output import note, print_json, print_table, say
-from registry.wire.audit import KINDS, SHOWN_RECORDS, AuditList
+from registry.commands.printing.output import (
+    is_terminal,
+    note,
+    print_json,
+    print_table,
+    say,
+)
+from registry.wire.audit import KINDS, SHOWN_RECORDS, AuditList, AuditRecord
 
 COLUMNS = ("time", "replica", "who", "from", "result", "request", "details")
 
@@ -52,10 +58,23 @@ def audit(url: str, output: str, **wanted: object) -> None:
     if output == "json":
         print_json(answer.body)
     else:
-        if rows:
+        if rows and is_terminal():
+            print_table(COLUMNS[:-1], map(_short_row, found.records))
+        elif rows:
             print_table(COLUMNS, rows)
         else:
             say("no record matches among the replicas and periods that are covered")
         note(*found.notes)
     if found.missing:
         raise SystemExit(1)
+
+
+def _short_row(one: AuditRecord) -> tuple[str, ...]:
+    """Put the details into the request's path, or else behind it."""
+    details = {name.removeprefix("of_"): text for name, text in one.details.items()}
+    path = "/".join(
+        details.pop(part[1:-1], part) if part.startswith("{") else part
+        for part in one.request.split("/")
+    )
+    request = " ".join([path, *(f"{name}={text}" for name, text in details.items())])
+    return one.at, one.node_id, one.who, one.remote, one.result, request

@@ -28,6 +28,11 @@ def test_one_replica_answers_for_all_or_names_the_missing(tmp_path, monkeypatch)
         assert [one["node_id"] for one in records] == ["c", "a", "b"]
         assert whole.exit_code == 0
 
+        run(a, "ops", "token remove --name typo")
+        assert "of_token_name=typo" in run(a, "ops", "audit").stdout
+        monkeypatch.setattr("registry.commands.operate.audit.is_terminal", lambda: True)
+        assert "DELETE /tokens/typo" in run(a, "ops", "audit").stdout
+
         b.kill()
         c.kill()
         alone = run(a, "ops", "audit --who apps")
