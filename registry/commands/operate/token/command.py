@@ -146,7 +146,7 @@ def create(url: str, output: str, **given: Any) -> None:
             if not error.has_code(TokenConflict.code):
                 raise
             raise error.with_hint(
-                "If `>` has emptied the token's file, rotate before its clients restart."
+                "If `>` has emptied the token's file, rotate before clients restart."
             ) from None
     note(*(f"{one.name}: {described(one)}" for one in written.tokens), *gaps(written))
     rights.note_single_keys(given)
