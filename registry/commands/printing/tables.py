@@ -194,7 +194,8 @@ def _narrowed(table: Sequence[_Row], width: int) -> list[int]:
     lengths = _lengths(table)
     widths = [max(column) for column in lengths]
     if any(" " in row[-1].plain for row in table[1:]):
-        widths[-1] = min(widths[-1], MIN_SENTENCE)
+        words = (word for row in table for word in row[-1].plain.split(" "))
+        widths[-1] = min(widths[-1], max(MIN_SENTENCE, *map(cell_len, words)))
     excess = _total(widths) - width
     if excess <= 0:
         return widths

@@ -102,3 +102,10 @@ def test_a_compact_row_is_one_line_with_its_whole_address(
     assert "店" * 9 in second
     assert (ID in first) == (ID[:4] in first) == ("id" not in missing)
     assert CAUSE in first or "whole texts" in missing
+
+
+def test_a_sentence_moves_down_if_one_of_its_words_would_not_fit() -> None:
+    request = f"POST /instances/{'1' * 36}/drain"
+    lines = table_lines(("who", "request"), [("w" * 50, request)], 80)
+
+    assert lines[-1].plain == f"  {request}"
