@@ -20,7 +20,7 @@ permitted_option = click.option(
 class Lists:
     """Reads lists for one command, and remembers whether any was a part."""
 
-    def __init__(self, output: str = "json", *, permitted: bool = False) -> None:
+    def __init__(self, output: str, *, permitted: bool) -> None:
         wants_part = permitted or (output != "json" and is_terminal())
         # The value of the request's option.
         self.permitted = "true" if wants_part else None

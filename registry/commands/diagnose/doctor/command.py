@@ -16,6 +16,7 @@ from msgspec.structs import asdict
 
 from registry.commands import failures
 from registry.commands.asking.all_replicas import ClusterState, cluster_state
+from registry.commands.asking.lists import Lists, permitted_option
 from registry.commands.asking.replicas import parse_urls, target_options
 from registry.commands.diagnose.doctor import (
     clients,
@@ -82,9 +83,10 @@ UNCHECKED = frozenset(
 
 
 @click.command()
+@permitted_option
 @target_options
 @click.pass_context
-def doctor(context: click.Context, url: str, output: str) -> None:
+def doctor(context: click.Context, url: str, output: str, *, permitted: bool) -> None:
     """Say what is wrong with the cluster, and what to do.
 
     The doctor asks every replica for its own state, and how it sees the others. It does
@@ -106,7 +108,7 @@ def doctor(context: click.Context, url: str, output: str) -> None:
       registry doctor
       registry doctor --url https://a:8100 --token-file token --ca-file ca.pem
     """
-    urls = parse_urls(url)
+    urls, lists = parse_urls(url), Lists(output, permitted=permitted)
     try:
         state = cluster_state(urls)
     except failures.Unavailable as error:
@@ -120,6 +122,7 @@ def doctor(context: click.Context, url: str, output: str) -> None:
     report = outage_report(state, urls)
     is_well = _verdict(state, findings) == WELL
     if output == "json":
+        services = services_of(state, urls, lists, excused=report.excused)
         print_json(
             {
                 "well": is_well,
@@ -127,13 +130,18 @@ def doctor(context: click.Context, url: str, output: str) -> None:
                 "replicas": {r.node_id: r.reason or "ok" for r in state.replicas},
                 "unchecked": unchecked(state),
                 "findings": [_fields(finding) for finding in findings],
-                "services": services_of(state, urls, excused=report.excused).fields(),
+                "services": services.fields() | lists.fields(),
                 **report.fields(),
             }
         )
     else:
         services = services_of(
-            state, urls, report.troubled, report.excused, for_people=is_terminal()
+            state,
+            urls,
+            lists,
+            report.troubled,
+            report.excused,
+            for_people=is_terminal(),
         )
         say(*_lines(state, findings, services, report))
     if not is_well:

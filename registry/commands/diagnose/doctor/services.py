@@ -86,6 +86,7 @@ def current_urls(state: ClusterState, named: Sequence[str]) -> list[str]:
 def services_of(
     state: ClusterState,
     named: Sequence[str],
+    lists: Lists,
     reported: Container[str] = (),
     excused: Container[str] = (),
     *,
@@ -96,7 +97,7 @@ def services_of(
     The notes leave out the services that are ``reported`` with their states already.
     The ``excused`` ones need no healthy instance.
     """
-    urls, lists = current_urls(state, named), Lists(permitted=for_people)
+    urls = current_urls(state, named)
     if not urls:
         return _unknown(OLD_LISTS)
     try:

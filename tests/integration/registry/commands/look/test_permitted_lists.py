@@ -46,7 +46,11 @@ async def test_the_doctor_says_that_it_has_checked_a_part(tmp_path) -> None:
     async with bed("ops", "guest") as at:
         await at.crash("secret")
         text = await doctor(at, f"--token-file {file}")
+        as_json = await doctor(at, f"--token-file {file} --output json --permitted")
+        unasked = await doctor(at, f"--token-file {file} --output json")
 
+    assert '"partial": true' in as_json
+    assert '"count": null' in unasked
     assert "only the services that your token may discover were checked" in text
     assert "all is well" not in text
     assert "secret" not in text
