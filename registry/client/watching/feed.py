@@ -358,6 +358,8 @@ class Feed:
         if lags and await self._asker.is_new_cluster(url, self._min_index):
             self._min_index = 0
         problem = problem_of(await response.content.read(_MAX_REFUSAL_BYTES))
+        if response.status == 401:
+            self._freshness.refusal = problem.detail
         is_of_proxy = response.status == 504 and not problem.code
         if is_of_proxy and await self._is_alive(url):
             raise NoEvents("a proxy waited for the end of the stream")

@@ -106,6 +106,8 @@ class Freshness:
         self._lost_s: float | None = None
         # True if this outage is in the log.
         self._is_logged = False
+        # Why a replica has refused the token, since changes last arrived.
+        self.refusal = ""
         # How old the data of our replica may be; above 0 if it hears no leader.
         self.replica_age_s = 0.0
 
@@ -116,7 +118,7 @@ class Freshness:
         up to date ``ago_s`` seconds ago.
         """
         self._heard_s, self._is_live = self._clock() - ago_s, is_live
-        self._lost_s = None
+        self._lost_s, self.refusal = None, ""
         if self._is_logged:
             self._is_logged = False
             _log.warning("The registry pushes changes again")
@@ -132,10 +134,12 @@ class Freshness:
             self._lost_s = now_s
         if now_s - self._lost_s >= LOG_AFTER_S and not self._is_logged:
             self._is_logged = True
+            accepts = f"accepts the token: {self.refusal}"
             _log.warning(
                 "No replica pushes changes: the lists of services may be %.0f s old,"
-                " and are not updated until a replica is reachable again",
+                " and are not updated until a replica %s",
                 self.age_s,
+                accepts if self.refusal else "is reachable again",
             )
 
     @property

@@ -8,6 +8,8 @@ import pytest
 from aiohttp import ClientPayloadError
 from msgspec.structs import replace
 
+from registry.client import AsyncRegistry
+from registry.client.watching import view
 from registry.http import watchers
 from registry.http.access import token_file
 from registry.protocols.consul.frontend import ConsulFrontend
@@ -213,6 +215,18 @@ async def test_a_wait_at_a_starting_replica_ends_when_it_learns_of_the_removal()
 async def test_an_unconfirmed_token_gets_the_status_that_its_client_retries():
     new = bearer(token_file.mint(for_cluster=True)[0])
     retried = {"/v1/kv/a": 500, "/v1/catalog/services": 503, "/eureka/apps": 504}
-    async with with_team() as (api, _):
+    async with with_team(request_deadline_s=0.15) as (api, _):
         api.consensus.silent_leader(5)
         assert {path: (await api.get(path, new)).status for path in retried} == retried
+
+
+async def test_the_library_logs_why_its_lists_stand_still(monkeypatch, caplog):
+    monkeypatch.setattr(view, "LOG_AFTER_S", 0.001)  # The second failure is logged.
+    async with with_team() as (api, team):
+        secret = team["Authorization"].removeprefix("Bearer ")
+        async with AsyncRegistry(api.url, token=secret) as registry:
+            shop = await registry.watch("shop")
+            await remove(api)
+
+            await until(lambda: "token of 'team' was removed" in caplog.text)
+            assert shop.instances
