@@ -28,6 +28,11 @@ from registry.registration.short_ids import ShortIds
 from registry.replication.context import ReplicaContext
 from registry.telemetry.metrics import Metrics
 
+# How long a read of keys waits once the leader was silent for a whole request deadline.
+# `consul lock` ends its child only after four failed reads. With the full deadline for
+# each, its session could end first. With no wait at all, Patroni would ask in a loop.
+CUT_OFF_WAIT_S = 1.0
+
 
 @dataclass(frozen=True, kw_only=True)
 class ServerContext(ReplicaContext):
@@ -109,6 +114,13 @@ class ServerContext(ReplicaContext):
     def deadline_s(self) -> float:
         """Return when work that begins now must end. A body has its own time limit."""
         return self.clock.now_s() + self.config.request_deadline_seconds
+
+    def keys_deadline_s(self) -> float:
+        """Like ``deadline_s``, for a client of keys that waits for a leader."""
+        wait_s = self.config.request_deadline_seconds
+        if (self.view().contact_age_s or 0.0) > wait_s:
+            wait_s = min(wait_s, CUT_OFF_WAIT_S)
+        return self.clock.now_s() + wait_s
 
     async def reach(self, wanted: Consistency = PLAIN) -> Provenance:
         """Wait until this replica may answer a read (I10); see ``Discovery.reach``."""

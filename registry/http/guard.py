@@ -70,12 +70,16 @@ class Guard:
             token = _token(request, owner.authorization(request))
             why = _against_page(request, gate) if by_page else ""
             admit: Admit = gate.admit
+            deadline_s = None
             if rule.is_optional:
+                deadline_s = self._context.keys_deadline_s
                 admit = partial(self._admit_optional, request, rule.right, why)
             elif why:
                 raise SentByPage(why)
             tokens, caller = gate.tokens, caller_of(request)
-            grant = await self._admit(admit, caller, token, is_read=is_read)
+            grant = await self._admit(
+                admit, caller, token, is_read=is_read, deadline_s=deadline_s
+            )
             if grant is STRANGER:
                 is_logged = False
             elif grant is not None:
@@ -93,8 +97,9 @@ class Guard:
                     continue
                 if tokens is gate.tokens or not is_read:
                     break
-                if type(answer) is web.StreamResponse or not judge_again(request):
-                    break  # Such a response has been sent already.
+                is_sent = type(answer) is web.StreamResponse
+                if is_sent or not judge_again(request):
+                    break
         except RegistryError as error:
             is_routine = error.is_routine and rule.right is not Right.ADMIN
             if (is_logged and not is_routine) or error.status in _DENIED:
@@ -108,7 +113,8 @@ class Guard:
             path = route_template(request)
             self._audit.done(request, path, client, answer.status, rule.kind)
         if type(answer) is Stream and (grant := judged_grant(request)):
-            check = partial(_keeps, request, rule.right, grant.patterns(rule.right))
+            patterns = grant.patterns(rule.right)
+            check = partial(_permit_still, request, rule.right, patterns)
             return msgspec.structs.replace(answer, check=check)
         return answer
 
@@ -245,7 +251,8 @@ def _against_page(request: Request, gate: Gate) -> str:
     return pages.foreign(request) or page_obstacle(request, gate)
 
 
-def _keeps(request: Request, right: Right, patterns: tuple[str, ...]) -> None:
+def _permit_still(request: Request, right: Right, patterns: tuple[str, ...]) -> None:
+    """Raise if the client of a long answer has lost one of its patterns."""
     if judge_again(request):
         permit(request, right, *patterns)
 

@@ -8,8 +8,11 @@
 3. After a restart, only a leader can tell whether the end of the log is committed. If
    that part changes a token, this replica may have applied it before. So the cluster's
    tokens wait for it. They also wait while a replica refills an empty disk.
+4. A client of keys waits for a leader, as it does with a token of the file. It knows no
+   other replica, and Spring takes every 5xx for an empty folder.
 """
 
+import asyncio
 from collections.abc import Callable
 
 from registry.catalog.commands import SetToken
@@ -30,6 +33,8 @@ from registry.replication.readiness import is_leader_silent, is_sure_of_schema
 Admit = Callable[[Caller, str | None], Grant | None]
 # Each log entry that changes a token contains these bytes.
 _SETS_TOKEN = str(SetToken.__struct_config__.tag).encode()
+# The pause between two tries to catch up.
+RETRY_S = 0.2
 
 
 class Admission:
@@ -45,9 +50,18 @@ class Admission:
         self._has_replayed = self._has_caught_up = False
 
     async def admit(
-        self, admit: Admit, caller: Caller, authorization: str | None, *, is_read: bool
+        self,
+        admit: Admit,
+        caller: Caller,
+        authorization: str | None,
+        *,
+        is_read: bool,
+        deadline_s: Callable[[], float] | None = None,
     ) -> Grant | None:
-        """Return what ``admit`` says. Also raises TokenUnconfirmed."""
+        """Return what ``admit`` says. Also raises TokenUnconfirmed.
+
+        With ``deadline_s``, it keeps trying to catch up until then.
+        """
         try:
             grant = admit(caller, authorization)
         except Unauthenticated:
@@ -68,14 +82,18 @@ class Admission:
                 return grant
             else:
                 is_needed = True
-        if await self._is_current():
-            return admit(caller, authorization)
-        if is_needed:
-            raise TokenUnconfirmed(
-                "this replica may lack the cluster's newest tokens; try again, or ask"
-                " another replica"
-            )
-        return STRANGER
+        until_s = deadline_s() if deadline_s else 0.0
+        while not await self._is_current():
+            if not is_needed:
+                return STRANGER
+            is_late = self._context.clock.now_s() + RETRY_S > until_s
+            if is_late or self._context.view().stopping:
+                raise TokenUnconfirmed(
+                    "this replica may lack the cluster's newest tokens; try again, or"
+                    " ask another replica"
+                )
+            await asyncio.sleep(RETRY_S)
+        return admit(caller, authorization)
 
     def _trusts(self, grant: Grant, *, is_read: bool) -> bool:
         """True if the grant needs no confirmation, by rules 2 and 3."""

@@ -23,10 +23,6 @@ from registry.protocols.frontend import Context
 
 # Set once a request has passed a barrier. Every later state is current enough for it.
 _HAS_PASSED = web.RequestKey("has_passed_barrier", bool)
-# How long a read waits once the leader has been silent for a whole request deadline.
-# `consul lock` ends its child only after four failed reads. With the full deadline for
-# each, its session could end first. With no wait at all, Patroni would ask in a loop.
-CUT_OFF_WAIT_S = 1.0
 # A longer answer is kept for the fast path only if it is read with ``stale``.
 MAX_KEPT_BYTES = 16 * 1024
 
@@ -66,14 +62,7 @@ class Queries:
             request[_HAS_PASSED] = True
 
     def _barrier(self) -> "asyncio.Future[None]":
-        return self._context.barriers.barrier(self._deadline_s())
-
-    def _deadline_s(self) -> float:
-        context = self._context
-        wait_s = context.config.request_deadline_seconds
-        if (context.view().contact_age_s or 0.0) > wait_s:
-            wait_s = min(wait_s, CUT_OFF_WAIT_S)
-        return context.clock.now_s() + wait_s
+        return self._context.barriers.barrier(self._context.keys_deadline_s())
 
     def repeatable(
         self,

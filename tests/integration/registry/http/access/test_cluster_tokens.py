@@ -92,8 +92,12 @@ async def test_the_gate_follows_random_changes_of_every_kind_of_entry(seed):
             assert one.found(gate) == one.expected(now_s), (step, one.entry)
 
 
-def secured():
-    return running(gate=gate_with('discover = "*"'), protocols=[ConsulFrontend])
+def secured(deadline_s=None):
+    return running(
+        gate=gate_with('discover = "*"'),
+        protocols=[ConsulFrontend],
+        request_deadline_s=deadline_s,
+    )
 
 
 async def statuses(api, secret):
@@ -119,7 +123,7 @@ async def test_a_certificates_first_name_yields_only_to_the_files_admin(right, n
 
 
 async def test_without_a_leader_only_a_token_that_may_be_new_must_try_again():
-    async with secured() as api:
+    async with secured(deadline_s=0.15) as api:
         known = await made_in_cluster(api.context, "a", discover=("*",))
         removed = await made_in_cluster(api.context, "b", discover=("*",))
         await set_in_cluster(api.context, "b")
@@ -133,6 +137,24 @@ async def test_without_a_leader_only_a_token_that_may_be_new_must_try_again():
         assert await statuses(api, "wrong") == [401, 404]
         await api.context.propose(MarkTokens(mark=UNMARKED_ANNOUNCED, at_ms=1))
         assert await statuses(api, "wrong") == [503, 500]
+
+
+@pytest.mark.slow
+async def test_a_client_of_keys_waits_for_a_replica_that_is_starting():
+    async with secured() as api:
+        secret = await made_in_cluster(api.context, "a", read_keys=("*",))
+        await api.request("PUT", "/v1/kv/a", headers=by("ops"))
+        consensus, results = api.cases.consensus, iter((False, True))
+
+        async def catch_up(*, deadline_s):
+            consensus.see(caught_up=next(results))
+            return consensus.view().caught_up
+
+        consensus.see(caught_up=False)
+        consensus.catch_up = catch_up
+
+        answer = await api.request("GET", "/v1/kv/a", headers=bearer(secret))
+        assert answer.status == 200
 
 
 async def test_a_restarted_replica_admits_no_token_that_its_log_may_remove():

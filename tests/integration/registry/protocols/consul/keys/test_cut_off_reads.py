@@ -2,7 +2,7 @@
 
 import pytest
 
-from registry.protocols.consul.keys.queries import CUT_OFF_WAIT_S
+from registry.http.context import CUT_OFF_WAIT_S
 from tests.support.api.consul import running_consul
 
 DEADLINE_S = 100.0
