@@ -33,7 +33,7 @@ from registry.http.request import ASKED, Request, seen_in
 WATCHERS_SHARE = 0.75
 # So many clients of a race learn of a change first, and the others so much later.
 FRONT_RUNNERS, HEAD_START_S = 2, 0.025
-# How often to look for other tokens. Another thread reads their file.
+# Changes of tokens are polled for, as another thread reads their file.
 CHECK_TOKENS_S = 0.1
 
 # Set once a request has begun to wait for a change, and once its time is over.

@@ -1,7 +1,7 @@
 """Confirms that this replica has applied every acknowledged write, for any client.
 
-A client with a wrong token can ask for that. So it never writes to the log, and all who
-ask share a few rounds a second.
+A client with a wrong token can ask for that. So it never writes to the log, and all
+callers share at most 100 rounds a second.
 """
 
 import asyncio

@@ -74,7 +74,7 @@ class Summary:
 
     @property
     def lacks(self) -> list[str]:
-        """What an older file may have to make up for; see ``has``."""
+        """What this file lacks, so that an older file with it must be kept."""
         return [VERIFIED] if self.unverified else list(self.left_out)
 
 

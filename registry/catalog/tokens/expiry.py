@@ -34,6 +34,7 @@ def expiring(
         if abs(ends_ms - now_ms) >= notice_ms:
             continue
         last_ms = uses_ms[place]
+        # Clients have moved on if the old secret is quiet, and a newer one was used.
         is_quiet = min(now_ms, ends_ms) - last_ms > min(QUIET_MS, notice_ms)
         newer = (n for n in range(place + 1, len(tokens)) if tokens[n].entry.sha256)
         is_superseded = any(uses_ms[n] >= last_ms for n in newer)

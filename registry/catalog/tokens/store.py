@@ -69,9 +69,9 @@ class StoredTokens(Store):
         self.changed: list[TokenEntry] = []
 
     @property
-    def is_nearly_full(self) -> bool:
+    def share_used(self) -> float:
         count, limits = len(self.by_identity), self._limits
-        return max(count / limits.tokens, self.size_bytes / limits.token_bytes) > 0.9
+        return max(count / limits.tokens, self.size_bytes / limits.token_bytes)
 
     def of_name(self, name: str) -> tuple[StoredToken, ...]:
         return self.holders.get(name, NO_HOLDER).tokens

@@ -1,6 +1,6 @@
 """Lists of all services, or of the part that the token may discover.
 
-A person reads the line that says so. A script would not, so it needs `--permitted`.
+A terminal gets the part with a note. A script would miss it, so it needs `--permitted`.
 """
 
 import click
@@ -51,7 +51,7 @@ class Lists:
 
 
 def _has_part(urls: list[str]) -> bool:
-    """Older replicas have none, and neither has a token without ``discover``."""
+    """False for replicas before 0.5.0, and for a token without ``discover``."""
     try:
         ask(urls, "GET", "/services?permitted&limit=1")
     except CommandFailed:

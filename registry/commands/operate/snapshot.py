@@ -429,7 +429,7 @@ def save(
         else:
             urls = parse_urls(url)
             path, summary = _download(urls, path, settle, stale=stale)
-            if not summary.left_out:  # Another replica might count it.
+            if not summary.left_out:  # An incomplete file is no backup.
                 _confirm(urls)
     file = file / path.name if is_named else file
     pruned = None

@@ -5,7 +5,6 @@ A pass over all tokens is too slow for a scrape, so it runs in the background.
 
 import asyncio
 
-from registry.catalog.limits import MAX_TOKEN_BYTES, MAX_TOKENS
 from registry.catalog.machine import Listener
 from registry.catalog.tokens.entries import StoredToken, TokenEntry
 from registry.catalog.tokens.expiry import expiring
@@ -67,20 +66,15 @@ class TokenMeter(Listener):
 
     def usage(self, *, with_names: bool) -> TokenUsage | None:
         """Return the summary; None if the cluster has no tokens to report on."""
-        store, file, cluster = (
-            self._context.catalog.tokens,
-            self._gate.tokens,
-            self._gate.cluster,
-        )
+        store = self._context.catalog.tokens
+        file, cluster = self._gate.tokens, self._gate.cluster
         if cluster is None or not (store.holders or RESTORED in store.marks):
             return None
         declared = {issuer.name for issuer in file.declared} if file else set()
         saved_ms = store.marks.get(SAVED_MS)
         return TokenUsage(
             entries=len(store.by_identity),
-            share_used=max(
-                len(store.by_identity) / MAX_TOKENS, store.size_bytes / MAX_TOKEN_BYTES
-            ),
+            share_used=store.share_used,
             expiring=len(self._expiring),
             first_expiring=[
                 ExpiringToken(

@@ -300,7 +300,7 @@ class TokenManager:
 
         Until then they stay, so that an administrator can renew them.
         """
-        if not self._store.is_nearly_full:
+        if self._store.share_used <= 0.9:
             return
         now_ms, stored = self._now_ms(), self._store.by_identity.values()
 

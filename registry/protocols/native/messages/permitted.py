@@ -11,7 +11,7 @@ from registry.protocols.native.messages import options
 
 
 def part_of(request: Request) -> Part | None:
-    """Return the part that a list keeps to; None if the client gets all services.
+    """Return the services that a list may show; None if the client gets them all.
 
     Raises NotPermitted if it may discover nothing, as an empty list would look healthy.
     """

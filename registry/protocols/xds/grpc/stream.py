@@ -31,8 +31,7 @@ from registry.errors import (
     TooManyWatchers,
     Unauthenticated,
 )
-from registry.http.access.audit import Audit
-from registry.http.access.gate import LOCAL, Gate
+from registry.http.access.gate import LOCAL
 from registry.http.access.grants import EVERY, Grant, Right
 from registry.http.request import Caller
 from registry.protocols.frontend import Context
@@ -130,7 +129,6 @@ class Shared:
         self.cache = cache
         self.rejections = rejections
         self.bounds = bounds
-        self.audit = context.audit
         self.lane = cache.lane
         self.encoder = Encoder(self.lane)
         self.responses: Counter[ResourceType] = Counter()
@@ -161,15 +159,13 @@ class Access:
     Each refusal is a line of the audit log.
     """
 
-    def __init__(
-        self, gate: Gate, audit: Audit, caller: Caller, method: str, authorization: str
-    ) -> None:
-        self._gate = gate
-        self._audit = audit
-        self._caller = caller
-        self._method = method
+    def __init__(self, context: Context, call: Call, authorization: str) -> None:
+        self._gate = context.gate
+        self._audit = context.audit
+        self._caller = call.caller
+        self._method = call.method
         self._authorization = authorization
-        self._tokens = gate.tokens
+        self._tokens = context.gate.tokens
         self._grant: Grant | None = None
         self._until_s = 0.0
 
@@ -178,9 +174,7 @@ class Access:
         """Admit a stream by its first message. Raises RegistryError."""
         token = node.metadata.fields.get("token")
         authorization = call.authorization or (token and token.string_value) or ""
-        access = cls(
-            shared.context.gate, shared.audit, call.caller, call.method, authorization
-        )
+        access = cls(shared.context, call, authorization)
         admission, admit = shared.context.admission, shared.context.gate.admit
         with suppress(Unauthenticated, KeysMissing):  # ``admit`` records the refusal.
             await admission.admit(admit, call.caller, authorization, is_read=True)

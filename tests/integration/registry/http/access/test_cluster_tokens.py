@@ -92,12 +92,8 @@ async def test_the_gate_follows_random_changes_of_every_kind_of_entry(seed):
             assert one.found(gate) == one.expected(now_s), (step, one.entry)
 
 
-def secured(deadline_s=None):
-    return running(
-        gate=gate_with('discover = "*"'),
-        protocols=[ConsulFrontend],
-        request_deadline_s=deadline_s,
-    )
+def secured():
+    return running(gate=gate_with('discover = "*"'), protocols=[ConsulFrontend])
 
 
 async def statuses(api, secret):
@@ -122,14 +118,17 @@ async def test_a_certificates_first_name_yields_only_to_the_files_admin(right, n
     assert gate.admit(Caller("192.0.2.1", names=("a", "b")), None).name == name
 
 
-async def test_without_a_leader_only_a_token_that_may_be_new_must_try_again():
-    async with secured(deadline_s=0.15) as api:
+async def test_without_a_leader_only_a_token_that_may_be_new_must_try_again(
+    monkeypatch,
+):
+    monkeypatch.setattr("registry.http.context.CUT_OFF_WAIT_S", 0.0)
+    async with secured() as api:
         known = await made_in_cluster(api.context, "a", discover=("*",))
         removed = await made_in_cluster(api.context, "b", discover=("*",))
         await set_in_cluster(api.context, "b")
         new, _ = token_file.mint(for_cluster=True)
         assert await statuses(api, new) == [401, 403]
-        api.cases.consensus.see(contact_age_s=5.0)
+        api.cases.consensus.see(contact_age_s=99.0)
 
         assert await statuses(api, known) == [200, 404]
         assert await statuses(api, removed) == [401, 403]
