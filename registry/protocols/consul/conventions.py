@@ -15,6 +15,7 @@ from registry.errors import (
     NotPermitted,
     RegistryError,
     SessionRefused,
+    TokenUnconfirmed,
     Unauthenticated,
     UnknownToken,
 )
@@ -137,11 +138,15 @@ def error_response(
 ) -> web.Response:
     """Return an error as Consul does: one line of plain text."""
     status, text = error.status, error.detail or error.title
+    reads_keys = request.method in READS and _first_part(request.path) == "kv"
+    is_java = "Java" in request.headers.get("User-Agent", "")
     # Clients match on the first words of the two texts with status 403.
     if isinstance(error, UnknownToken):
         status, text = 403, f"ACL not found: {text}"
     elif isinstance(error, Unauthenticated | NotPermitted):
         status, text = 403, f"Permission denied: {text}"
+    elif isinstance(error, TokenUnconfirmed) and reads_keys and is_java:
+        status = 429  # The only "try again" that Spring does not take for "no keys".
     elif isinstance(error, SessionRefused) or (
         status in (429, 503, 504) and _first_part(request.path) in _OF_KEYS
     ):
@@ -159,7 +164,7 @@ def error_response(
         response.headers.update(query_headers(1, view))
         return response
     response = plain_error(error, status, text)
-    if status == 500 and request.method in READS and _first_part(request.path) == "kv":
+    if status == 500 and reads_keys:
         # Spring takes this answer for an empty folder, and watches on from its index.
         # Without one it would send index=-1 for ever, and never get its keys.
         response.headers[INDEX_HEADER] = "1"

@@ -117,7 +117,7 @@ def test_application_without_python_calls_through_its_sidecar(projects):
 
     wait_until(listed, "the registration after the outage")
     project.run("stop")
-    assert not listed()
+    assert not listed(), project.run("logs", "registration")
     log = project.run("logs", "--no-log-prefix", "checkout")
     assert log.replace(ERASE_LINE, "") == WHOLE_LOG
     assert project.run("ps", "--all", "--format={{.ExitCode}}", "proxy") == "0\n"

@@ -46,7 +46,7 @@ class TokensApi(Endpoints):
         sent = await self._read(request, tokens.CREATE)
         secret, life_ms = sent.pop("secret", None), sent.pop("expires_seconds", 0)
         entry = tokens.entry_of(sent)
-        request[SUBJECT] = {"token_name": entry.name[:100]}
+        request[SUBJECT] |= {"token_name": entry.name[:100]}
         if secret or not (entry.certificate or entry.accounts):
             secret, sha256 = _minted(secret)
             entry = msgspec.structs.replace(entry, sha256=sha256)
@@ -113,7 +113,10 @@ class TokensApi(Endpoints):
         """The body is not cached in the request, where the logs would read it."""
         rule = f"this body may have at most {MAX_IMPORT_BYTES} bytes"
         body = await self._context.read_large_body(request, MAX_IMPORT_BYTES, rule)
-        return tokens.read(body, table, request.query, known)
+        sent = tokens.read(body, table, request.query, known)
+        if table is not tokens.IMPORT:
+            request[SUBJECT] = {"fields": tokens.for_audit(sent)}
+        return sent
 
     def _author(self, request: web.Request) -> Author:
         def judge() -> str:

@@ -26,6 +26,7 @@ from registry.protocols.native.messages.parameters import TOKEN, Option, Query, 
 from registry.wire.tokens import MAX_IMPORTED
 from registry.wording.redaction import redact
 
+MAX_AUDITED_CHARS = 250
 MAX_LIFE_S = 100 * 365 * 24 * 3600
 _MS = fields.seconds(0, MAX_LIFE_S).then(lambda seconds: ceil(seconds * 1000))
 _ENTRY = msgspec.json.schema(TokenEntry)["$defs"]["TokenEntry"]["properties"]
@@ -102,6 +103,16 @@ def _refuse_unknown(sent: Iterable[str], table: Table, place: str) -> None:
     if unknown := [name for name in sent if name not in known]:
         rule = f"is unknown: this {place} takes {', '.join(known) or 'nothing'}"
         raise invalid(redact(unknown[0][:MAX_SHOWN_CHARS]), rule)
+
+
+def for_audit(sent: dict[str, Any]) -> str:
+    """Return what ``read`` has found as short JSON, without the secret."""
+    shown = {
+        field: value / 1000 if field.endswith("_seconds") else value
+        for field, value in sorted(sent.items())
+        if field not in ("name", "secret")
+    }
+    return redact(msgspec.json.encode(shown).decode()[:MAX_AUDITED_CHARS])
 
 
 def entry_of(sent: Fields) -> TokenEntry:

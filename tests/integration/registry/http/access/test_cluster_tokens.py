@@ -133,6 +133,8 @@ async def test_without_a_leader_only_a_token_that_may_be_new_must_try_again(
         assert await statuses(api, known) == [200, 404]
         assert await statuses(api, removed) == [401, 403]
         assert await statuses(api, new) == [503, 500]
+        spring = bearer(new) | {"User-Agent": "Java-http-client/17.0.15"}
+        assert (await api.request("GET", "/v1/kv/a", headers=spring)).status == 429
         assert await statuses(api, "wrong") == [401, 404]
         await api.context.propose(MarkTokens(mark=UNMARKED_ANNOUNCED, at_ms=1))
         assert await statuses(api, "wrong") == [503, 500]

@@ -103,6 +103,7 @@ async def test_the_life_of_a_token_is_audited_without_secrets(name):
         assert (await admin("DELETE /typo"))["code"] == "unknown_token_name"
         assert "was removed" in (await admin("POST", name="x", secret=first))["detail"]
     assert [e["of_token_name"] for e in lines if e.get("who") == "ops"] == [name] * 6
+    assert '{"discover":["a"],"per_second":0}' in [e.get("of_fields") for e in lines]
     assert not any(text in str(lines) for text in (first, sha(first), "of_name"))
 
 
