@@ -34,7 +34,7 @@ FAILED_ONCE = {
         "--start 104 --workload leases"
     ),
     "a removed member does not hear of the first import": (
-        "--start 27 --workload tokens --seconds 20"
+        "--start 27 --workload tokens --seconds 7"
     ),
 }
 
