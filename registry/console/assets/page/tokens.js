@@ -57,7 +57,8 @@ const create = (write) => ({
   body: html`<${Form} token=${{}} />`,
   label: "Create",
   run: (typed) => {
-    if (![...LISTS, ...FLAGS].some((right) => typed[right]?.trim())) throw new Error("the token needs a right, such as register or discover");
+    if (![...LISTS, ...FLAGS].some((right) => typed[right]?.trim()))
+      throw new Error("the token needs a right, such as register or discover");
     return write(`Created ${typed.name}.`, "POST", "tokens", edited({}, typed));
   },
 });
