@@ -3,6 +3,7 @@
 import asyncio
 
 from registry.commands.asking.all_replicas import ClusterState, Replica
+from registry.commands.asking.lists import Lists
 from registry.commands.diagnose.doctor import services
 from registry.commands.diagnose.doctor.services import OLD_LISTS, Services, services_of
 from registry.http.access import token_file
@@ -14,7 +15,8 @@ from tests.support.fakes.cluster_documents import status
 
 async def seen(harness: Harness, **changes: object) -> Services:
     state = ClusterState((Replica("a", harness.url, status("a", **changes)),))
-    return await asyncio.to_thread(services_of, state, [harness.url])
+    lists = Lists("json", permitted=False)
+    return await asyncio.to_thread(services_of, state, [harness.url], lists)
 
 
 async def unwell(harness: Harness, service_id: str) -> None:
