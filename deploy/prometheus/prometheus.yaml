@@ -11,7 +11,7 @@ rule_files:
 #         - targets: [alertmanager:9093]
 # If the cluster uses tokens and https (docs/operations/security.md), add these lines to the first job. Add them also below `url` in the second
 # job's http_sd_configs, but without `scheme`; that url then begins with https.
-# Make the token with `registry token create --name prometheus --discover '*'`.
+# Make the token with `registry token create tokens.toml --name prometheus --discover '*'`.
 #   scheme: https
 #   authorization: {type: Bearer, credentials_file: prometheus.token}
 #   tls_config: {ca_file: ca.pem}

@@ -68,7 +68,7 @@ def import_(tokens_file: Path, names: tuple[str, ...], url: str, output: str) ->
     if copied := listed(sorted(chosen - failed), MAX_NAMED):
         note(f"Files override the cluster, so next remove from every file: {copied}")
     needed = listed(sorted(kept), MAX_NAMED) or "an entry with admin, one with backup"
-    note(f"Keep in the file: {needed}, and any [[issuer]]")
+    note(f"Keep in the file: {needed}, your monitoring's token, and any [[issuer]]")
     if failed:
         raise CommandFailed(f"not copied: {listed(sorted(failed), MAX_NAMED)}")
 
