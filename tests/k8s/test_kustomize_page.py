@@ -41,7 +41,9 @@ def read(command: click.Command, words: list[str]) -> str:
 
 @pytest.mark.parametrize("line", sorted(set(_COMMAND.findall(PAGE))))
 def test_each_registry_command_exists(line: str) -> None:
-    assert f"{root.name} {line}".startswith(read(root, line.split()))
+    words = line.partition(" > ")[0].split()
+
+    assert f"{root.name} {line}".startswith(read(root, words))
 
 
 def test_each_folder_and_file_is_there() -> None:
