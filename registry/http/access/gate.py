@@ -129,20 +129,23 @@ class Gate:
         grant = (
             tokens.by_digest.get(digest)
             or (None if cluster is None else cluster.of_digest(digest))
-            or self._without_secret(caller, token, tokens)
+            or self._without_secret(caller, token, digest, tokens)
             or self._refuse(caller, authorization, token, tokens)
         )
         self.used.add(grant.entry_ids)
         return grant
 
-    def _without_secret(self, caller: Caller, token: str, file: Tokens) -> Grant | None:
+    def _without_secret(
+        self, caller: Caller, token: str, digest: bytes, file: Tokens
+    ) -> Grant | None:
         if token.startswith(CLUSTER_PREFIX):
             return None
         # The header may be meant for a proxy, and the certificate for the registry.
-        found, tokens = self._of_certificate(caller, file), self.with_accounts(file)
+        found = self._of_certificate(caller, file) if caller.names else None
+        tokens = self.with_accounts(file)
         if _may_be_of_account(token, tokens):
             try:
-                return self.logins.admit(token, tokens, self.wall_s())
+                return self.logins.admit(token, digest, tokens, self.wall_s())
             except (UnknownToken, KeysMissing):
                 if found is None:
                     raise
@@ -154,9 +157,8 @@ class Gate:
         if self.cluster is None or (found is not None and found.is_admin):
             return found
         for name in caller.names:
-            if grant := file.of_certificate([name]) or self.cluster.of_certificate(
-                name
-            ):
+            grant = file.of_certificate([name]) or self.cluster.of_certificate(name)
+            if grant is not None:
                 return grant
         return None
 
@@ -245,7 +247,7 @@ class Gate:
         if _may_be_of_account(token, tokens) and self.logins.claims_right(
             token, tokens, right
         ):
-            return self.logins.admit(token, tokens, self.wall_s())
+            return self.logins.admit(token, digest, tokens, self.wall_s())
         return STRANGER
 
     def _has_lost_keys(self, caller: Caller, token: str) -> bool:

@@ -7,7 +7,6 @@ A login is stored only in this replica's memory.
 """
 
 import asyncio
-import hashlib
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -144,13 +143,12 @@ class Logins:
         """Return the keys that hold for an issuer."""
         return self.key_sets[self.source_in_force(issuer)]
 
-    def admit(self, token: str, tokens: Tokens, now_s: float) -> Grant:
+    def admit(self, token: str, digest: bytes, tokens: Tokens, now_s: float) -> Grant:
         """Return what a token permits. Raises UnknownToken or KeysMissing."""
         if tokens is not self._tokens:
             self._tokens = tokens
             self._generation += 1
             self._grants.clear()
-        digest = hashlib.sha256(token.encode(errors="replace")).digest()
         login = self._logins.get(digest) or _parse(token)
         claims = login.claims
         if now_s >= claims.exp:
