@@ -36,6 +36,9 @@ FAILED_ONCE = {
     "a removed member does not hear of the first import": (
         "--start 27 --workload tokens --seconds 7"
     ),
+    "a check may begin early to join a group": (
+        "--start 3168151275 --workload instances"
+    ),
 }
 
 

@@ -20,6 +20,8 @@ if TYPE_CHECKING:
 
 BODY = "pool exhausted"
 TAKES_S = (0.001, 0.02)
+# To join a group, a check may begin earlier by this share of its interval.
+EARLY_SHARE = 1 / 90
 
 
 @dataclass(slots=True)
@@ -75,7 +77,8 @@ class ProbeJudge:
         if life and is_same and not series.is_overdue(check):
             self._judge.counts["intervals judged"] += 1
             gap_s = now_s - series.starts[-1][0]
-            if gap_s < check.interval_seconds - ROUNDING_S:
+            early_s = max(ROUNDING_S, check.interval_seconds * EARLY_SHARE)
+            if gap_s < check.interval_seconds - early_s:
                 self._judge.violated(
                     f"PROBED TOO SOON: {node_id} probes {check.path} {check.id} after "
                     f"{gap_s:.3f} s; its interval is {check.interval_seconds:g} s"
