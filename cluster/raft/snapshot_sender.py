@@ -98,8 +98,6 @@ class SnapshotSender:
             self.sent += 1
             self.stop(peer)
             return
-        if ack.offset == 0:  # After a repeated offer, the peer begins again.
-            outgoing.read_bytes = outgoing.acked_bytes = 0
         self._accepted[peer] = outgoing.index
         self._fill_window(peer, outgoing)
 

@@ -39,9 +39,6 @@ FAILED_ONCE = {
     "a check may begin early to join a group": (
         "--start 3168151275 --workload instances"
     ),
-    "a repeated offer restarts the transfer of a snapshot": (
-        "--start 631700515 --workload checks --nodes 7"
-    ),
 }
 
 
