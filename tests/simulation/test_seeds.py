@@ -39,6 +39,9 @@ FAILED_ONCE = {
     "a check may begin early to join a group": (
         "--start 3168151275 --workload instances"
     ),
+    "runs that overlap in the log are not crashes in a row": (
+        "--start 1569394326 --workload outages"
+    ),
 }
 
 

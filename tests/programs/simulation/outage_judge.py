@@ -110,6 +110,8 @@ class Life:
     # What readers got at its address before it began.
     found: Status | None
     is_registered: bool = True
+    # The time that the log gives its last heartbeat.
+    renewed_s: float = 0.0
 
 
 @dataclass(slots=True)
@@ -279,6 +281,7 @@ class OutageJudge(LeaseJudge):
                     self.stories[name].registered_s[port] = command.at_ms / 1000
                 elif code is Code.OK:
                     lives[one].last = self._last_position
+                    lives[one].renewed_s = command.at_ms / 1000
         elif isinstance(command, Expire):
             for item, code in zip(command.items, outcome.items, strict=True):
                 if code is Code.OK:
@@ -296,6 +299,12 @@ class OutageJudge(LeaseJudge):
         others = [one for one in there if one.port == killed.port]
         if killed.name == HOPPER and self._is_new and not self.has_wrong_clocks:
             is_late = any(o.name == HOPPER and o.port < killed.port for o in there)
+            # A paused replica stamps a heartbeat late, so two runs may seem to overlap.
+            former = (o for o in self._lives.values() if o.name == HOPPER)
+            began_s = story.registered_s[killed.port]
+            is_late |= any(
+                o.port < killed.port and o.renewed_s >= began_s for o in former
+            )
             is_certain = killed.last > killed.began and not is_late
             story.hops_s = [*story.hops_s, self._now_s()] if is_certain else []
             counts["outage:crash at a new address"] += len(story.hops_s) >= CRASHES
