@@ -307,7 +307,7 @@ BOUNDS = {
     "checks in one list": f"{session_terms.MAX_CHECKS}",
     "name or node": f"{session_terms.MAX_TEXT_CHARS} characters",
     "operations of a transaction": f"{MAX_OPERATIONS}",
-    "body of a transaction": _size(transactions.MAX_BODY_BYTES),
+    "body of a transaction": _size(transactions.MAX_TRANSACTION_BYTES),
     "keys under the prefixes": f"{KEY_LIMITS.touched_keys:,}",
     "rounds of one `DELETE`": f"{MAX_DELETE_ROUNDS}",
     "rows of `/keys`": f"{keys.SHOWN}, with `limit` up to {options.MAX_PAGE:,}",

@@ -29,7 +29,7 @@ def _command(count: int, value_bytes: int) -> bytes:
 
 def test_the_largest_writes_of_the_api_fit_into_a_command() -> None:
     # The keys stand in the body, too, and values stand there in base64.
-    left_bytes = transactions.MAX_BODY_BYTES // MAX_OPERATIONS - MAX_KEY_BYTES
+    left_bytes = transactions.MAX_TRANSACTION_BYTES // MAX_OPERATIONS - MAX_KEY_BYTES
     commands = (
         _command(1, MAX_VALUE_BYTES),
         _command(MAX_OPERATIONS, left_bytes * 3 // 4),

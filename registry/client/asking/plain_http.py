@@ -26,11 +26,13 @@ FAILURES = (OSError, http.client.HTTPException)
 Reading = Callable[[http.client.HTTPResponse], bytes]
 
 
-def read_answer(response: http.client.HTTPResponse) -> bytes:
+def read_answer(
+    response: http.client.HTTPResponse, max_bytes: int = MAX_ANSWER_BYTES
+) -> bytes:
     """Read an answer of ordinary size. Raises OSError beyond it."""
-    answer = response.read(MAX_ANSWER_BYTES + 1)
-    if len(answer) > MAX_ANSWER_BYTES:
-        raise OSError(f"its answer is larger than {MAX_ANSWER_BYTES} bytes")
+    answer = response.read(max_bytes + 1)
+    if len(answer) > max_bytes:
+        raise OSError(f"its answer is larger than {max_bytes} bytes")
     return answer
 
 
@@ -71,7 +73,9 @@ def request(
         headers |= more_headers or {}
         headers |= authorization.header(url)
         content = None
-        if body is not None:
+        if isinstance(body, bytes):
+            content = body
+        elif body is not None:
             content = json.dumps(body).encode()
             headers["Content-Type"] = "application/json"
         connection.request(method, parts.path + path, content, headers)

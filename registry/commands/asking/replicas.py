@@ -265,6 +265,7 @@ def ask(
     timeout_s: float = ANSWER_TIMEOUT_S,
     headers: Mapping[str, str] | None = None,
     what: str = "an answer",
+    translate: Callable[[HTTPResponse], tuple[int, bytes]] | None = None,
 ) -> JsonAnswer:
     """Send one request to the first replica that can answer it.
 
@@ -273,6 +274,7 @@ def ask(
     whatever its status, and returns the JSON to parse. Returns an answer with status
     2xx, or with the one status ``absent``. Raises CommandFailed for any other refusal,
     Unavailable if no replica could answer. ``what`` names the answer if it takes long.
+    ``translate`` replaces ``read`` for another protocol, and also returns the status.
 
     If a replica hears no leader, its list may be old. Then the others are asked, too;
     if they know no better, the user is told.
@@ -283,9 +285,13 @@ def ask(
     tried: list[dict[str, object]] = []
     old: list[JsonAnswer] = []
     repeated, age_ms, token = False, 0, authorization_for(urls)
+    translated_status = 0
 
     def read_with_age(response: HTTPResponse) -> bytes:
-        nonlocal age_ms
+        nonlocal age_ms, translated_status
+        if translate:
+            translated_status, content = translate(response)
+            return content
         age_ms = _milliseconds(response, AGE_HEADER)
         if link_age_ms := _milliseconds(response, LINK_AGE_HEADER):
             _say_once(
@@ -297,11 +303,12 @@ def ask(
         return read(response)
 
     def send(url: str) -> tuple[int, bytes]:
-        return request(
+        status, content = request(
             url, method, path, body,
             token=token, read=read_with_age, headers=headers,
             timeout_s=min(timeout_s, BETTER_ANSWER_S) if old else timeout_s,
         )  # fmt: skip
+        return translated_status or status, content
 
     silent: set[str] = _command_memory().setdefault(SILENT, set())
     left = list(urls)

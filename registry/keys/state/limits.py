@@ -9,6 +9,8 @@ MIB = 1024 * KIB
 MAX_KEY_BYTES = KIB
 MAX_VALUE_BYTES = 512 * KIB
 MAX_OPERATIONS = 128
+# The JSON of a transaction. A body of this size cannot hold a value that is too large.
+MAX_TRANSACTION_BYTES = 512 * KIB
 
 # A shorter lock-delay counts as none. Patroni asks for 1 ms, and its successor would be
 # refused while the leader still removes the delay.

@@ -6,7 +6,6 @@ turns them into a GET, and Python drops the body. Here they are refused, since a
 with an empty variable in it must not change or delete what it does not name.
 """
 
-import posixpath
 import re
 from itertools import islice
 from urllib.parse import unquote_to_bytes
@@ -15,7 +14,7 @@ from registry.errors import InvalidField
 from registry.http.access.pages import READS
 from registry.http.reading import parse
 from registry.http.request import Request
-from registry.keys.state.limits import MAX_KEY_BYTES
+from registry.keys.names import cleaned, key_mistake
 from registry.parsing.spelling import MAX_SEARCHED, Names
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
@@ -38,7 +37,7 @@ def key_of(request: Request) -> str:
             key = path.decode().partition("/v1/kv/")[2]
         except UnicodeDecodeError:
             raise InvalidField("Invalid key: it is not UTF-8", field="key") from None
-    return checked(_cleaned(key)) if request.method in READS else writable(key)
+    return checked(cleaned(key)) if request.method in READS else writable(key)
 
 
 def named_key(request: Request) -> str:
@@ -48,37 +47,16 @@ def named_key(request: Request) -> str:
     raise InvalidField("Missing key name", field="key")
 
 
-def checked(key: str) -> str:
+def checked(key: str, *, must_be_clean: bool = False) -> str:
     """Return a key or prefix, if a client may name it. Raises InvalidField."""
-    if key.startswith("/"):
-        raise _invalid(key, "it must not begin with a slash")
-    if len(key.encode()) > MAX_KEY_BYTES:
-        raise _invalid(key, f"it may have {MAX_KEY_BYTES} bytes")
+    if rule := key_mistake(key, must_be_clean=must_be_clean):
+        raise InvalidField(f"Invalid key {shown(key)}: {rule}", field="key")
     return key
 
 
 def writable(key: str) -> str:
     """Like ``checked``, but a GET must also be able to find the key."""
-    if _cleaned(checked(key)) != key:
-        raise _invalid(key, "it must not have // in it, or . or .. as a part")
-    return key
-
-
-def _cleaned(key: str) -> str:
-    """Return a key as Go's router cleans it.
-
-    >>> _cleaned("/a//b/../c/"), _cleaned("/"), _cleaned("a/.lock")
-    ('a/c/', '', 'a/.lock')
-    """
-    path = "/" + key
-    if "//" not in path and "/." not in path:
-        return key
-    clean = posixpath.normpath(path).lstrip("/")
-    return clean + "/" if clean and key.endswith("/") else clean
-
-
-def _invalid(key: str, rule: str) -> InvalidField:
-    return InvalidField(f"Invalid key {shown(key)}: {rule}", field="key")
+    return checked(key, must_be_clean=True)
 
 
 def number(request: Request, option: str) -> int:

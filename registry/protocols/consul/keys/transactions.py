@@ -10,7 +10,7 @@ from registry.http.answers import Answer, Headers
 from registry.http.reading.json_body import parse_json
 from registry.http.request import Request
 from registry.keys.state.commands import ON_TREES, STORING, WRITING, Operation, Verb
-from registry.keys.state.limits import KIB, MAX_OPERATIONS
+from registry.keys.state.limits import MAX_OPERATIONS, MAX_TRANSACTION_BYTES
 from registry.keys.state.transactions import Failure, Report, transact
 from registry.protocols.consul.keys import options, rights
 from registry.protocols.consul.keys.documents import json_reply
@@ -20,9 +20,6 @@ from registry.protocols.consul.writing.document import Document, key_set
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.wording.visible import visible
-
-# A body of this size cannot hold a value that is too large.
-MAX_BODY_BYTES = 512 * KIB
 
 _VERBS = {
     "set": Verb.SET,
@@ -82,8 +79,10 @@ class TransactionPath:
     async def put(self, request: Request) -> Answer:
         """Carry out a transaction. One that only reads needs no command."""
         context = self._context
-        too_large = f"Request body too large, max size: {MAX_BODY_BYTES} bytes"
-        body = await options.secret_body(context, request, MAX_BODY_BYTES, too_large)
+        too_large = f"Request body too large, max size: {MAX_TRANSACTION_BYTES} bytes"
+        body = await options.secret_body(
+            context, request, MAX_TRANSACTION_BYTES, too_large
+        )
         operations, errors = operations_in(body)
         rights.name_for_audit(request, operations)
         for place, operation in enumerate(operations):

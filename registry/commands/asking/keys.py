@@ -1,0 +1,201 @@
+"""Reads and writes keys for the command line, through Consul's routes.
+
+Every function raises CommandFailed if the token lacks the right, and Unavailable if no
+replica can answer. Neither looks like an absent key. Every write names the index that
+it replaces, so a repeated or late request cannot overwrite a newer value.
+"""
+
+import json
+from base64 import b64decode, b64encode
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
+from http.client import HTTPResponse, IncompleteRead
+from typing import Any, cast
+
+from registry.client.asking.addresses import path_of
+from registry.client.asking.plain_http import read_answer
+from registry.commands.asking.answer import GIVE_A_TOKEN, JsonAnswer, objects_in
+from registry.commands.asking.replicas import ask
+from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
+from registry.errors import NoLeader, NotPermitted, TooManyRequests
+from registry.keys.names import key_mistake
+from registry.keys.state.limits import KEY_LIMITS, MAX_OPERATIONS, MAX_TRANSACTION_BYTES
+from registry.wire.keys import Keys
+
+# A full store, in base64 and JSON.
+MAX_JSON_BYTES = 2 * KEY_LIMITS.size_bytes
+# How often a write without an index starts again after another client was faster.
+MAX_TRIES = 20
+_STATUSES = {one.code: one.status for one in (NoLeader, TooManyRequests)}
+
+
+@dataclass(frozen=True, slots=True)
+class StoredKey:
+    """``index`` is the ModifyIndex, or 0 if absent. ``session`` has locked the key."""
+
+    key: str
+    value: bytes = b""
+    flags: int = 0
+    index: int = 0
+    session: str = ""
+
+    def has_content_of(self, other: "StoredKey | None") -> bool:
+        """True if the other key exists, with the same value and flags."""
+        return (other and (other.value, other.flags)) == (self.value, self.flags)
+
+
+def read_key(urls: list[str], key: str) -> StoredKey | None:
+    """Return None if the key does not exist."""
+    return next(keys_in(ask_key(urls, "GET", key)), None)
+
+
+def read_keys(urls: list[str], keys: Iterable[str]) -> dict[str, StoredKey]:
+    """Return those of the keys that exist."""
+    found = (
+        _stored(result["KV"])
+        for batch in batches(map(StoredKey, keys))
+        for result in _transact(urls, "get-or-empty", batch) or ()
+    )
+    return {one.key: one for one in found if one.index}
+
+
+def read_tree(urls: list[str], prefix: str) -> list[StoredKey]:
+    """Return the readable keys that begin with a text, sorted, as of one moment."""
+    return list(keys_in(ask_key(urls, "GET", prefix, recurse="")))
+
+
+def sees_whole_tree(urls: list[str], prefix: str) -> bool:
+    """True if the token may read every key that could begin with this text."""
+    path = path_of("keys", prefix=prefix or None, limit=1)
+    return ask(urls, "GET", path, has="whole").read(Keys).whole
+
+
+def write_key(
+    urls: list[str], key: str, value: bytes, *, flags: int = 0, index: int | None = None
+) -> bool:
+    """Set a key, even a locked one. False if it is no longer at ``index``."""
+    return _change(urls, key, value, flags, index)
+
+
+def delete_key(urls: list[str], key: str, *, index: int | None = None) -> bool:
+    """Delete a key, even a locked one. False if it exists at another ``index``."""
+    return _change(urls, key, None, 0, index)
+
+
+def _change(
+    urls: list[str], key: str, value: bytes | None, flags: int, index: int | None
+) -> bool:
+    method, wanted = ("DELETE", None) if value is None else ("PUT", (value, flags))
+    for _ in range(MAX_TRIES):
+        at = (read_key(urls, key) or StoredKey(key)).index if index is None else index
+        answer = ask_key(urls, method, key, value, cas=at, flags=flags or None)
+        if answer.field("result") is True:
+            return True
+        if answer.repeated:
+            now = read_key(urls, key)
+            if (now and (now.value, now.flags)) == wanted:
+                return True
+        if index is not None:
+            return False
+        if answer.repeated:
+            break
+    raise Unavailable(f"another client has written {key} meanwhile; its value stays")
+
+
+def write_batch(urls: list[str], batch: list[StoredKey]) -> bool:
+    """Write all keys of one of ``batches``. False if one is no longer at its index."""
+    if len(batch) == 1:  # The largest values do not fit into a transaction.
+        one = batch[0]
+        return write_key(urls, one.key, one.value, flags=one.flags, index=one.index)
+    if _transact(urls, "cas", batch) is not None:
+        return True
+    # An earlier try may have worked, and its answer was lost.
+    now = read_keys(urls, (one.key for one in batch))
+    return all(one.has_content_of(now.get(one.key)) for one in batch)
+
+
+def delete_batch(urls: list[str], batch: list[StoredKey]) -> bool:
+    """Delete all keys of one of ``batches``. False if one exists at another index."""
+    return _transact(urls, "delete-cas", batch) is not None
+
+
+def batches(keys: Iterable[StoredKey]) -> Iterator[list[StoredKey]]:
+    """Group keys so that each group fits into one request."""
+    batch: list[StoredKey] = []
+    total_bytes = 0
+    for one in keys:
+        size_bytes = len(json.dumps([_operation("get-or-empty", one)]))
+        total_bytes += size_bytes
+        is_full = len(batch) == MAX_OPERATIONS or total_bytes > MAX_TRANSACTION_BYTES
+        if batch and is_full:
+            yield batch
+            batch, total_bytes = [], size_bytes
+        batch.append(one)
+    if batch:
+        yield batch
+
+
+def _operation(verb: str, one: StoredKey) -> object:
+    fields = {"Verb": verb, "Key": one.key, "Flags": one.flags, "Index": one.index}
+    return {"KV": fields | {"Value": b64encode(one.value).decode()}}
+
+
+def _transact(urls: list[str], verb: str, batch: list[StoredKey]) -> list[Any] | None:
+    """Return the results, or None if an index did not match."""
+    answer = _ask(urls, "PUT", "/v1/txn", [_operation(verb, one) for one in batch])
+    result = cast("dict[str, Any]", answer.field("result"))
+    for error in result["Errors"] or ():
+        if not error["What"].endswith("index is stale"):
+            raise CommandFailed(error["What"], code=NotPermitted.code)
+    return None if result["Errors"] else result["Results"]
+
+
+def keys_in(answer: JsonAnswer) -> Iterator[StoredKey]:
+    """Return the keys that ``ask_key`` has read."""
+    return map(_stored, objects_in(answer.field("result")))
+
+
+def _stored(sent: dict[str, Any]) -> StoredKey:
+    value, session = b64decode(sent["Value"] or ""), sent.get("Session", "")
+    return StoredKey(sent["Key"], value, sent["Flags"], sent["ModifyIndex"], session)
+
+
+def ask_key(
+    urls: list[str], method: str, key: str, value: bytes | None = None, **query: object
+) -> JsonAnswer:
+    """Ask ``/v1/kv/KEY``. The answer has Consul's ``result`` and ``index``."""
+    if mistake := key_mistake(key):
+        raise WrongSetting(f"the key {key!r} is not valid: {mistake}")
+    return _ask(urls, method, path_of("v1", "kv", *key.split("/"), **query), value)
+
+
+def _ask(urls: list[str], method: str, path: str, body: object) -> JsonAnswer:
+    try:
+        return ask(urls, method, path, body, has="result", translate=_as_native)
+    except CommandFailed as error:
+        if error.message.startswith("No token"):
+            raise error.with_hint(GIVE_A_TOKEN) from None
+        raise
+
+
+def _as_native(response: HTTPResponse) -> tuple[int, bytes]:
+    """Turn an answer of Consul's API into a JSON object, or a problem document."""
+    status, headers = response.status, response.headers
+    content = read_answer(response, MAX_JSON_BYTES)
+    if response.length:
+        raise IncompleteRead(b"")
+    code, index = headers["X-Registry-Code"], headers["X-Consul-Index"]
+    warning = headers["X-Registry-Warning"]
+    if status == 404 and (code or warning):  # Only a bare 404 means "no such key".
+        status, code, content = 403, NotPermitted.code, content or warning.encode()
+    if code:
+        # 500 stands for every temporary failure, after which a write may have happened.
+        status = _STATUSES.get(code, 504) if status == 500 else status
+        detail = content.decode(errors="replace")
+        problem = {"status": status, "code": code, "detail": detail}
+        return status, json.dumps(problem).encode()
+    is_consul = index or content.startswith((b"true", b"false", b'{"Results":'))
+    if status not in (200, 404, 409) or not is_consul:
+        return status, content
+    fields = (json.dumps(index).encode(), content or b"[]")
+    return 200, b'{"index": %b, "result": %b}' % fields
