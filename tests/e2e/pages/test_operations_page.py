@@ -36,6 +36,7 @@ DISASTERS = {
 WITH_OTHER_DISKS = {"A disk is nearly full", "systemd: two histories"}
 # By tests/k8s/real.
 IN_KUBERNETES = {
+    "Finalize in Kubernetes",
     "Helm or kustomize: one volume is lost",
     "Helm: most volumes are lost",
     "Helm: all volumes are lost",

@@ -23,7 +23,8 @@ pytestmark = pytest.mark.kubernetes
 PAGE = "docs/operations/kubernetes.md"
 RECOVERY = "docs/operations/recovery.md"
 LOGIN = "Services log in with their ServiceAccount"
-UPGRADE, ROLL_BACK, FINALIZE = steps("Upgrade and roll back", PAGE)
+UPGRADE, ROLL_BACK = steps("Upgrade and roll back", PAGE)
+(FINALIZE,) = steps("Finalize in Kubernetes", "docs/operations/upgrades.md")
 NAMESPACE = "platform"
 ANY = "kubectl -n $ns exec statefulset/$name --"
 # Pods see a changed secret or ConfigMap a minute or two later.
