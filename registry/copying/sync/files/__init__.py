@@ -1,7 +1,8 @@
 """`registry sync files`: lists the services that the files of a folder define.
 
 source       runs ``folder`` in a thread, with a deadline
-folder       which files there are, and whether they are complete (``writers``)
+scan         which files there are
+folder       whether they are complete (``writers``)
 definitions  what the files define together
 formats      JSON, YAML and TOML as plain values, and the line of a field
 hcl          the same for HCL

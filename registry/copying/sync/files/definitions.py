@@ -25,7 +25,6 @@ from registry.parsing.text_files import decode
 from registry.wording.visible import visible
 
 _CONSULS_ENDINGS = (".json", ".hcl")
-ENDINGS = (*_CONSULS_ENDINGS, ".yaml", ".yml", ".toml")
 _OF_A_BODY = ("name", "host", "port", "targets")
 _SETTINGS = "the settings of Consul's agent have no effect"
 _NO_DEFINITION = "is ignored, as it has no `service` and no `check`"

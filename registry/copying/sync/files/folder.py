@@ -15,38 +15,35 @@ The copies of an unknown file stay as they are.
 
 import math
 import os
-import re
-import stat
 import time
 from collections.abc import Callable
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from registry.copying.sync.files.definitions import (
-    ENDINGS,
     File,
     combine,
     origin_of,
 )
+from registry.copying.sync.files.scan import (
+    ENDINGS,
+    MAX_ENTRIES,
+    MAX_NAMED,
+    Scan,
+    Stamp,
+    Unusable,
+    cannot_be_read,
+    warnings_of,
+)
 from registry.copying.sync.files.writers import Writers
 from registry.copying.sync.source_listing import SourceListing
-from registry.wording.visible import visible
 
 SETTLE_S = 0.4
 MAX_WAIT_S = 10.0
 MISSING_S = 15.0
 MAX_MISSING_S = 120.0
-MAX_ENTRIES = 10_000
 MAX_FILE_BYTES = 2 << 20
-MAX_TOTAL_BYTES = 16 << 20
-# How many files with other endings a warning names.
-MAX_NAMED = 8
 
-_HIDDEN_OR_BACKUP = re.compile(
-    r"^[.#~]|~$|^lost\+found$|\.(dpkg-|ucf-|rpm)\w+$"
-    r"|\.(bak|backup|old|orig|swp|tmp|disabled)$",
-    re.IGNORECASE,
-)
 _OPEN = "is open for writing; it is read when the program has closed it"
 _CHANGING = "keeps changing; it is read when that ends"
 _MISSING = f"is missing; its services stay for {MISSING_S:g} s, as it may come back"
@@ -54,40 +51,9 @@ _MISSING = f"is missing; its services stay for {MISSING_S:g} s, as it may come b
 _UNSEEN = ""
 
 
-class Unusable(Exception):
-    """The folder gives no list. The text says why, and what to do."""
-
-
-class _Stamp(NamedTuple):
-    """Differs after each change of a file."""
-
-    inode: int = 0
-    size_bytes: int = 0
-    modified_ns: int = 0
-    changed_ns: int = 0
-    # Why this file or folder cannot be read.
-    error: str = ""
-
-    @property
-    def version(self) -> tuple[int, int, int]:
-        """Stays the same when the file is renamed."""
-        return self.inode, self.size_bytes, self.modified_ns
-
-    @classmethod
-    def of(cls, found: os.stat_result) -> "_Stamp":
-        error = ""
-        if not stat.S_ISREG(found.st_mode):
-            error = "is a pipe, socket or device; only regular files are read"
-        elif found.st_size > MAX_FILE_BYTES:
-            error = f"is larger than {MAX_FILE_BYTES >> 20} MiB: split it"
-        if error:
-            return cls(error=error)
-        return cls(found.st_ino, found.st_size, found.st_mtime_ns, found.st_ctime_ns)
-
-
 @dataclass(slots=True)
 class _Entry:
-    stamp: _Stamp
+    stamp: Stamp
     since_s: float
     # The name that its copies may still have, if it was renamed while it was broken.
     former_name: str
@@ -100,14 +66,6 @@ class _Missing(NamedTuple):
     since_s: float
     # It held top-level checks of Consul, or may have.
     had_checks: bool
-
-
-@dataclass(slots=True)
-class _Scan:
-    # By relative path.
-    stamps: dict[str, _Stamp] = field(default_factory=dict)
-    ignored: list[str] = field(default_factory=list)
-    entries: int = 0
 
 
 class Folder:
@@ -176,7 +134,7 @@ class Folder:
         until_s = min(self._changed_s + SETTLE_S, self._unrest_began_s + MAX_WAIT_S)
         return self._now() < until_s
 
-    def _note(self, stamps: dict[str, _Stamp]) -> None:
+    def _note(self, stamps: dict[str, Stamp]) -> None:
         now_s, before = self._now(), self._entries
         same = {n: one for n, one in before.items() if stamps.get(n) == one.stamp}
         if len(same) == len(before) == len(stamps):
@@ -242,11 +200,7 @@ class Folder:
         found.warnings += [
             f"{origin_of(name)}: {_MISSING}" for name in named_missing[:MAX_NAMED]
         ]
-        if ignored:
-            named = ", ".join(ignored[:MAX_NAMED]) + ", …" * (len(ignored) > MAX_NAMED)
-            found.warnings.append(
-                f"ignored, as not named .json, .yaml, .toml or .hcl: {visible(named)}"
-            )
+        found.warnings += warnings_of(ignored)
         return SourceListing(found.wanted, found.problems, keeps, found.warnings)
 
     def _read(self, name: str, entry: _Entry) -> File | str:
@@ -262,69 +216,24 @@ class Folder:
                 if self._writers.has_writer(path, opened.fileno()):
                     return _OPEN
                 content = opened.read(entry.stamp.size_bytes)
-                if _Stamp.of(os.fstat(opened.fileno())) != entry.stamp:
+                if Stamp.of(os.fstat(opened.fileno()), MAX_FILE_BYTES) != entry.stamp:
                     return _CHANGING
         except OSError as error:
-            return _cannot_be_read(error)
+            return cannot_be_read(error)
         entry.file = File.of(name, content, had_definitions=entry.had_definitions)
         if not entry.file.problem:
             entry.had_definitions = entry.file.has_definitions
         return entry.file
 
-    def _scan(self) -> _Scan:
-        scan = _Scan()
-        try:
-            self._walk(scan, "", (os.stat(self._path),))
-        except NotADirectoryError:
-            raise Unusable(f"{self._path} is a file: name its folder") from None
-        except OSError as error:
-            raise Unusable(
-                f"the folder {self._path} {_cannot_be_read(error)}"
-            ) from None
-        except RecursionError:
-            raise self._too_large("levels of folders") from None
+    def _scan(self) -> Scan:
+        scan = Scan(self._path, MAX_FILE_BYTES, self._writers.watch)
         if not any(name.lower().endswith(ENDINGS) for name in scan.stamps):
             raise Unusable(
                 f"{self._path} has no readable .json, .yaml, .toml or .hcl file. To"
                 " list no service, put a file none.json with [] there"
             )
-        if sum(one.size_bytes for one in scan.stamps.values()) > MAX_TOTAL_BYTES:
-            raise self._too_large(f"definitions (over {MAX_TOTAL_BYTES >> 20} MiB)")
-        scan.ignored.sort()
         return scan
-
-    def _walk(
-        self, scan: _Scan, prefix: str, above: tuple[os.stat_result, ...]
-    ) -> None:
-        folder = os.path.join(self._path, prefix)
-        self._writers.watch(folder)
-        with os.scandir(folder) as entries:
-            for entry in entries:
-                scan.entries += 1
-                if scan.entries > MAX_ENTRIES:
-                    raise self._too_large(f"files (over {MAX_ENTRIES:,})")
-                if _HIDDEN_OR_BACKUP.search(entry.name):
-                    continue
-                name = prefix + entry.name
-                try:
-                    found = entry.stat()
-                    if stat.S_ISDIR(found.st_mode):
-                        if not any(os.path.samestat(found, one) for one in above):
-                            self._walk(scan, f"{name}/", (*above, found))
-                    elif name.lower().endswith(ENDINGS):
-                        scan.stamps[name] = _Stamp.of(found)
-                    else:
-                        scan.ignored.append(name)
-                except OSError as error:
-                    scan.stamps[name] = _Stamp(error=_cannot_be_read(error))
-
-    def _too_large(self, what: str) -> Unusable:
-        return Unusable(f"{self._path} has too many {what}: name a smaller folder")
 
 
 def _without_waiting(path: str, flags: int) -> int:
     return os.open(path, flags | os.O_NONBLOCK)
-
-
-def _cannot_be_read(error: OSError) -> str:
-    return f"cannot be read: {error.strerror}"

@@ -24,15 +24,18 @@ Place = tuple[str | int, ...]
 
 _STRING = r'"(?:[^"\\\n]|\\.)*+"?'
 # These also match comments and other strings, so that nothing in them counts as a key.
-_JSON_KEY = re.compile(
-    rf"(?P<key>{_STRING})(?=\s*:)|{_STRING}|(?://|#).*|/\*(?s:.*?)(?:\*/|\Z)"
-)
+_JSON_OTHER = rf"{_STRING}|(?://|#).*|/\*(?s:.*?)(?:\*/|\Z)"
+_JSON_KEY = re.compile(rf"(?P<key>{_STRING})(?=\s*:)|{_JSON_OTHER}")
 _TOML_WORD = rf"{_STRING}|'[^'\n]*'|[\w-]++"
-_TOML_KEY = re.compile(
-    r'(?s:"""(?:\\.|.)*?"{3,5}|'
-    r"'''.*?'{3,5})|#.*|"
-    rf"(?P<key>{_TOML_WORD})(?=[ \t]*=)|{_TOML_WORD}"
-)
+_TOML_OTHER = r'(?s:"""(?:\\.|.)*?"{3,5}|' + r"'''.*?'{3,5})|#.*"
+_TOML_KEY = re.compile(rf"{_TOML_OTHER}|(?P<key>{_TOML_WORD})(?=[ \t]*=)|{_TOML_WORD}")
+# Values without quotes. A time in TOML may have a space.
+_BARE = {
+    "json": re.compile(rf"{_JSON_OTHER}|null|(?P<bare>[\w.+-]+)"),
+    "toml": re.compile(
+        rf"{_TOML_OTHER}|=[ \t]*(?P<bare>(?:[\w.:+-]| (?=\d))+)|{_TOML_WORD}"
+    ),
+}
 # Consul reads JSON in a .hcl file, too.
 _JSON_IN_HCL = re.compile(r'(?:\s|#[^\n]*+|//[^\n]*+)*+(\{\s*+["}#/]|\[\s*+[{\]])')
 # The fields of a definition that hold several objects.
@@ -55,10 +58,16 @@ class Mistake(Exception):
 
 
 class Text:
-    """The documents of one file. Raises ValueError with the line and the cause."""
+    """The documents of one file. Raises ValueError with the line and the cause.
 
-    def __init__(self, name: str, content: bytes) -> None:
+    ``lists`` names the fields that hold several objects.
+    """
+
+    def __init__(
+        self, name: str, content: bytes, lists: tuple[str, ...] = _LISTS_OF_OBJECTS
+    ) -> None:
         self._text = text = decode(content)
+        self._lists = lists
         self._format = format_of(name, text)
         try:
             parsed = self._parse(text) if text.strip() else []
@@ -67,6 +76,14 @@ class Text:
             raise ValueError(f"line {self.line(mistake.place)}: {mistake}") from None
         except ValueError as error:
             raise ValueError(self._with_line(str(error))) from None
+
+    @cached_property
+    def as_typed(self) -> list[Any]:
+        """The documents, with the values of fields as their text: 1.10 is "1.10"."""
+        if bare := _BARE.get(self._format):
+            return self._parse(bare.sub(_quote, self._text))
+        # A block at the end has the same value, whether or not an editor ends the line.
+        return self._parse(self._text.removesuffix("\n") + "\n", as_typed=True)
 
     def line(self, place: Place) -> int:
         """Return the line of a value; if it is missing, that of the object around."""
@@ -85,23 +102,25 @@ class Text:
     def _line_at(self, position: int) -> int:
         return self._text.count("\n", 0, position) + 1
 
-    def _parse(self, text: str) -> list[object]:
+    def _parse(self, text: str, **options: bool) -> list[object]:
         if self._format == "json":
-            return [_shaped(parse_json(text))]
+            return [_shaped(parse_json(text), self._lists)]
         if self._format == "toml":
             return [parse_toml(text) or None]
         if self._format == "hcl":
-            return [_hcl(text)]
-        return _Yaml(text).documents()
+            # Imported here, as most folders have no HCL.
+            from registry.copying.sync.files import hcl
+
+            parsed = hcl.parse(text, max_depth=MAX_DEPTH, **options)
+            return [_shaped(parsed, self._lists)]
+        return _Yaml(text, **options).documents()
 
     @cached_property
     def _marked(self) -> list[object]:
         with suppress(ValueError):
             if keys := {"json": _JSON_KEY, "toml": _TOML_KEY}.get(self._format):
                 return self._parse(keys.sub(_mark, self._text))
-            if self._format == "hcl":
-                return [_hcl(self._text, marks=True)]
-            return _Yaml(self._text, marks=True).documents()
+            return self._parse(self._text, marks=True)
         return []
 
     def _with_line(self, message: str) -> str:
@@ -127,14 +146,9 @@ def format_of(name: str, text: str) -> str:
     return "json" if ending == "hcl" and _JSON_IN_HCL.match(text) else ending
 
 
-def _hcl(text: str, *, marks: bool = False) -> object:
-    # Imported here, as most folders have no HCL.
-    from registry.copying.sync.files import hcl
-
-    return _shaped(hcl.parse(text, max_depth=MAX_DEPTH, marks=marks))
-
-
-def _shaped(value: object, key: str = "", depth: int = 0) -> object:
+def _shaped(
+    value: object, lists: tuple[str, ...], key: str = "", depth: int = 0
+) -> object:
     """Let the key decide between an object and a list of one object, at any depth.
 
     A block of HCL stands for both. In JSON, too, Consul takes such a list as an object.
@@ -143,12 +157,14 @@ def _shaped(value: object, key: str = "", depth: int = 0) -> object:
         return value
     if isinstance(value, list):
         if not (key and len(value) == 1 and isinstance(value[0], dict)):
-            return [_shaped(item, "", depth + 1) for item in value]
+            return [_shaped(item, lists, "", depth + 1) for item in value]
         value = value[0]
     if not isinstance(value, dict):
         return value
-    fields = {name: _shaped(item, name, depth + 1) for name, item in value.items()}
-    is_list = letters(key.partition("@")[0]) in _LISTS_OF_OBJECTS
+    fields = {
+        name: _shaped(item, lists, name, depth + 1) for name, item in value.items()
+    }
+    is_list = letters(key.partition("@")[0]) in lists
     return [fields] if is_list and fields else fields
 
 
@@ -162,6 +178,11 @@ def _mark(found: re.Match[str]) -> str:
         return found[0]
     quoted = key if key[0] in "\"'" else f'"{key}"'
     return f"{quoted[:-1]}@{found.end()}{quoted[-1]}"
+
+
+def _quote(found: re.Match[str]) -> str:
+    bare = found["bare"]
+    return f'{found[0].removesuffix(bare)}"{bare}"' if bare else found[0]
 
 
 def _fields(marked: object) -> Iterator[tuple[str, int, object]]:
@@ -211,8 +232,10 @@ class _Yaml:
     that was written, as all fields take numbers in quotes. Only metadata has numbers.
     """
 
-    def __init__(self, text: str, *, marks: bool = False) -> None:
-        self._text, self._marks = text, marks
+    def __init__(
+        self, text: str, *, marks: bool = False, as_typed: bool = False
+    ) -> None:
+        self._text, self._marks, self._as_typed = text, marks, as_typed
         loader = yaml.CSafeLoader if yaml.__with_libyaml__ else yaml.SafeLoader
         self._events: Iterator[Any] = yaml.parse(text, loader)
         # Each value with its size.
@@ -260,7 +283,7 @@ class _Yaml:
         self._size_chars += _VALUE_CHARS
         if isinstance(event, yaml.ScalarEvent):
             self._size_chars += len(value := event.value)
-            if not event.style and not event.tag:
+            if not (event.style or event.tag or (self._as_typed and value)):
                 value = _YAML_WORDS.get(event.value.lower(), _Unquoted(value))
         elif isinstance(event, yaml.SequenceStartEvent):
             value = [self._value(item, depth + 1) for item in self._items()]
@@ -286,7 +309,7 @@ class _Yaml:
                 raise _wrong(event, f"the key {key[:64]!r} appears twice")
             self._size_chars += len(key)
             value = self._value(next(self._events), depth)
-            if key == "<<":
+            if key == "<<" and not event.style:
                 others = value if isinstance(value, list) else [value]
                 if not all(isinstance(other, dict) for other in others):
                     raise _wrong(event, "<< must be followed by mappings")

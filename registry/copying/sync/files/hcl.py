@@ -65,12 +65,14 @@ class _Wrong(Exception):
 class _Values(Transformer[Token, Any]):
     """Builds values while Lark parses, so that no tree is kept."""
 
-    def __init__(self, marks: bool) -> None:
+    def __init__(self, marks: bool, as_typed: bool) -> None:
         super().__init__()
-        self._marks = marks
+        self._marks, self._as_typed = marks, as_typed
 
     def scalar(self, children: list[Token]) -> object:
         (token,) = children
+        if self._as_typed:
+            return _text(token)
         if token.type == "BOOLEAN":
             return token == "true"
         return _number(token) if token.type == "NUMBER" else _text(token)
@@ -100,9 +102,11 @@ class _Values(Transformer[Token, Any]):
         return f"{key}@{position}" if self._marks else key
 
 
-def parse(text: str, *, max_depth: int, marks: bool = False) -> object:
+def parse(
+    text: str, *, max_depth: int, marks: bool = False, as_typed: bool = False
+) -> object:
     """Raises ValueError with line and cause. ``marks`` adds @position to each key."""
-    parser = _parser(marks).parse_interactive(text)
+    parser = _parser(marks, as_typed).parse_interactive(text)
     opened: list[Token] = []
     token, labels = None, 0
     try:
@@ -139,9 +143,11 @@ def parse(text: str, *, max_depth: int, marks: bool = False) -> object:
 
 
 @cache
-def _parser(marks: bool) -> Lark:
+def _parser(marks: bool, as_typed: bool) -> Lark:
     # Without the option `cache`, Lark writes no file.
-    return Lark(_GRAMMAR, start="body", parser="lalr", transformer=_Values(marks))
+    return Lark(
+        _GRAMMAR, start="body", parser="lalr", transformer=_Values(marks, as_typed)
+    )
 
 
 def _number(token: Token) -> int | float:
@@ -154,7 +160,7 @@ def _number(token: Token) -> int | float:
 
 
 def _text(token: Token) -> str:
-    if token.type == "NAME":
+    if token.type in ("NAME", "NUMBER", "BOOLEAN"):
         return str(token)
     if token.type == "HEREDOC":
         return _heredoc(token)

@@ -10,7 +10,8 @@ from contextlib import closing, suppress
 from dataclasses import replace
 
 from registry.catalog.indexes import host_value
-from registry.copying.sync.files.folder import Folder, Unusable
+from registry.copying.sync.files.folder import Folder
+from registry.copying.sync.files.scan import Unusable
 from registry.copying.sync.own_machine import is_in_container, own_address
 from registry.copying.sync.source import Source
 from registry.copying.sync.source_listing import SourceListing, unique_name
