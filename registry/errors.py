@@ -54,6 +54,7 @@
     +- ChangeRefused          409  the members cannot be changed like this now
     +- IndexUnknownHistory    409  this cluster never had that index: start again at 0
     +- PolicyChanged          412  the policy is not the one that If-Match names
+    +- ExpectationChanged     412  the expectation is not the one that `was` names
     +- CatalogFull            507  the catalog reached a bound; nothing was changed
     |  +- TooManyRegistrations
     |  +- TooManyServices
@@ -574,6 +575,14 @@ class PolicyChanged(RegistryError):
     status = 412
     code = "policy_changed"
     title = "The policy has changed in the meantime"
+
+
+class ExpectationChanged(RegistryError):
+    """The expectation is not the one that ``was`` names."""
+
+    status = 412
+    code = "expectation_changed"
+    title = "The expectation has changed in the meantime"
 
 
 class CatalogFull(RegistryError):

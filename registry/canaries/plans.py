@@ -20,7 +20,6 @@ from registry.catalog.policies.policy import DEFAULT, Policy, Route, Share, Subs
 from registry.catalog.policies.policy_history import (
     Release,
     ReleasePhase,
-    default_route,
 )
 from registry.catalog.policies.subsets import is_in
 from registry.catalog.records import ServiceView
@@ -29,7 +28,13 @@ from registry.model import Status
 from registry.parsing.spelling import Names
 from registry.routing.policies import rules
 from registry.selection.shares import weight_of
-from registry.traffic.splits import ANY, canary_of, split_of
+from registry.traffic.splits import (
+    ANY,
+    canary_of,
+    split_of,
+    with_default_route,
+    without_split,
+)
 from registry.wording.enumerations import listed
 
 # The split is adapted once a version's share is off by more than this factor.
@@ -200,8 +205,7 @@ class Planner:
 
     def without_split(self) -> Plan:
         """End the release: every version gets calls by its instances."""
-        is_plain = self._conditions == Subset()
-        policy = self._with_route(None if is_plain else Route(subset=self._conditions))
+        policy = without_split(self._policy)
         return Plan(None if policy == DEFAULT else policy, None)
 
     def _canary(self) -> str:
@@ -314,7 +318,7 @@ class Planner:
         shares = [
             Share(replace(self._conditions, version=v), p) for v, p in pcts.items()
         ]
-        policy = self._with_route(Route(split=tuple(shares)))
+        policy = with_default_route(self._policy, Route(split=tuple(shares)))
         is_too_large = len(msgspec.json.encode(policy)) > rules.MAX_POLICY_BYTES
         if is_too_large or len(policy.routes) > rules.MAX_ROUTES:
             raise CanaryRefused(f"the policy of {self._name} has no room for a split")
@@ -322,11 +326,6 @@ class Planner:
         marked = release.unlisted + (self._release.unlisted if self._release else ())
         unlisted = tuple(version for version in named if version in marked)
         return Plan(policy, replace(release, unlisted=unlisted))
-
-    def _with_route(self, route: Route | None) -> Policy:
-        routes = self._policy.routes
-        kept = routes if default_route(self._policy) is None else routes[:-1]
-        return replace(self._policy, routes=kept if route is None else (*kept, route))
 
 
 def _divided(weights: dict[str, float], pct: float) -> dict[str, float]:

@@ -55,7 +55,7 @@ BRINGS = {
     " a failover also replaces cut-off instances, and avoids vacated addresses;"
     " callers that a failover does not serve make a service down;"
     " a lead ends when its id registers at another address;"
-    " `registry canary --unlist`; seven replicas;"
+    " `registry canary --unlist`; seven replicas; `registry apply` and `dump`;"
     " tokens in the cluster, and the last use of each token",
 }
 # The schemas that commands and stored records need. What the catalog does once a schema
@@ -82,6 +82,7 @@ FLAPS = 13
 VACATED_ADDRESSES = 13
 SEVEN_REPLICAS = 13
 TOKENS = 13
+GUARDED_EXPECTATIONS = 13
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
 
@@ -642,6 +643,8 @@ class Expect(Command, frozen=True, gc=False, tag="expect", kw_only=True):
     # 0: it may be empty. None: the declaration is removed.
     instances: int | None
     at_ms: int
+    # Schema 13: the number that it replaces. None: there must be no declaration.
+    was: int | msgspec.UnsetType | None = msgspec.UNSET
 
 
 class Lapse(Command, frozen=True, gc=False, tag="lapse", kw_only=True):
@@ -899,4 +902,6 @@ def needing(command: Register | Command) -> int:
             return SYNC_PARTS
     elif type(command) is EndSync and command.only_unrenewed:
         return SYNC_RIGHTS
+    elif type(command) is Expect and command.was is not msgspec.UNSET:
+        return GUARDED_EXPECTATIONS
     return command.schema

@@ -75,6 +75,8 @@ class Code(IntEnum):
     TOKEN_REMOVED = 38
     TOO_MANY_TOKENS = 39
 
+    EXPECTATION_CHANGED = 40
+
 
 class Outcome(
     msgspec.Struct, frozen=True, gc=False, array_like=True, omit_defaults=True

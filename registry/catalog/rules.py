@@ -112,6 +112,8 @@ class SchemaRules:
         self.unlisting: Final = schema >= 13
         # The cluster can store tokens, and their last use.
         self.tokens: Final = schema >= 13
+        # The change of an expectation can name the number that it replaces.
+        self.guarded_expectations: Final = schema >= 13
 
 
 rules_of = lru_cache(maxsize=64)(SchemaRules)

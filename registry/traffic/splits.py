@@ -1,11 +1,11 @@
-"""Reads the default route of a policy as shares of versions. Pure."""
+"""Treats the default route of a policy as shares of versions. Pure."""
 
 from collections import defaultdict
 from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from registry.catalog.policies.policy import Policy, Share, Subset
+from registry.catalog.policies.policy import Policy, Route, Share, Subset
 from registry.catalog.policies.policy_history import Release, default_route
 
 # Stands for a share that names no version, and so takes all.
@@ -33,6 +33,20 @@ def split_of(policy: Policy) -> VersionSplit | None:
             return None
         pcts[share.subset.version] += share.pct
     return VersionSplit(conditions, dict(pcts))
+
+
+def with_default_route(policy: Policy, route: Route | None) -> Policy:
+    """Replace, add or remove the route that takes all remaining calls."""
+    kept = policy.routes if default_route(policy) is None else policy.routes[:-1]
+    return replace(policy, routes=kept if route is None else (*kept, route))
+
+
+def without_split(policy: Policy) -> Policy:
+    """Return a policy as the end of its release leaves it: with the other conditions."""
+    if (split := split_of(policy)) is None:
+        return policy
+    route = None if split.conditions == Subset() else Route(subset=split.conditions)
+    return with_default_route(policy, route)
 
 
 def canary_of(policy: Policy, release: Release | None) -> str | None:

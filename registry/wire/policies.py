@@ -20,6 +20,25 @@ class PolicyHeader(Struct):
     updated_at: Annotated[Time, _DATE_TIME] | UnsetType = UNSET
 
 
+class OwnPolicy(Struct):
+    """A `policy` without its defaults, and its `etag` for `If-Match`.
+
+    If its last route is the split of a release, `release` has the released version.
+    """
+
+    service_name: Essential[str]
+    policy: Essential[dict[str, Any]]
+    etag: Essential[str]
+    release: Essential[str | None]
+
+
+class OwnPolicies(Struct):
+    """The policies of the services that the client may discover, by name."""
+
+    policies: Essential[list[OwnPolicy]]
+    next: str | UnsetType = UNSET
+
+
 class ChangeOfPolicy(Struct):
     """One change, and the `policy` that it has left; null stands for the defaults.
 

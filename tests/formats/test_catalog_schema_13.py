@@ -111,6 +111,8 @@ AFTER += (
     commands.MarkTokens(mark=token_store.RESTORED, is_set=False, at_ms=AT_MS),
     _set_token("shop", *SHOP),
     commands.NoteTokenUse(ids=tuple(one.entry.id for one in SHOP), at_ms=AT_MS),
+    commands.Expect(schema=13, name="guarded", instances=2, was=None, at_ms=AT_MS),
+    commands.Expect(schema=13, name="guarded", instances=3, was=2, at_ms=AT_MS),
 )
 EVERY = (*BEFORE, *AFTER)
 

@@ -1,5 +1,6 @@
 """What the commands about expectations, looks and lapses do. Pure; schema 12."""
 
+from msgspec import UNSET
 from msgspec.structs import replace
 
 from registry.catalog.commands import Expect, Lapse, NoteLooks
@@ -25,6 +26,10 @@ def expect(state: State, position: int, command: Expect) -> Outcome:
     name, declared = command.name, state.expectations.by_operator
     if is_remote(name):
         return Outcome(Code.UNKNOWN_SERVICE_ID)
+    present = declared[name].instances if name in declared else None
+    # The retry of a command finds its own number.
+    if command.was is not UNSET and present not in (command.was, command.instances):
+        return Outcome(Code.EXPECTATION_CHANGED)
     may_have_been_empty = state.may_be_empty(name)
     if command.instances is None:
         if declared.pop(name, None) is None:

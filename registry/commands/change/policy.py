@@ -43,8 +43,8 @@ from registry.commands.printing.output import (
 from registry.errors import InvalidPolicy, NotFound, PolicyChanged
 from registry.parsing.text_files import decode, parse_json
 from registry.routing.policies import rules
-from registry.routing.policies.document import Document, difference, full
-from registry.traffic.splits import split_of
+from registry.routing.policies.document import Document, differing, full
+from registry.traffic.splits import split_of, with_default_route
 from registry.wire.explanations import Why
 from registry.wire.policies import (
     ChangeOfPolicy,
@@ -378,11 +378,6 @@ def mistakes_of(answer: JsonAnswer) -> list[str]:
     return refusal.mistakes or (refusal.detail or "refused").split("; ")
 
 
-def differing(document: Document) -> Document:
-    """Return the fields of a policy that differ from the defaults."""
-    return difference(document, full(DEFAULT))
-
-
 def parsed(text: str) -> Document:
     """Parse a policy, without the fields that answers add. Raises ValueError."""
     if len(text) > MAX_CHARS:
@@ -462,8 +457,7 @@ def _with_release(urls: list[str], document: Document) -> Document:
             "nothing was changed: the file's route without a match conflicts with the"
             f" split of the release of {canary.version}"
         ).with_hint("remove that route, or leave out --keep-release to end the release")
-    routes = (*(one for one in wanted.routes if one.match), route)
-    return differing(full(msgspec.structs.replace(wanted, routes=routes))) | position
+    return differing(full(with_default_route(wanted, route))) | position
 
 
 def _report_set(urls: list[str], answer: JsonAnswer, output: str) -> None:

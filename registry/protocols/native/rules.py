@@ -102,6 +102,7 @@ RULES: dict[str, Rule] = {
     "GET /services/{service_name}": READ,
     "GET /services/{service_name}/history": READ,
     "GET /services/{service_name}/registrations": READ,
+    "GET /policies": READ_SOME,
     "GET /services/{service_name}/policy": READ,
     "POST /services/{service_name}/policy/preview": Rule(
         Right.DISCOVER, named, is_routine=True
@@ -200,6 +201,7 @@ PRIORITIES: dict[str, Priority] = {
     "GET /states": Priority.COSTLY,
     "GET /services/{service_name}/state": Priority.COSTLY,
     "GET /expectations": Priority.COSTLY,
+    "GET /policies": Priority.COSTLY,
     "GET /failures": Priority.COSTLY,
     "GET /dependencies": Priority.COSTLY,
     "GET /services/{service_name}/callers": Priority.COSTLY,

@@ -7,7 +7,7 @@ from enum import StrEnum
 
 import msgspec
 
-from registry.catalog.policies.policy import Policy
+from registry.catalog.policies.policy import DEFAULT, Policy
 
 Document = dict[str, object]
 
@@ -20,6 +20,11 @@ def full(policy: Policy) -> Document:
     document = _fields_of(policy)
     document["routes"] = [_without_empty(_fields_of(route)) for route in policy.routes]
     return document
+
+
+def differing(document: Document) -> Document:
+    """Return the fields of a policy that differ from the defaults."""
+    return difference(document, full(DEFAULT))
 
 
 def difference(document: Document, usual: Document) -> Document:

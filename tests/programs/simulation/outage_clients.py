@@ -299,7 +299,11 @@ class OutageWorkload(LeaseWorkload):
 
     async def _expect(self, node: SimNode) -> None:
         name, number = map(self._random.choice, (NAMES, (None, None, None, 0, 1, 2)))
-        await self._write(node, Expect(name=name, instances=number, at_ms=0))
+        command = Expect(name=name, instances=number, at_ms=0)
+        catalog = node.serving and replica_of(node).catalog
+        if catalog and catalog.rules.guarded_expectations and catalog.index % 2:
+            command = replace(command, was=(None, 0, 1)[catalog.index % 3])
+        await self._write(node, command)
 
     async def _sing(self) -> None:
         """This judge needs no steady writes, and they would hide a log at rest."""

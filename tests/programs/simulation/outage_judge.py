@@ -10,6 +10,8 @@ from dataclasses import dataclass, field
 from math import inf
 from types import SimpleNamespace
 
+from msgspec import UNSET
+
 from registry.catalog.commands import (
     AnyCommand,
     Deregister,
@@ -231,6 +233,11 @@ class OutageJudge(LeaseJudge):
     ) -> None:
         catalog = machine.catalog
         self._is_new = catalog.rules.service_states
+        if isinstance(command, Expect) and command.was is not UNSET:
+            present = self.stories[command.name].by_operator
+            is_late = present not in (command.was, command.instances)
+            if is_late != (outcome.code is Code.EXPECTATION_CHANGED):
+                self._judge.violated(f"{command} found {present}, and got {outcome}")
         if outcome.code is Code.OK:
             self._note(command)
             self._follow_lives(command, outcome)

@@ -1,4 +1,4 @@
-"""`/services/{service_name}/policy`: reads, sets, previews and undoes policies.
+"""Lists, reads, sets, previews and undoes policies.
 
 A client can send back what it has read. In addition to the policy, an answer has the
 service's name and the ``position`` at which the policy was set. Sent back, ``position``
@@ -6,6 +6,7 @@ is a condition like ``If-Match``, so no client overwrites a change that it has n
 The other fields that only answers have are ignored.
 """
 
+from bisect import bisect_right
 from collections.abc import Mapping
 from functools import partial
 from itertools import pairwise
@@ -33,8 +34,9 @@ from registry.http.answers import (
     fast_struct_response,
     is_unchanged,
     json_response,
+    read_headers,
 )
-from registry.http.guard import judged_grant, may, permit
+from registry.http.guard import judged_grant, may, permit, seen_by
 from registry.http.reading.json_body import Fields, json_object
 from registry.http.warnings import warn
 from registry.model import ServiceName
@@ -46,22 +48,53 @@ from registry.protocols.native.endpoints.policy_conditions import (
     authors_for,
     etag,
     expected_of,
+    present_etag,
 )
 from registry.protocols.native.messages import options, orders, parameters
-from registry.routing.policies.document import full
+from registry.routing.policies.document import differing, full
 from registry.routing.policies.history import history_of
 from registry.routing.policies.policies import NONE, WHATEVER, PolicyWritten, parsed
 from registry.routing.policies.preview import Previewer
 from registry.routing.policies.wording import ending
-from registry.wire.policies import PolicyHeader
+from registry.wire.policies import OwnPolicies, OwnPolicy, PolicyHeader
 from registry.wire.times import time_of
 
+# The default limit of a page.
+SHOWN = 100
 # Fields that an answer has in addition to the policy.
 _ANSWERED = Names((*PolicyHeader.__struct_fields__, "warnings"))
 
 
 class PolicyApi(Endpoints):
     """Handlers for the policies of services."""
+
+    @handles("GET /policies")
+    async def every(self, request: web.Request) -> web.Response:
+        context = self._context
+        only = options.ONE_POLICY.read(request.query)
+        after, limit = (option.read(request.query) for option in options.PAGE)
+        provenance = await context.reach(options.consistency(request.rel_url))
+        if not context.catalog.rules.guarded_expectations:
+            # `registry apply` asks this first, and so never writes without a guard.
+            raise UpgradePending("this works after `registry upgrade finalize`")
+        headers = read_headers(context.catalog.index, provenance)
+        names = [only] if only else sorted(context.catalog.policies.names())
+        page, sees = OwnPolicies([]), seen_by(request)
+        names = names[bisect_right(names, str(after or "")) :]
+        async for name in context.pacer.lane("policies").paced(names):
+            if sees(name) and (record := context.policies.get(name)):
+                if len(page.policies) == (limit or SHOWN):
+                    page.next = page.policies[-1].service_name
+                    break
+                release = context.catalog.policies.release(name)
+                one = OwnPolicy(
+                    service_name=name,
+                    policy=differing(full(record.policy)),
+                    etag=present_etag(context, name),
+                    release=release.version if release else None,
+                )
+                page.policies.append(one)
+        return fast_struct_response(page, headers)
 
     @handles("GET /services/{service_name}/policy")
     async def get(self, request: web.Request) -> web.Response:

@@ -3,10 +3,11 @@
 from functools import partial
 
 from aiohttp import web
+from msgspec.structs import replace
 
 from registry.catalog.commands import Expect
 from registry.catalog.outcomes import Code
-from registry.errors import TooManyExpectations
+from registry.errors import ExpectationChanged, TooManyExpectations
 from registry.http.answers import (
     INDEX_HEADER,
     fast_struct_response,
@@ -50,17 +51,25 @@ class StatesApi(Endpoints):
         name = parameters.NAME.read(request)
         body = await self._context.read_body(request)
         instances = orders.expectation(body, partial(warn, request))
-        return await self._declare(name, instances)
+        return await self._declare(request, name, instances)
 
     @handles("DELETE /services/{service_name}/expectation")
     async def remove(self, request: web.Request) -> web.Response:
         """It also succeeds if there is none."""
-        return await self._declare(parameters.NAME.read(request), None)
+        return await self._declare(request, parameters.NAME.read(request), None)
 
-    async def _declare(self, name: ServiceName, instances: int | None) -> web.Response:
+    async def _declare(
+        self, request: web.Request, name: ServiceName, instances: int | None
+    ) -> web.Response:
         context = self._context
         command = Expect(name=name, instances=instances, at_ms=context.clock.wall_ms())
+        if (was := options.WAS_EXPECTED.read(request.query)) is not None:
+            command = replace(command, was=None if was == "none" else int(was))
         done = await context.proposals.propose(command, deadline_s=context.deadline_s())
+        if done.outcome.code is Code.EXPECTATION_CHANGED:
+            raise ExpectationChanged(
+                f"the expectation of {name} has changed since it was read"
+            )
         if done.outcome.code is Code.TOO_MANY_EXPECTATIONS:
             raise TooManyExpectations(
                 "no more services can have an expectation: remove one that is obsolete"

@@ -471,6 +471,12 @@ AUDIT: tuple[Option[Any], ...] = (
 )
 OUTAGES_LIMIT = replace(LIMIT, kind=whole(1, MAX_OUTAGES))
 STATES_LIMIT = replace(LIMIT, kind=whole(1, MAX_STATES))
+ONE_POLICY = replace(ONE_SERVICE, about="Only the policy of this service")
+WAS_EXPECTED = Option(
+    "was",
+    matching(re.compile("none|[0-9]{1,9}"), "must be a whole number, or none"),
+    "The present number, or `none`. 412 if it is neither this one nor the new one",
+)
 TRAFFIC_INSTANCES = Option(
     "instances", whole(0, MAX_INSTANCES), "The largest number of instances"
 )

@@ -15,6 +15,7 @@ from registry.errors import (
     ChangeRefused,
     ClientGone,
     DiskFailed,
+    ExpectationChanged,
     InvalidField,
     InvalidPolicy,
     LinkToItself,
@@ -102,7 +103,7 @@ from registry.wire.machines import (
     MachineWritten,
 )
 from registry.wire.outages import Dismissed, Edges, OutageList, ServiceCallers
-from registry.wire.policies import PolicyChanges, PolicyPreview
+from registry.wire.policies import OwnPolicies, PolicyChanges, PolicyPreview
 from registry.wire.routing import (
     Breaker,
     Breakers,
@@ -285,6 +286,12 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
                 "outcome": "success",
             },
             status=202,
+        ),
+        "GET /policies": Operation(
+            "The services that have a policy of their own",
+            OwnPolicies,
+            problems.READ,
+            (options.ONE_POLICY, *options.PAGE, *_READ),
         ),
         "GET /services/{service_name}/policy": Operation(
             "The policy of a service: balancing, breakers and routes",
@@ -541,14 +548,16 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         "PUT /services/{service_name}/expectation": Operation(
             "Say how many instances a service should list, or that it may be empty",
             Expectation,
-            (*problems.WRITE, *problems.BODY, TooManyExpectations),
+            (*problems.WRITE, *problems.BODY, TooManyExpectations, ExpectationChanged),
+            (options.WAS_EXPECTED,),
             body=orders.EXPECTATION_SCHEMA,
             example={"instances": 3},
         ),
         "DELETE /services/{service_name}/expectation": Operation(
             "Remove an operator's expectation",
             Expectation,
-            (*problems.WRITE, InvalidField),
+            (*problems.WRITE, InvalidField, ExpectationChanged),
+            (options.WAS_EXPECTED,),
         ),
         "GET /outages": Operation(
             "The services that are down, and unknown names that callers ask for",
