@@ -30,6 +30,7 @@ COMMANDS = {
     "history": "look.services:history",
     "import": "connect.importing:import_",
     "keygen": "operate.keygen:keygen",
+    "keys": "change.keys.command:keys",
     "lock": "connect.lock:lock",
     "locks": "connect.locks:locks",
     "machine": "change.machine:machine",
@@ -80,6 +81,7 @@ TASKS = {
     "Connect programs": {
         "run, proxy": "Keep a program registered; let it call services.",
         "lock, locks": "Run a command under a lock; show or break locks.",
+        "keys": "Read and write the key-value store.",
         "envoy-config": "Set up Envoy as a proxy or as a gateway.",
         "sync, import": "List pods, containers, files or other registries.",
     },

@@ -18,12 +18,18 @@ from registry.client.asking.addresses import DEFAULT_URL, URL_SETTING, path_of
 from registry.client.asking.plain_http import FAILURES
 from registry.commands.arguments import login_files
 from registry.commands.asking.answer import JsonAnswer
-from registry.commands.asking.replicas import authorization_for, parse_urls, request
+from registry.commands.asking.replicas import (
+    PAGE,
+    authorization_for,
+    parse_urls,
+    request,
+)
 from registry.commands.failures import Unavailable
 from registry.commands.look.outages import NO_OUTAGES
 from registry.locks.state.limits import elected_service
 from registry.wire.cluster import Cluster
 from registry.wire.instances import Services, Targets
+from registry.wire.keys import Keys
 from registry.wire.locks import LockList
 from registry.wire.machines import Machines
 from registry.wire.outages import MAX_OUTAGES, OutageList
@@ -171,6 +177,17 @@ def plain_lock_names(
     """Suggest ``lock_names`` without the elections."""
     names = lock_names(context, parameter, incomplete)
     return [name for name in names if not elected_service(name)]
+
+
+def key_names(
+    context: click.Context, parameter: click.Parameter, incomplete: str
+) -> list[str]:
+    """Suggest the keys and folders of one level."""
+    page = _ask(context, path_of("keys", prefix=incomplete or None, limit=PAGE), Keys)
+    names = [one.name for one in page.folders] + [one.name for one in page.keys]
+    if len(names) == 1 and page.folders:  # A shell ends the word after a single name.
+        names += key_names(context, parameter, names[0])
+    return [] if page.next else _some(names, incomplete)
 
 
 def member_names(

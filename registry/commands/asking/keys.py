@@ -43,6 +43,12 @@ class StoredKey:
         """True if the other key exists, with the same value and flags."""
         return (other and (other.value, other.flags)) == (self.value, self.flags)
 
+    def refuse_if_locked(self, *, force: bool) -> None:
+        """Raise CommandFailed, since a write could mislead the holder of the lock."""
+        if self.session and not force:
+            text = f"{self.key} is locked by the session {self.session}"
+            raise CommandFailed(text).with_hint("to change it anyway, add --force")
+
 
 def read_key(urls: list[str], key: str) -> StoredKey | None:
     """Return None if the key does not exist."""
@@ -71,35 +77,39 @@ def sees_whole_tree(urls: list[str], prefix: str) -> bool:
 
 
 def write_key(
-    urls: list[str], key: str, value: bytes, *, flags: int = 0, index: int | None = None
-) -> bool:
-    """Set a key, even a locked one. False if it is no longer at ``index``."""
-    return _change(urls, key, value, flags, index)
+    urls: list[str], key: str, value: bytes | None,
+    *, flags: int | None = 0, index: int | None = None, force: bool = False,
+) -> bool:  # fmt: skip
+    """Set a key, or delete it with None. False if it is no longer at ``index``.
 
-
-def delete_key(urls: list[str], key: str, *, index: int | None = None) -> bool:
-    """Delete a key, even a locked one. False if it exists at another ``index``."""
-    return _change(urls, key, None, 0, index)
-
-
-def _change(
-    urls: list[str], key: str, value: bytes | None, flags: int, index: int | None
-) -> bool:
-    method, wanted = ("DELETE", None) if value is None else ("PUT", (value, flags))
+    Without an index, the key is read first. Then ``flags=None`` keeps its flags, and a
+    locked key needs ``force``.
+    """
+    method = "DELETE" if value is None else "PUT"
     for _ in range(MAX_TRIES):
-        at = (read_key(urls, key) or StoredKey(key)).index if index is None else index
-        answer = ask_key(urls, method, key, value, cas=at, flags=flags or None)
+        found = read_key(urls, key) if index is None else None
+        old = found or StoredKey(key, index=index or 0)
+        old.refuse_if_locked(force=force)
+        new = StoredKey(key, value or b"", old.flags if flags is None else flags)
+        answer = ask_key(urls, method, key, value, cas=old.index, flags=new.flags)
         if answer.field("result") is True:
             return True
-        if answer.repeated:
-            now = read_key(urls, key)
-            if (now and (now.value, now.flags)) == wanted:
-                return True
+        # A repeated deletion answers true by itself.
+        may_have_worked = answer.repeated and value is not None
+        if may_have_worked and new.has_content_of(read_key(urls, key)):
+            return True
         if index is not None:
             return False
         if answer.repeated:
             break
     raise Unavailable(f"another client has written {key} meanwhile; its value stays")
+
+
+def delete_key(
+    urls: list[str], key: str, *, index: int | None = None, force: bool = False
+) -> bool:
+    """Delete a key. False if it exists at another ``index``."""
+    return write_key(urls, key, None, index=index, force=force)
 
 
 def write_batch(urls: list[str], batch: list[StoredKey]) -> bool:
