@@ -10,7 +10,7 @@ import { withoutInstances } from "./consequences.js";
 import { openDialog } from "./dialog.js";
 import { html } from "./dom.js";
 import { links } from "./links.js";
-import { may, pageRefusal, session } from "./session.js";
+import { covers, may, pageRefusal, session } from "./session.js";
 import { Since, causeText, plural, some } from "./words.js";
 
 const MAX_REASON = 200;
@@ -30,6 +30,7 @@ export const OBSTACLES = {
   registerAny: () => pageRefusal() || (may("admin") || session.access.register.length ? "" : denied('register = ["NAME"]')),
   maintenance: () => session.access?.tokens ? OBSTACLES.registerAny() : OBSTACLES.admin(),
   policy: (name) => pageRefusal() || (may("policy", name) ? "" : denied(`policy = ["${name}"]`)),
+  key: (name) => pageRefusal() || (covers(session.access.write_keys ?? [], name) ? "" : denied(`write_keys = ["${name}"]`)),
   admin: () => pageRefusal() || (may("admin") ? "" : denied("admin = true")),
 };
 

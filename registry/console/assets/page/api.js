@@ -63,14 +63,17 @@ export async function request(path, { headers = {}, ...options } = {}) {
 }
 
 export async function refusal(answer) {
-  const refused = new Refused(answer.status, await answer.json().catch(() => ({}))); // a proxy's errors are no JSON
+  const code = answer.headers.get("X-Registry-Code"); // only Consul's routes have it; their errors are plain text
+  const told = code ? answer.text().then((detail) => ({ code, detail })) : answer.json();
+  const refused = new Refused(answer.status, await told.catch(() => ({ code }))); // a proxy's errors are no JSON
+  refused.headers = answer.headers;
   refused.retryAfterS = Math.min(Number(answer.headers.get("Retry-After")) || 1, MAX_RETRY_S);
   return refused;
 }
 
 const pause = (seconds) => new Promise((done) => setTimeout(done, seconds * 1_000));
 
-// Returns the answer's body, and its headers: const { body, headers } = await ask("cluster").
+// Returns the answer's body, its unparsed text and its headers: const { body, json, headers } = await ask("cluster").
 // A token may have a rate limit. A request over the limit had no effect, so it is retried.
 export async function ask(path, options) {
   for (let turn = 1; ; turn += 1) {
@@ -85,7 +88,7 @@ export async function ask(path, options) {
 
 async function once(path, { method = "GET", body, headers } = {}) {
   const options = { method, headers, signal: AbortSignal.timeout(DEADLINE_MS) };
-  if (body !== undefined) options.body = JSON.stringify(body);
+  if (body !== undefined) options.body = body instanceof Blob ? body : JSON.stringify(body);
   let answer;
   try {
     answer = await request(path, options);
@@ -94,9 +97,9 @@ async function once(path, { method = "GET", body, headers } = {}) {
     throw new Refused(0, { detail: method === "GET" ? why : `${why}; the change may or may not have been made` });
   }
   if (!answer.ok) throw await refusal(answer);
-  const told = await answer.json().catch(() => null);
+  const json = answer.text(), told = await json.then(JSON.parse).catch(() => null);
   if (told === null) throw new Refused(answer.status, { detail: "the response did not come from the registry; a proxy may have sent it" });
-  return { body: told, headers: answer.headers };
+  return { body: told, json: await json, headers: answer.headers };
 }
 
 export const path = (...parts) => parts.map(encodeURIComponent).join("/");

@@ -113,7 +113,7 @@ function Header() {
   const { parts } = useRoute();
   useCatalog();
   const store = useCluster().state?.key_store, view = parts[0] === "sessions" ? "keys" : parts[0] ?? "";
-  const showsKeys = store?.keys > 0 || store?.sessions > 0 || view === "keys";
+  const showsKeys = store?.keys > 0 || store?.sessions > 0 || view === "keys" || (!pageRefusal() && session.access.read_keys?.length > 0);
   // The tab stays once it is there, as locks come and go. A narrow token does not get the totals.
   const locks = cluster.state?.locks, showsLocks = useRef(false);
   showsLocks.current ||= view === "locks" || (locks ? locks.held + locks.delayed > 0 || locks.all_delayed : session.access.tokens && session.access.lock?.length > 0);

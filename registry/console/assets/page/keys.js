@@ -1,4 +1,4 @@
-// The names and sizes of keys, by folder, and the sessions. The registry gives this page no value.
+// The names and sizes of keys, by folder, and the sessions. For values, see keyeditor.js.
 
 import { useAnswer } from "./answer.js";
 import { useCluster } from "./cluster.js";
@@ -6,8 +6,10 @@ import { Copyable } from "./copy.js";
 import { curl } from "./curl.js";
 import { html } from "./dom.js";
 import { Known } from "./instance.js";
+import { Key, KeyEditor } from "./keyeditor.js";
 import { PAGE, Pages, pathOf, Trouble, useSettled } from "./paging.js";
-import { link, replace } from "./router.js";
+import { go, link, replace } from "./router.js";
+import { pageRefusal, session } from "./session.js";
 import { Mark, plural, Since } from "./words.js";
 
 const ASK_EACH_MS = 5_000;
@@ -68,7 +70,7 @@ function KeyList({ prefix = "", after = "" }) {
   const keyRow = ({ name, size_bytes: bytes, holder }) => html`
     <tr key=${`key ${name}`}>
       <td>
-        <${Name}>${own(name)}<//>
+        <a href=${link(["keys"], { key: name })}><${Name}>${own(name)}<//></a>
         ${holder && html` <${Mark} level="calm">locked<//> <small class="dim" title=${holder.id}>by <span>${holder.name || holder.id}</span> on <span>${holder.node}</span></small>`}
       </td>
       <td>${size(bytes)}</td>
@@ -77,7 +79,8 @@ function KeyList({ prefix = "", after = "" }) {
     <div class="filters" role="search">
       <input type="search" name="prefix" aria-label="The beginning of the keys" placeholder="Keys that begin with …" autocomplete="off"
         autocapitalize="none" spellcheck="false" value=${prefix} onInput=${(event) => replace(["keys"], { prefix: event.target.value })} />
-      <small class="dim">Values are never shown. ${!whole && "Keys that your token may not read (read_keys) are left out."}</small>
+      ${!pageRefusal() && session.access.write_keys?.length > 0 && html`<button type="button" onClick=${() => go(["keys"], { prefix, create: "true" })}>New key</button>`}
+      <small class="dim">${!whole && "Keys that your token may not read (read_keys) are left out."}</small>
     </div>
     <section class="card" id="keys" aria-label="Keys">
       <${Folders} prefix=${prefix} />
@@ -94,6 +97,13 @@ function KeyList({ prefix = "", after = "" }) {
       <${Pages} after=${after} next=${next} pageAt=${(at) => link(["keys"], { prefix, after: at })} />
     </section>`;
 }
+
+// Without a name, it is the form for a new key.
+const OneKey = ({ name, prefix = "" }) => html`
+  <section class="card" id="key" aria-label="Key">
+    <${Folders} prefix=${name || prefix} />
+    ${name ? html`<h2><${Name}>${name}<//></h2><${Key} name=${name} />` : html`<${KeyEditor} name=${prefix} close=${(key) => go(["keys"], key ? { key } : { prefix })} />`}
+  </section>`;
 
 function Session({ session }) {
   const { id, name, node, owner, ttl, checks, endless, created, keys, key_count: keyCount } = session;
@@ -146,13 +156,14 @@ export function Keys({ view, query }) {
   const store = useCluster().state?.key_store;
   const tab = (place, text) =>
     html`<a href=${link([place])} aria-current=${view === place ? "page" : undefined}>${text}</a>`;
-  const { prefix, endless, after } = Object.fromEntries(query);
+  const { prefix, endless, after, key, create } = Object.fromEntries(query);
+  const KeyView = key || create ? OneKey : KeyList;
   return html`
     <div class="title">
       <h1 tabindex="-1">Keys and sessions</h1>
       ${store?.endless_sessions > 0 && html`<a class="mark" data-level="warn" href=${link(["sessions"], { endless: "true" })}>${plural(store.endless_sessions, "session never expires", "sessions never expire")}</a>`}
       <nav aria-label="Keys or sessions">${tab("keys", "Keys")}${tab("sessions", "Sessions")}</nav>
     </div>
-    ${store && html`<${Totals} store=${store} />`}
-    ${view === "keys" ? html`<${KeyList} prefix=${prefix} after=${after} />` : html`<${SessionList} endless=${endless} after=${after} />`}`;
+    ${store && KeyView === KeyList && html`<${Totals} store=${store} />`}
+    ${view === "keys" ? html`<${KeyView} key=${key} name=${key} prefix=${prefix} after=${after} />` : html`<${SessionList} endless=${endless} after=${after} />`}`;
 }

@@ -12,9 +12,9 @@ pytestmark = pytest.mark.browser
 MARKUP = "<img src=x> &#?%"
 
 
-async def test_a_cluster_without_keys_has_no_tab_for_them() -> None:
-    async with serving() as api, browsing() as page:
-        await page.open(api.url)
+async def test_an_empty_store_has_no_tab_for_a_token_without_its_rights() -> None:
+    async with serving(gate=gate_with('discover = ["*"]')) as api, browsing() as page:
+        await page.open(api.url.replace("//", f"//me:{TOKENS['guest'][0]}@"))
         await page.until_has(".brand small")
 
         assert not await page.has("header a[href='#/keys']")
