@@ -10,7 +10,7 @@ from typing import get_args
 from zlib import crc32
 
 from registry.catalog.commands import DependencyKey
-from registry.catalog.outages.callers import STAMP
+from registry.catalog.outages.callers import EVERYTHING, STAMP
 from registry.catalog.views import Catalog
 from registry.wire.traffic import Protocol
 
@@ -40,6 +40,16 @@ def ignores_policies(catalog: Catalog, name: str) -> bool:
     callers = catalog.callers
     stored = (callers.entries[key] for key in callers.of_service.get(name, ()))
     return any(any(recent_in(c.ways, c.key, callers.seen_ms(c))) for c in stored)
+
+
+def may_use_eureka(catalog: Catalog) -> bool:
+    """True if a client of Eureka fetches all services anywhere, or that is unknown."""
+    callers = catalog.callers
+    keys = callers.of_service.get(EVERYTHING, ())
+    is_full = callers.is_full(EVERYTHING) or len(callers) >= callers.limits.dependencies
+    if is_full or (keys and not catalog.rules.version_traffic):
+        return True
+    return any(w.startswith("eureka") for k in keys for w in callers.entries[k].ways)
 
 
 def without_stamps(ways: Iterable[str]) -> tuple[str, ...]:

@@ -13,7 +13,12 @@ from itertools import islice
 from msgspec import UNSET
 
 from registry.callers.naming import Naming
-from registry.callers.protocols import PERIOD_MS, recent_in, without_stamps
+from registry.callers.protocols import (
+    PERIOD_MS,
+    may_use_eureka,
+    recent_in,
+    without_stamps,
+)
 from registry.canaries.versions import Versions
 from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.catalog.causes.cause_wording import without_codes
@@ -38,6 +43,8 @@ from registry.service_states.verdict import ServiceVerdict, problem_of, verdict_
 from registry.service_states.wording import advice_of, text_of
 from registry.wire.findings import Finding
 from registry.wire.outages import (
+    DNS_NOTE,
+    EUREKA_NOTE,
     NOTES,
     Called,
     DownService,
@@ -103,6 +110,7 @@ class Dependencies:
         callers = await self._visible(stored)
         is_full = len(known) >= known.limits.dependencies
         has_dns = any("dns" in caller.ways for caller in callers)
+        applies = {DNS_NOTE: has_dns, EUREKA_NOTE: may_use_eureka(self._catalog)}
         verdict = self._verdict(name)
         return ServiceCallers(
             service_name=name,
@@ -117,9 +125,7 @@ class Dependencies:
             traffic=self._versions.traffic.of(name),
             health=verdict.health,
             policy_failover=self.policy_failover(name) or UNSET,
-            notes=tuple(
-                note for note in NOTES if has_dns or not note.startswith("DNS")
-            ),
+            notes=tuple(note for note in NOTES if applies.get(note, True)),
         )
 
     def policy_failover(self, name: str) -> str:

@@ -15,10 +15,11 @@ from registry.wire.traffic import Traffic
 # The most services that `GET /outages` lists.
 MAX_OUTAGES = 1_000
 NOTES = (
-    "The registry sees look-ups, not calls, and keeps a caller for a day.",
+    "The registry sees only look-ups and reported calls, and keeps a caller for a day.",
     "Eureka's clients fetch all services, so it is unknown which of them they call.",
     "DNS queries come through resolvers, so their address may not be the caller's.",
 )
+_, EUREKA_NOTE, DNS_NOTE = NOTES
 
 
 class DownService(Struct):
@@ -93,6 +94,7 @@ class ServiceCallers(Struct):
     """A service's callers, and what it calls. `has_more`: a limit was reached.
 
     `policy_failover` is the service to which its policy now sends its ordinary calls.
+    `notes` are for people, and mention Eureka and DNS only where callers use them.
     """
 
     service_name: str

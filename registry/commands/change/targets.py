@@ -73,9 +73,8 @@ def act(
             return [(Target(answer.read(Written).service_id or wanted), answer)]
         if not is_address(wanted):
             see = (
-                "if a client of Consul or Eureka has sent it, `registry why"
-                f" {shlex.quote(wanted)}` shows our id; `registry why NAME` shows the"
-                " ids of a service"
+                f"if it is a client's own id, `registry why {shlex.quote(wanted)}`"
+                " shows our id; `registry why NAME` shows the ids of a service"
             )
             raise CommandFailed(f"{unknown}; {see}{hint}", answer.document())
     targets = find(wanted)

@@ -149,9 +149,7 @@ def _notes(found: ServiceCallers) -> Iterator[str]:
     if others := found.fetch_everything:
         names = caller_names(others, len(others))
         yield f"These fetch all services, and may call it, too: {names}."
-    # The API keeps its released wording, which contradicts the figures.
-    for text in found.notes:
-        yield text.replace("look-ups, not calls,", "only look-ups and reported calls,")
+    yield from found.notes
 
 
 @click.command()

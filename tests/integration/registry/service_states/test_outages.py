@@ -8,7 +8,9 @@ import pytest
 from registry.callers import suggestions
 from registry.catalog.outages.setbacks import LOOKS_OF_A_MISS
 from registry.client import AsyncRegistry
+from registry.protocols.eureka.frontend import EurekaFrontend
 from tests.support.api.consul import running_consul
+from tests.support.api.noted_callers import note_callers
 from tests.support.api.outages import bed
 from tests.support.api.tokens import by
 from tests.support.until import until
@@ -65,6 +67,19 @@ async def test_a_drained_service_is_explained_with_its_callers_by_name():
         assert down["advice"].startswith("`registry undrain db-1`")
         assert [one["name"] for one in found["callers"]] == ["cart", "web", "127.0.0.1"]
         assert "DNS" not in str(found["notes"])
+
+
+async def test_notes_mention_eureka_only_after_its_client_has_fetched():
+    async with bed(protocols=(EurekaFrontend,)) as at:
+        await at.start("db")
+        await note_callers(at.api, [("envoy", "*")])
+        (note,) = (await at.get("/services/db/callers"))["notes"]
+        assert "look-ups and reported calls" in note
+
+        await at.send("GET", "/eureka/apps")
+        await at.report()
+
+        assert "Eureka" in str((await at.get("/services/db/callers"))["notes"])
 
 
 async def test_a_dismissal_holds_until_an_instance_returns():
