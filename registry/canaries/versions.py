@@ -11,6 +11,7 @@ from registry.canaries.verdicts.judging import ALONE_REASON, Judgement
 from registry.canaries.verdicts.measures import Totals
 from registry.catalog.policies.policy_history import ReleasePhase
 from registry.catalog.policies.policy_texts import routes_of
+from registry.names.hidden_names import Sees
 from registry.names.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.routing.policies.takers import paced_taker, within
@@ -26,6 +27,8 @@ from registry.wire.traffic import (
     CallerWithoutPolicies,
     Canary,
     ServiceTraffic,
+    TrafficList,
+    TrafficSummary,
     VersionTraffic,
     VersionVerdict,
 )
@@ -77,6 +80,23 @@ class Versions:
             callers_without_policies_count=callers[1],
             versions_left_out=len(versions) - len(shown),
         )
+
+    async def summaries(self, sees: Sees, limit: int) -> TrafficList:
+        """Return the calls and the running canary of each service that has either."""
+        lane, meter = self._pacer.lane("dependencies"), self.traffic
+        running: dict[str, Canary] = {
+            name: canary
+            async for name in lane.paced(self._catalog.policies.names())
+            if (canary := self._canary(name)) and canary.phase is ReleasePhase.RUNNING
+        }
+        every = dict.fromkeys(chain(running, meter.with_errors(), meter.names()))
+        names = [name async for name in lane.paced(every) if sees(name)]
+        shown = [
+            TrafficSummary(name, traffic, running.get(name))
+            async for name in lane.paced(names[:limit])
+            if (traffic := meter.of(name)) or name in running
+        ]
+        return TrafficList(shown, max(0, len(names) - limit))
 
     async def matched(self, name: str) -> set[str]:
         """Return the versions that get calls from the routes with a match."""

@@ -164,6 +164,24 @@ class ServiceTraffic(Struct):
         return sum(one.calls for one in self.versions)
 
 
+class TrafficSummary(Struct):
+    """The calls of one service, and its canary while that is running."""
+
+    service_name: str
+    traffic: Traffic | None
+    canary: Canary | None
+
+
+class TrafficList(Struct):
+    """The services with calls or a running canary that the token may discover.
+
+    Those with a canary or with errors are the last to be `left_out`.
+    """
+
+    services: list[TrafficSummary]
+    left_out: int
+
+
 class ChartMark(Struct):
     """Something that happened. An outage lasts until `until`; null: it goes on."""
 

@@ -14,16 +14,29 @@ import { capitalized, duration, latency, Mark, naturally, percent, plural } from
 const ASK_EACH_MS = 3_000;
 const LEAST_MS = 500;
 const INSTANCES_EACH_MS = 10_000; // as often as the replicas share their counts
+const ALL_EACH_MS = 5_000;
 const MAX_INSTANCES = 5_000; // the registry's limit
 const FIRST_ROWS = 6;
+
+const whyOutdated = (answer) => troubleOf(answer) || catalog.lag || (answer.isOverdue ? "this replica answers late" : "");
 
 // Returns { traffic, trouble }. traffic is null until a replica has answered; one of an older version never does.
 // trouble says why it is out of date. changes: see useAnswer().
 export function useVersions(name, changes) {
   const options = { leastMs: LEAST_MS, isCostly: true };
   const answer = useAnswer(name && trafficPath(name), `${changes} ${catalog.writes}`, ASK_EACH_MS, options);
-  const trouble = troubleOf(answer) || catalog.lag || (answer.isOverdue ? "this replica answers late" : "");
-  return { traffic: answer.body, trouble };
+  return { traffic: answer.body, trouble: whyOutdated(answer) };
+}
+
+// Returns { byName, gap }. byName: service -> { traffic, canary } of GET /traffic; empty unless the answer is current.
+// gap: a sentence on what is missing, if anything is.
+export function useAllTraffic() {
+  const answer = useAnswer("traffic", "", ALL_EACH_MS, { isCostly: true });
+  const trouble = whyOutdated(answer);
+  const body = trouble ? null : answer.body;
+  const byName = useMemo(() => new Map(body?.services.map((one) => [one.service_name, one])), [body]);
+  if (trouble) return { byName, gap: `Calls, errors and p95 are unknown: ${trouble}.` };
+  return { byName, gap: body?.left_out ? `The figures of ${plural(body.left_out, "service")} are left out.` : "" };
 }
 
 // Returns a function: instance -> its calls of the last minute, if there are any and the answer is current.

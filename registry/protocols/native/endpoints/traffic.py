@@ -1,4 +1,4 @@
-"""The calls of a service, by version and by instance."""
+"""The calls of all services, and of one service by version and by instance."""
 
 from collections import Counter
 from heapq import nsmallest
@@ -22,10 +22,17 @@ from registry.wire.traffic import ServiceTraffic
 
 SHOWN_INSTANCES = 1_000
 SHOWN_ROLES = 5
+SHOWN_SERVICES = 10_000
 
 
 class TrafficApi(Endpoints):
-    """Handlers for the traffic of one service."""
+    """Handlers for the traffic of services."""
+
+    @handles("GET /traffic")
+    async def summaries(self, request: web.Request) -> web.Response:
+        headers = await self._reach(request)
+        found = await self._context.versions.summaries(seen_by(request), SHOWN_SERVICES)
+        return fast_struct_response(found, headers)
 
     @handles("GET /services/{service_name}/traffic")
     async def traffic(self, request: web.Request) -> web.Response:

@@ -130,7 +130,7 @@ from registry.wire.tokens import (
     TokensImported,
     TokenWritten,
 )
-from registry.wire.traffic import ServiceTraffic, TrafficHistory
+from registry.wire.traffic import ServiceTraffic, TrafficHistory, TrafficList
 
 # The name of the policy's schema, which is both a body and an answer.
 POLICY = "Policy"
@@ -342,6 +342,12 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             _SET_POLICY,
             policy_conditions.CONDITIONS,
             headers=("X-Registry-Changed",),
+        ),
+        "GET /traffic": Operation(
+            "Calls, errors, latency and the running canary of each service",
+            TrafficList,
+            problems.READ,
+            _READ,
         ),
         "GET /services/{service_name}/traffic": Operation(
             "Calls, errors and latency of each version and instance, with verdicts",

@@ -47,6 +47,32 @@ async def test_reported_calls_show_by_version_and_instance_in_all_answers():
         assert f"registry_version_error_ratio{{{labels}}} 1.0" in metrics
 
 
+async def test_the_list_has_the_calls_and_running_canaries_that_a_token_may_see():
+    async with bed("ops", "guest") as at:
+        for name in ("cafe", "shop", "released", "promoted"):
+            await at.start(name, "10.0.0.1", version="v1")
+            await at.start(name, "10.0.0.2", version="v2")
+        canary = {"version": "v2", "pct": 5}
+        for name in ("released", "promoted"):
+            await at.send("PUT", f"/services/{name}/canary", canary)
+        await at.send("POST", "/services/promoted/canary/promote", {"version": "v2"})
+        for name, errors in (("cafe", 0), ("shop", 1)):
+            calls = {"instance": "10.0.0.1:80", "ok": 9, "connect_error": errors}
+            await at.send("POST", "/report", {"service": name, **calls})
+        await at.api.context.versions.traffic.report()
+
+        released, shop, cafe = (await at.get("/traffic"))["services"]
+        narrow = await at.get("/traffic", **by("guest"))
+        cut = await at.api.context.versions.summaries(lambda _: True, 2)
+
+        assert released["canary"].items() >= canary.items()
+        assert (released["traffic"], shop["canary"]) == (None, None)
+        assert shop["traffic"] == (await at.get(TRAFFIC))["traffic"]
+        assert narrow == {"services": [cafe], "left_out": 0}
+        assert [one.service_name for one in cut.services] == ["released", "shop"]
+        assert cut.left_out == 1
+
+
 async def test_before_the_upgrade_is_finalized_nothing_is_written_and_answers_say_why():
     async with running(schema=11) as api:
         at = Bed(api, {})
@@ -63,7 +89,7 @@ async def test_before_the_upgrade_is_finalized_nothing_is_written_and_answers_sa
         assert [d.ways for d in api.context.catalog.callers.entries.values()] == [
             (DNS,)
         ]
-        for path in (TRAFFIC, f"{TRAFFIC}/history"):
+        for path in ("/traffic", TRAFFIC, f"{TRAFFIC}/history"):
             assert (await api.get(path)).code == "upgrade_pending"
 
 
