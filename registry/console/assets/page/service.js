@@ -24,7 +24,7 @@ import { may, session } from "./session.js";
 import { Sharing } from "./sharing.js";
 import { byLevel, hasBreakerCause, isBadVerdict, judge, reason, verdictOf } from "./verdicts.js";
 import { Versions, useInstanceTraffic, useLineStyles, useVersions } from "./versions.js";
-import { FindNote, LongList, useNarrow } from "./virtual.js";
+import { FindNote, LongList, useKeptScroll, useNarrow } from "./virtual.js";
 import { LABELS, Mark, Since, address, capitalized, duration, plural, exactTime } from "./words.js";
 
 const NONE = new Map();
@@ -99,13 +99,17 @@ export function Instances({ name, instances, query, traffic, styleOf }) {
   const known = useMemo(() => new Map([[name, instances]]), [name, instances]);
   const breakerOf = useBreakers(name, state, sorted.some((one) => one.breaker));
   const heartbeatOf = useHeartbeats(name, isNarrow || isRemote(name) ? 0 : instances.size);
-  const changed = (next) => replace(["services", name], next);
   const hasCalls = Boolean(traffic?.versions.some((one) => one.traffic));
   const trafficOf = useInstanceTraffic(name, hasCalls);
   const hasBrief = isNarrow && (hasCalls || extras.some(([title]) => title === "Version"));
   // The figures take the room of the cause, which then gets a line of its own.
   const widths = ["minmax(11rem, 2fr) 7.5rem", hasCalls ? "" : "minmax(8rem, 3fr)", "4rem", ...extras.map(([, , width]) => width), hasCalls ? "4.5rem 4.5rem 4.5rem" : "", "5.5rem"];
   const grid = isNarrow ? {} : { gridTemplateColumns: widths.join(" ") };
+  const height = hasBrief ? 80 : isNarrow ? 64 : hasCalls ? 56 : 40, box = useKeptScroll(height);
+  const changed = (next) => {
+    box.ref.current.scrollTop = 0;
+    replace(["services", name], next);
+  };
   const versionOf = ({ version }) => version && html`${traffic?.versions.length > 1 && html`<${LineSample} style=${styleOf(version)} />`}${version}`;
   const row = (one) => {
     const [level, word, why] = stateIn(bad, one), calls = trafficOf(address(one), one.version);
@@ -139,12 +143,12 @@ export function Instances({ name, instances, query, traffic, styleOf }) {
           <span class="dim" role="status">${isFiltered ? `${shown.length.toLocaleString("en")} of ${counted}` : counted}</span>
         </div>`}
       <${FindNote} count=${shown.length} instead="The search above" />
-      <div class=${hasCalls && !isNarrow ? "table two-lines" : "table"}>
+      <div class=${hasCalls && !isNarrow ? "table scrolls two-lines" : "table scrolls"} ...${box}>
         ${!isNarrow && shown.length > 0 && html`
           <div class="columns" style=${grid} aria-hidden="true">
             ${["Address", "State", ...(hasCalls ? [] : ["Why"]), "Since", ...extras.map(([title]) => title), ...(hasCalls ? FIGURES : []), "Heartbeat"].map((title) => html`<span>${title}</span>`)}
           </div>`}
-        <${LongList} items=${shown} height=${hasBrief ? 80 : isNarrow ? 64 : hasCalls ? 56 : 40} keyOf=${address} label="Instances" draw=${row} />
+        <${LongList} items=${shown} height=${height} keyOf=${address} label="Instances" draw=${row} />
       </div>
       ${hasCalls && html`<p class="usage-notes">Calls, errors and p95 of instances cover the last minute.</p>`}
       ${!shown.length && html`<p>None of the ${plural(sorted.length, "instance")} matches this filter.</p>`}
@@ -224,6 +228,7 @@ export function Service({ name, query }) {
     </div>
     <${LateCopies} picture=${catalog.picture} name=${name} />
     <${StateCard} name=${name} told=${told} />
+    ${hasInstances && html`<${Instances} key=${`instances ${name}`} name=${name} instances=${instances} query=${kept} traffic=${traffic} styleOf=${styleOf} />`}
     <${Leader} name=${name} instances=${instances} state=${told.state} changes=${state} />
     <${Versions} told=${versions} styleOf=${styleOf} />
     ${!hasInstances && !["down", "idle", "dismissed"].includes(health) && !isUnknown && html`<p>No instance of ${name} is registered now, so calls to it fail.</p>`}
@@ -231,7 +236,6 @@ export function Service({ name, query }) {
     ${told.state && health !== "unknown" && html`<${Expectation} state=${told.state} />`}
     ${usage?.traffic && html`<${ReportedCalls} traffic=${usage.traffic} />`}
     <${LastHour} answer=${lastHour} charted=${charted} styleOf=${styleOf} />
-    ${hasInstances && html`<${Instances} name=${name} instances=${instances} query=${kept} traffic=${traffic} styleOf=${styleOf} />`}
     ${hasInstances && html`<${Sharing} key=${name} name=${name} state=${state} />`}
     <${Callers} usage=${usage} refused=${refused} />
     ${usage?.calls.length > 0 && html`<${Calls} usage=${usage} />`}

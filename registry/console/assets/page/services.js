@@ -2,6 +2,7 @@
 
 import { OBSTACLES } from "./actions.js";
 import { useAnswer } from "./answer.js";
+import { figures } from "./callers.js";
 import { useCatalog } from "./catalog.js";
 import { html, useMemo, useState } from "./dom.js";
 import { Explanation } from "./explanation.js";
@@ -12,8 +13,10 @@ import { StateMark, Together, Unmatched, calledBy, lastChangeText, problemText }
 import { isRemote } from "./remotenames.js";
 import { go, link, replace } from "./router.js";
 import { isTroubled, levelOf, states } from "./states.js";
-import { STATE, Table, listColumn } from "./table.js";
+import { NARROW, STATE, Table, listColumn } from "./table.js";
 import { countsText } from "./verdicts.js";
+import { useAllTraffic } from "./versions.js";
+import { useNarrow } from "./virtual.js";
 import { Mark, plural } from "./words.js";
 
 // The state of a whole service; `level` in the address.
@@ -42,7 +45,7 @@ export function Filter({ query, services, changed }) {
     </div>`;
 }
 
-// A row is { name, health, level, state, instances, found }. state: from GET /states, if that names the service.
+// A row is { name, health, level, state, instances, found, traffic }. state: from GET /states, if that names the service.
 // instances: see describe(). found: how many of them match the filter.
 
 function whyOf({ state, health, note, instances: { failedOverTo } }) {
@@ -60,15 +63,34 @@ function Instances({ health, state, instances, found }) {
   return text && html`<span title=${text}>${text}</span>${found > 0 && found < instances.total && html`<small class="dim"> ${plural(found, "match", "matches")}</small>`}`;
 }
 
+// The figures by which the rows are sorted. They outlive the view, so that the back button finds the rows in their places.
+let ranking = new Map();
+
+// A row must not move away just before a click or the Enter key.
+function updateRanking(byName) {
+  const isHeld = ranking.size > 0 && document.querySelector(".long:hover, .long :focus-visible");
+  if (byName.size > 0 && !isHeld) ranking = byName;
+}
+
+const FIGURES = [["calls", "Calls", "calls_per_second"], ["errors", "Errors", "error_ratio"], ["p95", "p95", "p95_ms"]].map(([id, title, field], place) => ({
+  id, title, width: "4.5rem", isCount: true,
+  sortKey: (row) => ranking.get(row.name)?.traffic?.[field] ?? "",
+  draw: (row) => row.traffic && html`<span>${figures(row.traffic)[place]}</span>`,
+}));
+
 const COLUMNS = [
   { id: "name", title: "Service", width: "minmax(0, 2fr)", sortKey: (row) => row.name, draw: Name },
   { ...STATE, width: "9.5rem", draw: ({ state, health, level }) => health === "down"
     ? html`<${StateMark} state=${state} />` : html`<${Mark} level=${level}>${health}<//>` },
   { id: "instances", title: "Instances", width: "minmax(13.5rem, 1fr)", isCount: true, sortKey: (row) => row.instances.total, draw: Instances },
+  ...FIGURES,
   listColumn("version", "Versions", "minmax(6rem, 1fr)", (row) => row.instances.versions),
   listColumn("tag", "Tags", "minmax(0, 1.3fr)", (row) => row.instances.tags),
   listColumn("source", "Source", "minmax(4rem, .5fr)", (row) => row.instances.sources, 1),
 ];
+
+// A table in a window up to this width has no room for these columns.
+const CRAMPED = 1_200, OPTIONAL = ["tag", "source"];
 
 const unknownRow = (catalog, one) => ({
   name: one.service_name, health: "never registered", level: "warn", instances: catalog.instancesOf(one.service_name),
@@ -106,6 +128,10 @@ export function Services({ query }) {
   const text = query.toString();
   const matches = useMemo(() => filterOf(query), [text]);
   const { level, sort, ...kept } = Object.fromEntries(query);
+  const sortedBy = sort?.replace(/^-/, ""), isNarrow = useNarrow(NARROW), isCramped = useNarrow(CRAMPED) && !isNarrow;
+  const columns = COLUMNS.filter(({ id }) => !isCramped || !OPTIONAL.includes(id) || id === sortedBy);
+  const calls = useAllTraffic();
+  updateRanking(calls.byName);
   const names = catalog.sorted(), all = [], { knowsStates } = catalog;
   for (const name of names) {
     const health = catalog.health(name, knowsStates), state = states.unwell.get(name);
@@ -117,7 +143,7 @@ export function Services({ query }) {
       found = 0;
       for (const instance of instances.values()) if (matches(instance)) found += 1;
     }
-    all.push({ name, health, level: levelOf(health), state, instances: catalog.instancesOf(name), found });
+    all.push({ name, health, level: levelOf(health), state, instances: catalog.instancesOf(name), found, traffic: calls.byName.get(name)?.traffic });
   }
   const isFew = isKnown && all.reduce((sum, row) => sum + row.found, 0) <= MAX_ASKED;
   const others = useAllMatching(catalog, query, matches, isFew && !query.get("status"));
@@ -145,7 +171,10 @@ export function Services({ query }) {
     <${Together} isCurrent=${knowsStates} />
     ${gap && html`<p class="banner" id="gap">${gap}</p>`}
     ${["down", "degraded"].map((health) => html`<${Unmatched} health=${health} names=${unmatched.filter((row) => row.health === health).map((row) => row.name)} />`)}
-    <${Table} label="Services" columns=${COLUMNS} rows=${shown} linkOf=${(row) => link(["services", row.name], kept)}
+    ${shown.length > 0 && html`
+      <p class="find-note dim" id="figures">${calls.gap || "The figures cover the calls reported in the last minute."}
+        ${FIGURES.some(({ id }) => id === sortedBy) && " Rows keep their order while you point at them."}</p>`}
+    <${Table} label="Services" columns=${columns} rows=${shown} linkOf=${(row) => link(["services", row.name], kept)}
       sort=${sort} sorted=${(next) => replace(["services"], { ...kept, level, sort: next })} />
     ${isKnown && !shown.length && (isFiltered
       ? html`<p>No ${unmatched.length > 0 && "other "}service matches this filter.</p>${kept.text && html`<${Explanation} query=${kept.text} withMatches />`}`

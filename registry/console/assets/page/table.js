@@ -4,11 +4,11 @@ import { html } from "./dom.js";
 import { FindNote, LongList, MAX_WHOLE, useNarrow } from "./virtual.js";
 import { naturally } from "./words.js";
 
-const NARROW = 900; // as in table.css
+export const NARROW = 900; // as in table.css
 
-// Empty cells come last in both directions.
+// Empty cells, whose key is "", come last in both directions.
 function sortedBy(rows, sortKey, sign) {
-  const compare = (a, b) => typeof a === "number" ? sign * (a - b) : !a - !b || sign * naturally(a, b);
+  const compare = (a, b) => (a === "") - (b === "") || sign * (typeof a === "number" ? a - b : naturally(a, b));
   return rows.map((row, place) => [sortKey(row, place), row]).sort(([a], [b]) => compare(a, b)).map(([, row]) => row);
 }
 
@@ -38,7 +38,7 @@ export function Table({ label, columns, rows, linkOf, sort, sorted }) {
     const next = (isActive ? !isDescending : column.isCount) ? `-${column.id}` : column.id;
     const order = isActive ? isDescending ? "descending" : "ascending" : undefined;
     return html`
-      <button key=${column.id} type="button" data-order=${order} aria-label=${isActive ? `${column.title}, sorted ${order}` : `Sort by ${column.title}`}
+      <button key=${column.id} type="button" name=${column.id} data-order=${order} aria-label=${isActive ? `${column.title}, sorted ${order}` : `Sort by ${column.title}`}
         onClick=${() => sorted(next === STATE.id ? "" : next)}>${column.title}</button>`;
   };
   // A screen reader reads a row as one link, without the headings, so each value brings its own.

@@ -31,18 +31,18 @@ export function LongList({ items, height, draw, keyOf, label }) {
   const frame = useRef(null);
   const [[first, last], see] = useState([0, 40]);
   const look = () => {
-    if (isWhole) return;
-    const top = frame.current?.getBoundingClientRect().top ?? 0;
-    const from = Math.max(0, Math.floor(-top / height) - BEYOND);
-    const to = Math.max(from, Math.ceil((innerHeight - top) / height) + BEYOND);
+    if (isWhole || !frame.current) return;
+    const scrolled = frame.current.closest(".scrolls")?.scrollTop ?? -frame.current.getBoundingClientRect().top;
+    const from = Math.max(0, Math.floor(scrolled / height) - BEYOND);
+    const to = from + Math.ceil(innerHeight / height) + 2 * BEYOND;
     see((now) => now[0] === from && now[1] === to ? now : [from, to]);
   };
   useLayoutEffect(look); // what is above may have changed its height
   useEffect(() => {
-    addEventListener("scroll", look, { passive: true });
+    addEventListener("scroll", look, { passive: true, capture: true }); // a box's scroll events do not bubble
     addEventListener("resize", look);
     return () => {
-      removeEventListener("scroll", look);
+      removeEventListener("scroll", look, { capture: true });
       removeEventListener("resize", look);
     };
   }, [height, isWhole]);
@@ -55,9 +55,18 @@ export function LongList({ items, height, draw, keyOf, label }) {
     </ul>`;
 }
 
+// Returns the properties of a box that scrolls, so that the back button finds the clicked row again. rowHeight may change while loading.
+export function useKeptScroll(rowHeight) {
+  const ref = useRef(null);
+  useLayoutEffect(() => {
+    if (history.state?.boxTop) ref.current.scrollTop = history.state.boxTop;
+  }, [rowHeight]);
+  return { ref, onClick: () => history.replaceState({ ...history.state, boxTop: ref.current.scrollTop }, "") };
+}
+
 // Stands above a list of `count` rows. instead: what finds every row.
 export const FindNote = ({ count, instead }) => count > MAX_WHOLE && html`
-  <p class="find-note dim">This list has more than ${MAX_WHOLE.toLocaleString("en")} rows, so your browser's find sees only those on the screen. ${instead} finds the rest.</p>`;
+  <p class="find-note dim">This list has more than ${MAX_WHOLE.toLocaleString("en")} rows, so your browser finds and prints only those near the screen. ${instead} finds the rest.</p>`;
 
 // True on a phone, where rows need two lines.
 export function useNarrow(width = 640) {

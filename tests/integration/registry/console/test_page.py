@@ -256,7 +256,7 @@ async def test_the_page_starts_in_a_tab_in_the_background() -> None:
 
 
 async def test_the_back_button_returns_to_the_same_place_in_a_long_list() -> None:
-    async with running() as harness, browsing(width=1000, height=600) as page:
+    async with running() as harness, browsing(width=1280, height=600) as page:
         tags = [letter * 60 for letter in "abcd"]  # They wrap, so the rows are tall.
         await asyncio.gather(*(harness.add(f"s-{n:03}", tags=tags) for n in range(500)))
         await page.open(f"{harness.url}/#/services")

@@ -232,9 +232,8 @@ async def test_ten_thousand_instances_stay_smooth() -> None:
         await page.until_shows("10,000 instances")
         assert await page.tell(f"{ROWS}.length") < 100
 
-        await page.tell("scrollTo(0, document.querySelector('.long').offsetHeight)")
+        await page.tell("document.querySelector('.table').scrollTo(0, 1e6)")
         await page.until(f"{ROWS}.includes('10.0.0.1:10000')")
-        await page.tell("scrollTo(0, 0)")
         await page.write(":9999", into="input[name=text]")
         await page.until(f"{ROWS} == '10.0.0.1:9999'")
         assert page.complaints == []
