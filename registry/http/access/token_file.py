@@ -113,7 +113,8 @@ _FIELDS = {
 class Tokens:
     """All clients that may do something."""
 
-    # By the SHA-256 of their tokens.
+    # By the SHA-256 of their tokens. A client cannot choose the digest, so the duration
+    # of a look-up reveals nothing about valid tokens.
     by_digest: Mapping[bytes, Grant]
     # By a DNS name or URI in their certificates.
     by_certificate: Mapping[str, Grant]
@@ -145,14 +146,6 @@ class Tokens:
         """What each client may do."""
         of_accounts = (entry.grant for entry in self.by_account)
         return [*self.by_digest.values(), *self.by_certificate.values(), *of_accounts]
-
-    def of_token(self, token: str) -> Grant | None:
-        """Return what a token permits; None: it is unknown.
-
-        The look-up uses the digest, which a client cannot choose. So its duration
-        reveals nothing about valid tokens.
-        """
-        return self.by_digest.get(digest_of(token))
 
     def of_certificate(self, names: Iterable[str]) -> Grant | None:
         """Return what the first known name permits; None: none is known."""

@@ -16,6 +16,7 @@ from registry.kubernetes.pod import Pod
 from registry.kubernetes.secrets import ApiFailed, Secrets
 from tests.clients.running import installed
 from tests.k8s.chart.rendering import rendered
+from tests.support.api.tokens import grant_in
 
 pytestmark = [pytest.mark.clients, pytest.mark.xdist_group("set-up job")]
 
@@ -82,7 +83,7 @@ def test_tokens_have_their_rights_and_stay_out_of_the_log(space):
     log = space.set_up(SECURE).output
     for name, is_admin in (("blue-admin", True), ("blue-backup", False)):
         secret = space.secrets()[name]
-        grant = token_file.read(secret["tokens.toml"]).of_token(secret["token"])
+        grant = grant_in(token_file.read(secret["tokens.toml"]), secret["token"])
         assert grant.allows(Right.BACKUP, EVERY)
         assert grant.is_admin == is_admin
         assert secret["token"] not in log

@@ -6,7 +6,7 @@ from registry.catalog.tokens.entries import StoredToken, TokenEntry
 from registry.catalog.tokens.store import NO_HOLDER
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
-from registry.http.access.grants import Right
+from registry.http.access.grants import Grant, Right
 
 TOKENS = {name: token_file.mint() for name in ("shop", "guest", "policy", "ops")}
 ENTRIES = {
@@ -27,6 +27,11 @@ def gate_of(*names: str) -> Gate:
     """Return a gate that knows these tokens."""
     entries = [ENTRIES[name] % TOKENS[name][1] for name in names]
     return Gate(token_file.read("".join(entries)))
+
+
+def grant_in(tokens: token_file.Tokens, token: str) -> Grant | None:
+    """Return what a token permits, or None if it is unknown."""
+    return tokens.by_digest.get(token_file.digest_of(token))
 
 
 async def set_in_cluster(

@@ -10,6 +10,7 @@ from click.testing import CliRunner
 from registry.commands.root import root
 from registry.http.access.grants import Right
 from registry.http.access.token_file import read_tokens
+from tests.support.api.tokens import grant_in
 from tests.support.command_line import run, unused_url
 
 OTHER_USER = 12_345
@@ -47,7 +48,7 @@ def test_a_file_that_windows_has_saved_can_be_changed(
     created = CliRunner().invoke(root, command)
 
     assert created.exit_code == 0, created.output
-    grant = read_tokens(file).of_token(created.output.strip())
+    grant = grant_in(read_tokens(file), created.output.strip())
     assert grant is not None
     assert grant.services[Right.REGISTER] == ("a", "b*")
     assert [one.name for one in read_tokens(file).grants] == ["shop", "Jürgen"]

@@ -10,6 +10,7 @@ from registry.http.access import accounts, token_file
 from registry.http.access.accounts import Account
 from registry.http.access.grants import Right
 from tests.support.api.key_tokens import entry
+from tests.support.api.tokens import grant_in
 
 
 def token(verb: str, file: Path, *options: str) -> Result:
@@ -77,7 +78,7 @@ def test_a_token_is_replaced_under_its_name(tmp_path: Path) -> None:
     again = token("remove", file, "--name=shop", "--keep-newest")
 
     tokens = ["shop", *(each.stdout.strip() for each in made), "ops"]
-    known = map(token_file.read_tokens(file).of_token, tokens)
+    known = (grant_in(token_file.read_tokens(file), token) for token in tokens)
     assert [grant and grant.name for grant in known] == [None, None, "shop", "ops"]
     assert (removed.exit_code, again.exit_code) == (0, 1)
     assert "no older token" in again.stderr

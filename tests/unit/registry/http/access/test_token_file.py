@@ -7,6 +7,7 @@ import pytest
 
 from registry.http.access import token_file
 from registry.http.access.grants import EVERY, Right
+from tests.support.api.tokens import grant_in
 
 BILLING = """
 [[token]]
@@ -22,12 +23,12 @@ def test_the_file_has_only_the_digest_of_a_token() -> None:
     text = BILLING % digest
     found = token_file.read(text)
 
-    grant = found.of_token(token)
+    grant = grant_in(found, token)
     assert grant is not None
     assert grant.name == "billing"
     assert token not in text
-    assert found.of_token(digest) is None
-    assert found.of_token("") is None
+    assert grant_in(found, digest) is None
+    assert grant_in(found, "") is None
 
 
 def test_removing_a_token_keeps_the_rest_of_the_file() -> None:
@@ -48,7 +49,7 @@ def test_tokens_are_unique() -> None:
 
 def test_permissions_apply_to_the_listed_services() -> None:
     token, digest = token_file.mint()
-    grant = token_file.read(BILLING % digest).of_token(token)
+    grant = grant_in(token_file.read(BILLING % digest), token)
     assert grant is not None
 
     assert grant.allows(Right.REGISTER, "billing")
@@ -67,7 +68,7 @@ def test_every_service_name_can_be_listed(name: str) -> None:
     for pattern, others in ((name, False), (f"{name}*", True)):
         text = token_file.entry("50%", {Right.REGISTER: [pattern]}, admin=False)
         token, digest = token_file.mint()
-        grant = token_file.read(text % digest).of_token(token)
+        grant = grant_in(token_file.read(text % digest), token)
         assert grant is not None
         assert grant.name == "50%"
         assert grant.allows(Right.REGISTER, name)
@@ -77,8 +78,8 @@ def test_every_service_name_can_be_listed(name: str) -> None:
 def test_discover_includes_report_unless_report_is_given() -> None:
     token, digest = token_file.mint()
     text = BILLING % digest
-    free = token_file.read(text).of_token(token)
-    bound = token_file.read(text + "report = []").of_token(token)
+    free = grant_in(token_file.read(text), token)
+    bound = grant_in(token_file.read(text + "report = []"), token)
     assert free is not None
     assert bound is not None
 
@@ -141,7 +142,7 @@ def test_a_digest_may_look_as_other_programs_print_it(written: str) -> None:
     token, digest = token_file.mint()
     for given in (digest, digest.upper()):
         text = f'[[token]]\nname = "a"\n{written % given}\n'
-        assert token_file.read(text).of_token(token) is not None
+        assert grant_in(token_file.read(text), token) is not None
 
 
 def test_values_in_quotes_and_other_spellings_of_fields_are_clear() -> None:
@@ -166,7 +167,7 @@ def test_the_file_may_have_any_encoding_of_unicode(
     file = tmp_path / "tokens.toml"
     file.write_bytes((BILLING % digest).replace("\n", "\r\n").encode(encoding))
 
-    assert token_file.read_tokens(file).of_token(token) is not None
+    assert grant_in(token_file.read_tokens(file), token) is not None
 
 
 def test_a_message_never_repeats_the_file(tmp_path: Path) -> None:
