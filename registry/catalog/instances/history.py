@@ -107,7 +107,8 @@ class History:
             return list(
                 islice((x for x in lines if is_among(x[0], datacenters)), count)
             )
-        # Of thousands of services, only those that changed last can have such a line.
+        # The newest `count` transitions all belong to the `count` services that changed
+        # last. Merge only their histories, since `names` may hold thousands.
         found = filter(None, map(self._by_service.get, names))
         recent = sorted(found, key=itemgetter(-1))[-count:]
         numbers = merge(*(some[::-1] for some in recent), reverse=True)
