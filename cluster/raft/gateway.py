@@ -273,6 +273,7 @@ class Gateway:
         self.peers.let_in(peer)
         self._node.transport.on_connected(peer)
         self.put(peer, self._keep_alive())
+        self._node.receiver.on_connected(peer)
         self._node.wake()
 
     def on_disconnected(self, peer: str) -> None:

@@ -4,6 +4,14 @@ then installed.
 There is at most one transfer; a newer offer replaces it. Files are written in the bulk
 worker only. Wrong data from a peer ends the transfer, and an error of the disk ends
 this process.
+
+The sender repeats nothing: without an ack it waits for SILENCE_S, and then offers
+again. Two rules avoid that wait:
+
+1. An offer can arrive while our own link to the sender is down. The last ack that could
+   not be sent goes out when the link is up.
+2. After a repeated offer the sender may start again or go on, and we cannot tell which.
+   So the file stays, and pieces that it already has are acknowledged again.
 """
 
 from collections.abc import Callable
@@ -56,6 +64,7 @@ class SnapshotReceiver:
         self._now_s = now_s
         self._transfer: _Transfer | None = None
         self._also_offered: set[tuple[str, int]] = set()
+        self._unsent: dict[str, SnapshotAck] = {}
         self._not_before_s = 0.0
         # Transfers that ended because of wrong data or a full disk, for the metrics.
         self.rejected = 0
@@ -63,7 +72,7 @@ class SnapshotReceiver:
     def on_offer(self, peer: str, offer: SnapshotOffer, cluster_id: str) -> None:
         """Ask for the snapshot, or answer that it is not needed."""
         if self._is_known(offer.index, offer.snapshot_term):
-            self._send(peer, SnapshotAck(offer.index, 0, finished=True))
+            self._ack(peer, SnapshotAck(offer.index, 0, finished=True))
             return
         transfer = self._transfer
         if transfer is not None:
@@ -73,8 +82,11 @@ class SnapshotReceiver:
                 # afterwards.
                 self._also_offered.add((peer, offer.index))
                 return
+            if (transfer.peer, transfer.offer) == (peer, offer):
+                self._ack(peer, SnapshotAck(offer.index, 0, finished=False))
+                return
             if (transfer.peer, transfer.offer.index) == (peer, offer.index):
-                self._drop(transfer)  # the same offer again: do not answer "finished"
+                self._drop(transfer)  # "finished" would end the new transfer, too
             else:
                 self._abandon(transfer)
         if self._now_s() < self._not_before_s:
@@ -86,7 +98,7 @@ class SnapshotReceiver:
             size_bytes=offer.size_bytes,
         )
         self._transfer = _Transfer(peer, offer, file)
-        self._send(peer, SnapshotAck(offer.index, 0, finished=False))
+        self._ack(peer, SnapshotAck(offer.index, 0, finished=False))
 
     def on_piece(self, peer: str, piece: SnapshotPiece) -> None:
         """Add a piece to the file; acknowledge it once it is written."""
@@ -95,18 +107,22 @@ class SnapshotReceiver:
             transfer is None
             or transfer.peer != peer
             or transfer.offer.index != piece.index
-            or transfer.received_bytes != piece.offset
+            or transfer.received_bytes < piece.offset
             or transfer.whole
         ):
             return  # of a transfer that has ended
-        transfer.received_bytes += len(piece.data)
-        transfer.whole = transfer.received_bytes >= transfer.offer.size_bytes
 
         def written(_: None) -> None:
             if self._transfer is transfer and not transfer.whole:
                 offset = piece.offset + len(piece.data)
-                self._send(peer, SnapshotAck(piece.index, offset, finished=False))
+                self._ack(peer, SnapshotAck(piece.index, offset, finished=False))
 
+        if piece.offset < transfer.received_bytes:
+            # Through the worker, which may not have written the first copy yet.
+            self._worker.submit(lambda: None, written, self._failed)
+            return
+        transfer.received_bytes += len(piece.data)
+        transfer.whole = transfer.received_bytes >= transfer.offer.size_bytes
         self._worker.submit(
             lambda: transfer.file.append(piece.offset, piece.data),
             written,
@@ -132,7 +148,7 @@ class SnapshotReceiver:
         offers = {(transfer.peer, transfer.offer.index), *self._also_offered}
         self._also_offered.clear()
         for peer, index in sorted(offers):
-            self._send(peer, SnapshotAck(index, 0, finished=True))
+            self._ack(peer, SnapshotAck(index, 0, finished=True))
 
     def _ended_badly(self, transfer: _Transfer, error: BaseException) -> None:
         if lacking(error):
@@ -151,6 +167,16 @@ class SnapshotReceiver:
     def _drop(self, transfer: _Transfer) -> None:
         self._transfer = None
         self._worker.submit(transfer.file.abort, lambda _: None, self._failed)
+
+    def _ack(self, peer: str, ack: SnapshotAck) -> None:
+        self._unsent.pop(peer, None)
+        if not self._send(peer, ack):
+            self._unsent[peer] = ack
+
+    def on_connected(self, peer: str) -> None:
+        """Send the ack that has waited for the link to ``peer``."""
+        if peer in self._unsent:
+            self._ack(peer, self._unsent[peer])
 
     def on_disconnected(self, peer: str) -> None:
         """Drop an incomplete transfer from ``peer``."""

@@ -4,6 +4,8 @@ A lacks entries that C's log no longer has. Only C's link to A breaks, so A does
 notice, and still has the first pieces when C offers again.
 """
 
+import pytest
+
 from cluster.raft.wire import SnapshotAck, SnapshotPiece
 from tests.scenarios.support_stage import Stage
 
@@ -63,6 +65,26 @@ async def test_a_transfer_restarts_when_the_link_breaks() -> None:
 
     assert stage["a"].node.compaction.installs == 1
     assert stage["a"].machine.commands == stage["c"].machine.commands
+
+
+@pytest.mark.parametrize("offered_meanwhile", [False, True])
+async def test_a_transfer_restarts_as_soon_as_acks_can_be_sent_again(
+    offered_meanwhile: bool,
+) -> None:
+    stage = await _first_pieces()
+    stage.drop("a", "c")
+    stage.wires.linked.discard(("a", "c"))
+    stage["a"].node.gateway.on_disconnected("c")
+    if offered_meanwhile:
+        leader = stage["c"].node
+        leader.sender.stop("a")
+        leader._offer_snapshot("a")
+    stage.deliver("c", "a")
+    stage.wires.linked.add(("a", "c"))
+    stage["a"].node.gateway.on_connected("c")
+    await stage.run_with_tasks(30)
+
+    assert stage["a"].node.compaction.installs == 1
 
 
 async def test_a_new_leader_replaces_a_transfer_of_a_dead_one() -> None:

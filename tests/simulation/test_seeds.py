@@ -42,6 +42,9 @@ FAILED_ONCE = {
     "runs that overlap in the log are not crashes in a row": (
         "--start 1569394326 --workload outages"
     ),
+    "an unsent ack or a repeated offer does not stall a snapshot": (
+        "--start 631700515 --workload checks --nodes 7"
+    ),
 }
 
 
@@ -84,7 +87,15 @@ def test_a_restored_cluster_never_begins_without_its_state() -> None:
     expect_no_violation(*new_seeds(8), "--profile", "restored")
 
 
-@pytest.mark.parametrize("name", FAILED_ONCE)
+@pytest.mark.parametrize(
+    "name",
+    [
+        pytest.param(name, marks=pytest.mark.before_release)
+        if "--nodes 7" in options
+        else name
+        for name, options in FAILED_ONCE.items()
+    ],
+)
 def test_seed_that_has_failed_once(name: str) -> None:
     expect_no_violation("--seeds", "1", *FAILED_ONCE[name].split())
 

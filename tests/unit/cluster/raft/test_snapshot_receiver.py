@@ -65,10 +65,32 @@ def test_a_newer_offer_replaces_an_incomplete_transfer() -> None:
     assert target.files.names() == []
 
 
-def test_the_same_offer_again_restarts_the_transfer() -> None:
+def test_a_sender_may_start_again_after_a_repeated_offer() -> None:
     target = Target()
     target.offered(CONTENT)
     target.piece(0, CONTENT[:PIECE_BYTES])
+    target.offered(CONTENT)
+    target.whole(CONTENT)
+
+    offsets = range(0, len(CONTENT), PIECE_BYTES)
+    assert target.acks()[2:] == [("a", INDEX, offset, False) for offset in offsets]
+    assert [meta.index for meta in target.installs] == [INDEX]
+
+
+def test_a_sender_may_go_on_after_a_repeated_offer() -> None:
+    target = Target()
+    target.offered(CONTENT)
+    target.piece(0, CONTENT[:PIECE_BYTES])
+    target.offered(CONTENT)
+    target.piece(PIECE_BYTES, CONTENT[PIECE_BYTES:])
+
+    assert [meta.index for meta in target.installs] == [INDEX]
+
+
+def test_another_file_for_the_same_index_restarts_the_transfer() -> None:
+    target = Target()
+    target.offered(CONTENT + b"longer")
+    target.piece(0, bytes(PIECE_BYTES))
     target.offered(CONTENT)
     assert all(not finished for *_, finished in target.acks())
     target.whole(CONTENT)
