@@ -118,9 +118,14 @@ def test_an_instance_with_a_check_leaves_when_the_guide_says() -> None:
 
 
 def test_a_check_lengthens_the_lease_as_the_reference_says() -> None:
-    for row in table(HEALTH, "interval"):
-        interval_s, timeout_s, failures, lease_s = numbers(*row)
-        assert plan(interval_s, timeout_s, int(failures)).lease_s == lease_s
+    text = (TOP / HEALTH).read_text()
+    usual = plan(CHECK.interval_seconds, CHECK.timeout_seconds)
+
+    assert f"by default {usual.lease_s:g} s" in text
+    assert "`max(2, failures) * max(interval, timeout) + 2 * timeout + 3`" in text
+    for interval_s, timeout_s, failures in (30, 5, 3), (10, 2, 3), (2, 1, 1):
+        lease_s = max(2, failures) * max(interval_s, timeout_s) + 2 * timeout_s + 3
+        assert plan(interval_s, timeout_s, failures).lease_s == lease_s
 
 
 def test_the_defaults_of_a_check_are_the_settings() -> None:

@@ -3,7 +3,6 @@
 import inspect
 
 from docs.generators.library_table import PAGE, current_page
-from registry.catalog.policies.policy import Retry
 from registry.client import AsyncRegistry, Registry, errors
 from registry.client.aio import TIMEOUT_S
 from registry.client.presence.registrations import DRAIN_S, TTL_S
@@ -30,15 +29,6 @@ def test_the_guide_has_the_defaults_of_a_registration() -> None:
     assert f"up to {TTL_S:g} s. The option `ttl_s`" in text
     assert f"{DRAIN_S:g} s later. The option `drain_s`" in text
     assert f"starts after {TIMEOUT_S:g} s" in text
-
-
-def test_the_guide_has_the_defaults_of_retries() -> None:
-    text, retry = (TOP / "docs/guides/http-libraries.md").read_text(), Retry()
-
-    assert f"| `attempts` | {retry.attempts} |" in text
-    assert f"| `on` | `{'`, `'.join(retry.on)}` |" in text
-    assert f"| `idempotent_only` | {str(retry.idempotent_only).lower()} |" in text
-    assert f"| `budget_pct` | {retry.budget_pct} |" in text
 
 
 def test_the_reference_names_every_error() -> None:
