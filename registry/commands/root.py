@@ -10,6 +10,7 @@ from registry.wording.redaction import redact
 
 # The name of each command, and its ``module:variable`` in this package.
 COMMANDS = {
+    "apply": "change.settings.apply:apply",
     "audit": "operate.audit:audit",
     "breakers": "change.breakers:breakers",
     "callers": "look.callers:callers",
@@ -24,6 +25,7 @@ COMMANDS = {
     "docs": "get_started.manual.command:docs",
     "doctor": "diagnose.doctor.command:doctor",
     "drain": "change.registrations:drain",
+    "dump": "change.settings.dump:dump",
     "envoy-config": "connect.envoy.command:envoy_config",
     "expect": "change.expect:expect",
     "hana": "operate.hana:hana",
@@ -76,6 +78,7 @@ TASKS = {
         "policy": "Show or change how calls to a service are routed.",
         "breakers": "List the circuit breakers, or set one by hand.",
         "expect": "Say how many instances a service should have.",
+        "apply, dump": "Keep policies, expectations and keys in files.",
         "dismiss": "Accept that a service or its instances are gone.",
     },
     "Connect programs": {

@@ -42,7 +42,7 @@ def with_default_route(policy: Policy, route: Route | None) -> Policy:
 
 
 def without_split(policy: Policy) -> Policy:
-    """Return a policy as the end of its release leaves it: with the other conditions."""
+    """Remove the shares of versions, and keep the conditions that they all have."""
     if (split := split_of(policy)) is None:
         return policy
     route = None if split.conditions == Subset() else Route(subset=split.conditions)

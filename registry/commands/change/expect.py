@@ -102,7 +102,7 @@ def _show(urls: list[str], name: str, output: str) -> None:
     fields = {"instances": state.expected, "expected_by": state.expected_by}
     print_result(output, {"service_name": name, **fields}, line)
     if state.health == "unknown":
-        note(f"registry: {_unknown(urls, name)}")
+        note(f"registry: {unknown_name(urls, name)}")
     elif output != "json":
         say_state(state)
 
@@ -111,7 +111,7 @@ def _change(urls: list[str], name: str, number: int | None, output: str) -> None
     """Set or remove an expectation. The token need not be allowed to see the state."""
     before, path = state_of(urls, name), path_of("services", name, "expectation")
     # An expectation makes a name known, so search for similar ones first.
-    unknown = _unknown(urls, name) if before and before.health == "unknown" else ""
+    unknown = unknown_name(urls, name) if before and before.health == "unknown" else ""
     if number is None:
         answer = _ask(urls, "DELETE", path, has="instances")
         line = f"{name}: the expectation is removed"
@@ -138,7 +138,8 @@ def _in_words(name: str, number: int | None) -> str:
     return f"{name} should list {number} instance{'s' * (number != 1)}"
 
 
-def _unknown(urls: list[str], name: str) -> str:
+def unknown_name(urls: list[str], name: str) -> str:
+    """Say that no service has this name, and suggest similar ones."""
     meant = similar_names(urls, name)
     return (
         f"no service is called {name} yet{f'; did you mean {meant}?' if meant else ''}"

@@ -5,7 +5,6 @@ top-level check of Consul counts for services in other files of its folder. Thos
 are unknown while that check is, as their services would look healthy without it.
 """
 
-import re
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
@@ -15,7 +14,14 @@ from typing import Self
 
 from registry.copying.sync.files import bodies, consul
 from registry.copying.sync.files.bodies import Body
-from registry.copying.sync.files.formats import Mistake, Place, Text, format_of, letters
+from registry.copying.sync.files.formats import (
+    Mistake,
+    Place,
+    Text,
+    format_of,
+    letters,
+    place_of,
+)
 from registry.copying.sync.source_listing import Wanted, stored
 from registry.errors import InvalidField, InvalidJson
 from registry.fields import kind_of
@@ -33,7 +39,6 @@ _TARGETS = (
     ' definition for each target, such as {"name": "web", "host": "10.0.0.5", "port":'
     " 9100}, with its labels as metadata"
 )
-_STEP = re.compile(r"\[([0-9]{1,9})\]|([^.\[]+)")
 
 
 def origin_of(name: str) -> str:
@@ -53,9 +58,7 @@ class _Definition:
     fields: Body
 
     def problem(self, cause: str, path: str) -> str:
-        """``path`` names a field as errors do: `checks[0].port`."""
-        steps = (key or int(index) for index, key in _STEP.findall(path))
-        line = self.text.line((*self.place, *steps))
+        line = self.text.line((*self.place, *place_of(path)))
         return f"{origin_of(self.file_name)}: line {line}: {cause}"
 
     @contextmanager

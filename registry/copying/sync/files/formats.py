@@ -41,6 +41,7 @@ _JSON_IN_HCL = re.compile(r'(?:\s|#[^\n]*+|//[^\n]*+)*+(\{\s*+["}#/]|\[\s*+[{\]]
 # The fields of a definition that hold several objects.
 _LISTS_OF_OBJECTS = ("checks", "ports")
 _MARKED = re.compile(r"(.*)@([0-9]{1,9})", re.DOTALL)
+_STEP = re.compile(r"\[([0-9]{1,9})\]|([^.\[]+)")
 _SURROGATE = re.compile("[\ud800-\udfff]")
 _NO_BREAK_SPACE = re.compile(r"(^ *-?|:)\xa0", re.MULTILINE)
 _YAML_WORDS = {"": None, "~": None, "null": None, "true": True, "false": False}
@@ -166,6 +167,11 @@ def _shaped(
     }
     is_list = letters(key.partition("@")[0]) in lists
     return [fields] if is_list and fields else fields
+
+
+def place_of(path: str) -> Place:
+    """Return the steps to a field that an error names, such as `checks[0].port`."""
+    return tuple(key or int(index) for index, key in _STEP.findall(path))
 
 
 def letters(key: str | int) -> str:

@@ -7,12 +7,9 @@ import re
 import signal
 import subprocess
 import sys
-import threading
-from concurrent.futures import Future
 from dataclasses import replace
 
 import pytest
-from structlog.testing import capture_logs
 
 from bench.fakes.clock import FakeClock
 from bench.launchers.http import ask
@@ -23,7 +20,7 @@ from registry.commands.change.canary.asking import Service
 from registry.commands.change.canary.rollout import Schedule
 from registry.commands.change.canary.steps import Steps
 from registry.commands.failures import Unavailable
-from tests.support.api.harness import running
+from tests.support.api.in_thread import in_thread
 from tests.support.command_line import run, unused_url
 from tests.support.fakes.web_server import web_server
 from tests.support.processes.signals import NUMBERS, heard
@@ -36,8 +33,8 @@ POLICY = "/services/shop/policy"
 class Shop:
     """A service with two instances of v1 and one of v2, at a server in a thread."""
 
-    def __init__(self, harness, loop):
-        self._harness, self._loop, self.url = harness, loop, harness.url
+    def __init__(self, harness, do):
+        self._harness, self._do, self.url = harness, do, harness.url
         for number, version in enumerate(("v1", "v1", "v2"), 1):
             self.add(number, version)
 
@@ -51,9 +48,6 @@ class Shop:
         for one in ask(self.url, "/services/shop")["instances"]:
             if one["version"] == version:
                 ask(self.url, f"/deregister/{one['service_id']}", method="DELETE")
-
-    def _do(self, work):
-        return asyncio.run_coroutine_threadsafe(work, self._loop).result(MAX_WAIT_S)
 
     def run(self, line):
         return run(self.url, "canary", *line.split())
@@ -108,21 +102,8 @@ class Shop:
 
 @pytest.fixture
 def shop(request):
-    started, over = Future(), threading.Event()
-
-    async def serve():
-        async with running(**getattr(request, "param", {})) as harness:
-            started.set_result((harness, asyncio.get_running_loop()))
-            await asyncio.to_thread(over.wait)
-
-    thread = threading.Thread(target=lambda: asyncio.run(serve()))
-    with capture_logs():
-        thread.start()
-        try:
-            yield Shop(*started.result(MAX_WAIT_S))
-        finally:
-            over.set()
-            thread.join()
+    with in_thread(**getattr(request, "param", {})) as (harness, do):
+        yield Shop(harness, do)
 
 
 def rows(done):

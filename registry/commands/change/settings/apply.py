@@ -1,0 +1,262 @@
+"""`registry apply`: make the cluster's settings those of some files."""
+
+import signal
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import asdict, dataclass
+from difflib import unified_diff
+from itertools import islice
+
+import click
+
+from registry.catalog.policies.policy import DEFAULT
+from registry.commands.asking.replicas import parse_urls, target_options
+from registry.commands.change.expect import unknown_name
+from registry.commands.change.settings import cluster
+from registry.commands.change.settings.changes import (
+    Change,
+    Difference,
+    ExpectationChange,
+    KeyChange,
+    Patterns,
+    PolicyChange,
+    compare,
+)
+from registry.commands.change.settings.files import read_path, written
+from registry.commands.failures import CommandFailed, Unavailable
+from registry.commands.look.states import state_of
+from registry.commands.printing.output import note, print_json, say
+from registry.copying.sync.files.scan import MAX_NAMED
+from registry.errors import NotPermitted
+from registry.names.prefix_patterns import matches
+from registry.routing.policies import wording
+from registry.wire.cluster import Access
+from registry.wording.enumerations import listed
+
+# Longer values are shown whole, as the time for a diff grows with their square.
+MAX_DIFF_LINES = 2_000
+# The search for a mistyped name costs a replica much time.
+MAX_UNKNOWN_NAMES = 20
+_SIGNS = {"add": ("+", "green"), "change": ("~", "yellow"), "remove": ("-", "red")}
+
+
+@dataclass(slots=True)
+class _Shown:
+    """One change in the output. ``done`` is None if its request got no answer."""
+
+    action: str
+    kind: str
+    name: str
+    details: list[str]
+    done: bool | None = False
+
+
+def patterns_in(
+    _context: object, _option: object, given: Sequence[str]
+) -> Sequence[str]:
+    """Refuse patterns that would not match what their author means."""
+    for one in given:
+        if not one or "*" in one[:-1] or one.endswith("/"):
+            raise click.BadParameter(
+                f"{one!r} must be one name, or end in its only star, as 'config/*' does"
+            )
+    return given
+
+
+@click.command()
+@click.argument("path", type=click.Path(allow_dash=True))
+@click.option("--dry-run", is_flag=True, help="Only show what would change.")
+@click.option(
+    "--check", is_flag=True, help="Like --dry-run, but exit with 1 if anything differs."
+)
+@click.option(
+    "--prune",
+    metavar="PATTERN",
+    multiple=True,
+    callback=patterns_in,
+    help="Remove what the files lack: of services, as in 'shop*', or with a slash,"
+    " of keys, as in 'config/shop/*'. May be repeated.",
+)
+@click.option("--show-values", is_flag=True, help="Show the values of keys, too.")
+@target_options
+def apply(
+    path: str,
+    prune: tuple[str, ...],
+    url: str,
+    output: str,
+    *,
+    dry_run: bool,
+    check: bool,
+    show_values: bool,
+) -> None:
+    """Set the expectations, policies and keys that files describe.
+
+    PATH is a file or a folder of YAML, JSON, TOML or HCL, or - for standard input. Only
+    what differs is written. Locked keys and the split of a release stay as they are.
+
+    \b
+      services:
+        shop:
+          expect: 3
+          policy: {retry: {attempts: 3}}
+      keys:
+        config/shop/timeout: 5s
+
+    \b
+    Examples:
+      registry apply settings.yaml --dry-run
+      registry apply settings/ --prune 'shop*' --prune 'config/shop/*'
+    """
+    urls, pruned, writes = parse_urls(url), Patterns.of(prune), not (dry_run or check)
+    wanted = read_path(path, prunes=bool(prune))
+    access = cluster.access_at(urls)
+    # Lists leave out what the token may not read, which would look like absent.
+    services = {*wanted.expectations, *wanted.policies, *pruned.services}
+    _demand(_lacking(access, discover=services, read_keys={*wanted.keys, *pruned.keys}))
+    found = compare(wanted, cluster.read(urls, wanted, pruned), pruned)
+    if "*" in prune and wanted.keys and not pruned.keys:
+        found.notes.append("to prune keys, give a pattern with a slash: 'config/*'")
+    found.changes = [one for one in found.changes if _is_safe(urls, one, found)]
+    found.notes += islice(_unknown_names(urls, found.changes), MAX_UNKNOWN_NAMES)
+    lacking = _lacking_to_write(access, found.changes)
+    if writes:
+        _demand(lacking)
+    found.notes += (f"to apply this, {text}" for text in lacking)
+    shown = [_shown(one, show_values=show_values) for one in found.changes]
+    if output != "json":
+        _show(shown, found)
+    try:
+        if writes:
+            _write(urls, found.changes, shown)
+    finally:
+        if output == "json":
+            changes = list(map(asdict, shown))
+            print_json(
+                {"changes": changes, "blocked": found.blocked, "notes": found.notes}
+            )
+    if output != "json" and (shown or not found.blocked):
+        tense = "made" if writes else "to make; nothing was changed"
+        say(f"{_counted(shown)} {tense}" if shown else "nothing to change")
+    if writes and found.blocked:
+        raise CommandFailed(
+            "\n  ".join(["not all is applied", *found.blocked]), code="blocked"
+        )
+    if check and (shown or found.blocked):
+        raise CommandFailed("the cluster differs from the files", code="differs")
+
+
+def _lacking(access: Access, **needed: Iterable[str]) -> list[str]:
+    lacking = []
+    for right, names in needed.items():
+        if left := sorted(n for n in names if not matches(getattr(access, right), n)):
+            lacking.append(f"the token needs `{right}` for {listed(left, MAX_NAMED)}")
+    return lacking
+
+
+def _lacking_to_write(access: Access, changes: list[Change]) -> list[str]:
+    keys, expected, routed = (
+        [one.name for one in changes if isinstance(one, kind)]
+        for kind in (KeyChange, ExpectationChange, PolicyChange)
+    )
+    if (expected or routed) and not (access.tokens or access.admin):
+        return ["run the command on a replica's machine, as the cluster has no tokens"]
+    return _lacking(access, write_keys=keys, register=expected, policy=routed)
+
+
+def _demand(lacking: list[str]) -> None:
+    if lacking:
+        detail = "\n  ".join(["nothing was changed", *lacking])
+        raise CommandFailed(detail, code=NotPermitted.code)
+
+
+def _is_safe(urls: list[str], change: Change, found: Difference) -> bool:
+    """False for a policy that fails calls, as by naming a version that is long gone."""
+    if not isinstance(change, PolicyChange):
+        return True
+    name, before, after = change.name, change.before.policy, change.after.policy
+    if not (after.routes or after.failover or before.failover):
+        return True
+    preview = cluster.preview(urls, name, after)
+    found.notes += (f"{name}: {text}" for text in preview.warnings)
+    if (
+        not preview.routes[-1].fails
+        or cluster.preview(urls, name, before).routes[-1].fails
+    ):
+        return True
+    found.blocked.append(
+        f"the policy of {name} stays as it is, because its calls would find no"
+        f" instance; `registry policy {name} set` does not check that"
+    )
+    return False
+
+
+def _unknown_names(urls: list[str], changes: list[Change]) -> Iterator[str]:
+    for name in sorted({one.name for one in changes if not isinstance(one, KeyChange)}):
+        if (state := state_of(urls, name)) is None:
+            return
+        if state.health == "unknown":
+            yield unknown_name(urls, name)
+
+
+def _shown(change: Change, *, show_values: bool) -> _Shown:
+    match change:
+        case KeyChange(_, key, value):
+            kind, was, stays = "key", key.index > 0, value is not None
+            details = _value_lines(key.value, value or b"") if show_values else []
+        case ExpectationChange(_, old, new):
+            kind, was, stays = "expect", old is not None, new is not None
+            details = [" -> ".join(str(n) for n in (old, new) if n is not None)]
+        case PolicyChange(_, before, after):
+            kind, was, stays = "policy", before.own != DEFAULT, after.own != DEFAULT
+            details = wording.changes(before.own, after.own)
+    action = "add" if not was else "change" if stays else "remove"
+    return _Shown(action, kind, change.name, details)
+
+
+def _value_lines(before: bytes, after: bytes) -> list[str]:
+    old, new = (str(written(one)).split("\n") if one else [] for one in (before, after))
+    if len(old) + len(new) > MAX_DIFF_LINES:
+        return [f"-{line}" for line in old] + [f"+{line}" for line in new]
+    lines = list(unified_diff(old, new, lineterm=""))[3:]
+    return ["..." if line.startswith("@@") else line for line in lines]
+
+
+def _show(shown: list[_Shown], found: Difference) -> None:
+    for one in shown:
+        sign, colour = _SIGNS[one.action]
+        say(f"{sign} {one.kind} {one.name}", colour=colour, wrap=False)
+        say(*(f"    {line}" for line in one.details), wrap=one.kind != "key")
+    say(*(f"! {text}" for text in found.blocked))
+    note(*(f"registry: {text}" for text in found.notes))
+
+
+def _counted(shown: list[_Shown]) -> str:
+    return f"{len(shown)} change{'s' * (len(shown) != 1)}"
+
+
+def _write(urls: list[str], changes: list[Change], shown: list[_Shown]) -> None:
+    """Mark what is done. The error says how far it has come."""
+    done = 0
+    sent: list[_Shown] = []
+    # A pipeline cancels its job with this signal.
+    handler = signal.signal(signal.SIGTERM, signal.default_int_handler)
+    try:
+        for step in cluster.steps(changes):
+            sent = shown[done : done + len(step)]
+            cluster.write(urls, step)
+            for one in sent:
+                one.done = True
+            done, sent = done + len(step), []
+    except (CommandFailed, KeyboardInterrupt) as stop:
+        error = (
+            stop if isinstance(stop, CommandFailed) else CommandFailed("interrupted")
+        )
+        text = f"{done} of {_counted(shown)} made"
+        if done:
+            text += f", up to {shown[done - 1].kind} {shown[done - 1].name}"
+        if sent and isinstance(stop, Unavailable | KeyboardInterrupt):
+            text += f", and perhaps the next {len(sent)}"
+            for one in sent:
+                one.done = None
+        raise error.with_hint(f"{text}; a second run makes the rest") from None
+    finally:
+        signal.signal(signal.SIGTERM, handler)

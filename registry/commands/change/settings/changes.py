@@ -1,0 +1,141 @@
+"""What differs between the files and the cluster. Pure.
+
+A release owns the default route of its service. So policies are compared without its
+split, and the split is put back when a policy is written.
+"""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple, Self
+
+from registry.catalog.policies.policy import DEFAULT, Policy
+from registry.catalog.policies.policy_history import default_route
+from registry.commands.asking.keys import StoredKey
+from registry.commands.change.settings.files import Settings
+from registry.names.prefix_patterns import matches
+from registry.traffic.splits import with_default_route, without_split
+
+
+class Patterns(NamedTuple):
+    """Names, or prefixes with a star, as in the rights of a token."""
+
+    services: Sequence[str]
+    keys: Sequence[str]
+
+    @classmethod
+    def of(cls, given: Sequence[str]) -> Self:
+        """Only a slash makes it a pattern of keys, or `*` would take Vault's, too."""
+        keys = [one.removeprefix("/") for one in given if "/" in one]
+        return cls([one for one in given if "/" not in one], keys)
+
+
+class StoredPolicy(NamedTuple):
+    """``release`` is the version that its split is for. Defaults have no ``etag``."""
+
+    policy: Policy = DEFAULT
+    etag: str = ""
+    release: str | None = None
+
+    @property
+    def own(self) -> Policy:
+        """The part that belongs into a file."""
+        return without_split(self.policy) if self.release else self.policy
+
+    def replaced_by(self, wanted: Policy) -> Self:
+        """Return it with all that may change of another policy."""
+        if self.release:
+            wanted = with_default_route(wanted, default_route(self.policy))
+        return self._replace(policy=wanted)
+
+
+class Stored(NamedTuple):
+    """What the cluster has."""
+
+    expectations: dict[str, int]
+    policies: dict[str, StoredPolicy]
+    keys: dict[str, StoredKey]
+
+
+class KeyChange(NamedTuple):
+    """A new key has the index 0 ``before``. None removes the key."""
+
+    name: str
+    before: StoredKey
+    after: bytes | None
+
+
+class ExpectationChange(NamedTuple):
+    """None stands for no expectation."""
+
+    name: str
+    before: int | None
+    after: int | None
+
+
+class PolicyChange(NamedTuple):
+    """Both policies have the split of a release, if there is one."""
+
+    name: str
+    before: StoredPolicy
+    after: StoredPolicy
+
+
+Change = KeyChange | ExpectationChange | PolicyChange
+
+
+@dataclass(slots=True)
+class Difference:
+    """The changes in the order of writing, and sentences about the rest."""
+
+    changes: list[Change] = field(default_factory=list)
+    # What the files want, and cannot have now.
+    blocked: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+
+
+def compare(wanted: Settings, stored: Stored, pruned: Patterns) -> Difference:
+    """Keys are removed last, so that a renamed key is never missing."""
+    found, removals = Difference(), []
+    for name in _names(wanted.keys, stored.keys, pruned.keys):
+        key, value = stored.keys.get(name, StoredKey(name)), wanted.keys.get(name)
+        if key.index and key.value == value:
+            continue
+        if key.session:
+            said = found.notes if value is None else found.blocked
+            said.append(f"the key {name} stays as it is: a session has locked it")
+        elif value is None:
+            removals.append(KeyChange(name, key, None))
+        else:
+            found.changes.append(KeyChange(name, key, value))
+    for name in _names(wanted.expectations, stored.expectations, pruned.services):
+        before, after = stored.expectations.get(name), wanted.expectations.get(name)
+        if before != after:
+            found.changes.append(ExpectationChange(name, before, after))
+    for name in _names(wanted.policies, stored.policies, pruned.services):
+        present = stored.policies.get(name, StoredPolicy())
+        _compare_policy(found, name, present, wanted.policies.get(name, DEFAULT))
+    found.changes += removals
+    return found
+
+
+def _compare_policy(
+    found: Difference, name: str, present: StoredPolicy, wanted: Policy
+) -> None:
+    after = present.replaced_by(wanted)
+    if after != present:
+        found.changes.append(PolicyChange(name, present, after))
+    if after.own != wanted:
+        # Shares of versions are what the release has replaced, and so no difference.
+        said = found.notes if after.own == without_split(wanted) else found.blocked
+        said.append(
+            f"{name}: the route without a match stays as it is: it belongs to the"
+            f" release of {present.release}"
+        )
+    elif present.release and after != present:
+        found.notes.append(f"{name}: the release of {present.release} keeps its split")
+
+
+def _names(
+    wanted: Mapping[str, object], stored: Mapping[str, object], pruned: Sequence[str]
+) -> list[str]:
+    return sorted({*wanted, *(name for name in stored if matches(pruned, name))})

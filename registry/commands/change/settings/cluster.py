@@ -1,0 +1,150 @@
+"""Reads and writes the settings of a cluster. Everything raises CommandFailed."""
+
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from itertools import groupby
+
+import msgspec
+
+from registry.catalog.policies.policy import DEFAULT, Policy
+from registry.client.asking.addresses import path_of
+from registry.commands.asking import keys
+from registry.commands.asking.replicas import ask, each_page
+from registry.commands.change.canary.asking import MAX_TRIES, is_outdated
+from registry.commands.change.settings.changes import (
+    Change,
+    ExpectationChange,
+    KeyChange,
+    Patterns,
+    PolicyChange,
+    Stored,
+    StoredPolicy,
+)
+from registry.commands.change.settings.files import Settings
+from registry.commands.failures import CommandFailed
+from registry.copying.sync.files.scan import MAX_NAMED
+from registry.errors import NotFound, PolicyChanged
+from registry.names.prefix_patterns import prefix_of
+from registry.routing.policies.document import differing, full
+from registry.wire.cluster import Access
+from registry.wire.policies import OwnPolicies, OwnPolicy, PolicyPreview
+from registry.wire.states import Expectations
+from registry.wording.enumerations import listed
+
+
+def access_at(urls: list[str]) -> Access:
+    """Return the rights of this command."""
+    return ask(urls, "GET", "/access", has="admin").read(Access)
+
+
+def read(urls: list[str], named: Settings, patterns: Patterns) -> Stored:
+    """Return at least what is named or matches, with every acknowledged change."""
+    stored = Stored({}, {}, {})
+    if named.expectations or named.policies or patterns.services:
+        stored.policies.update(_policies(urls))
+        answer = ask(urls, "GET", "/expectations?consistent=true", has="expectations")
+        for one in answer.read(Expectations).expectations:
+            stored.expectations[one.service_name] = one.instances or 0
+    single = set(named.keys)
+    for pattern in patterns.keys:
+        if (prefix := prefix_of(pattern)) is None:
+            single.add(pattern)
+        else:
+            stored.keys.update((key.key, key) for key in keys.read_tree(urls, prefix))
+    stored.keys.update(keys.read_keys(urls, single - stored.keys.keys()))
+    return stored
+
+
+def _policies(urls: list[str], service: str | None = None) -> dict[str, StoredPolicy]:
+    try:
+        return {
+            one.service_name: _understood(one)
+            for page in each_page(urls, "policies", service=service, consistent="true")
+            for one in page.read(OwnPolicies).policies
+        }
+    except CommandFailed as error:
+        if error.has_code(NotFound.code):
+            detail = "this replica is too old to list policies; upgrade it"
+            raise CommandFailed(detail, error.problem) from None
+        raise
+
+
+def _understood(sent: OwnPolicy) -> StoredPolicy:
+    with suppress(msgspec.ValidationError):
+        policy = msgspec.convert(sent.policy, Policy)
+        if differing(full(policy)) == sent.policy:
+            return StoredPolicy(policy, sent.etag, sent.release)
+    raise CommandFailed(
+        f"this command is too old for the policy of {sent.service_name}; upgrade it"
+    )
+
+
+def preview(urls: list[str], name: str, policy: Policy) -> PolicyPreview:
+    """Let a replica check a policy, and say where its calls would go."""
+    path = path_of("services", name, "policy", "preview", consistent="true")
+    return ask(urls, "POST", path, full(policy), has="routes").read(PolicyPreview)
+
+
+def steps(changes: Sequence[Change]) -> Iterator[Sequence[Change]]:
+    """Group the changes, in their order, so that each group is one request."""
+    for _, group in groupby(changes, lambda one: (type(one), one.after is None)):
+        alike = list(group)
+        if of_keys := {one.name: one for one in alike if isinstance(one, KeyChange)}:
+            for batch in keys.batches(map(_as_sent, of_keys.values())):
+                yield [of_keys[one.key] for one in batch]
+        else:
+            yield from ([one] for one in alike)
+
+
+def write(urls: list[str], step: Sequence[Change]) -> None:
+    """Make the changes of one step, unless another client has been faster."""
+    match step[0]:
+        case PolicyChange(name, before, after):
+            _write_policy(urls, name, before, after.own)
+        case ExpectationChange(name, was, number):
+            guard = "none" if was is None else str(was)
+            path = path_of("services", name, "expectation", was=guard)
+            body = None if number is None else {"instances": number}
+            ask(urls, "PUT" if body else "DELETE", path, body, has="instances")
+        case KeyChange(after=value):
+            # Locking a key changes its index, too.
+            send = keys.delete_batch if value is None else keys.write_batch
+            if not send(urls, [_as_sent(c) for c in step if isinstance(c, KeyChange)]):
+                names = listed([one.name for one in step], MAX_NAMED)
+                which = names if len(step) == 1 else f"one of the keys {names}"
+                detail = f"{which} has changed since it was read"
+                raise CommandFailed(detail, code="key_changed")
+
+
+def _as_sent(change: KeyChange) -> keys.StoredKey:
+    return replace(change.before, value=change.after or b"")
+
+
+def _write_policy(urls: list[str], name: str, seen: StoredPolicy, own: Policy) -> None:
+    """A release changes its split at any time, which is no conflict."""
+    present, path = seen, path_of("services", name, "policy")
+    for _ in range(MAX_TRIES):
+        after = present.replaced_by(own)
+        if present.own != seen.own or after.own != own:
+            break
+        guard = {"If-Match": present.etag} if present.etag else {"If-None-Match": "*"}
+        body = None if after.policy == DEFAULT else full(after.policy)
+        try:
+            ask(
+                urls,
+                "PUT" if body else "DELETE",
+                path,
+                body,
+                has="position",
+                headers=guard,
+            )
+            return
+        except CommandFailed as error:
+            if not is_outdated(error):
+                raise
+        present = _policies(urls, name).get(name, StoredPolicy())
+        if present.own == own:  # An earlier try has worked, and its answer was lost.
+            return
+    detail = f"the policy of {name} has changed since it was read"
+    raise CommandFailed(detail, code=PolicyChanged.code)

@@ -1,0 +1,104 @@
+"""`registry dump`: the cluster's settings, as a file for `registry apply`."""
+
+from collections.abc import Sequence
+
+import click
+
+from registry.catalog.policies.policy import DEFAULT
+from registry.commands.asking.replicas import parse_urls, target_options
+from registry.commands.change.settings import cluster
+from registry.commands.change.settings.apply import patterns_in
+from registry.commands.change.settings.changes import Patterns
+from registry.commands.change.settings.files import (
+    MAX_BYTES,
+    Reader,
+    Settings,
+    document_of,
+    yaml_of,
+)
+from registry.commands.failures import CommandFailed, WrongSetting
+from registry.commands.printing.output import json_text, note
+from registry.copying.sync.files.scan import MAX_NAMED
+from registry.errors import NotPermitted
+from registry.names.prefix_patterns import matches, overlaps
+from registry.wording.enumerations import listed
+
+
+@click.command()
+@click.argument("services", nargs=-1, callback=patterns_in)
+@click.option(
+    "--keys",
+    metavar="PATTERN",
+    multiple=True,
+    callback=patterns_in,
+    help="Add these keys with their values, as in 'config/*'. May be repeated.",
+)
+@target_options
+def dump(
+    services: tuple[str, ...], keys: tuple[str, ...], url: str, output: str
+) -> None:
+    """Print expectations and policies as YAML for `registry apply`.
+
+    SERVICES are names, or prefixes with a star; the default is all. The split of a
+    release and locked keys are left out.
+
+    \b
+    Examples:
+      registry dump > settings.yaml
+      registry dump 'shop*' --keys 'config/shop/*' > shop.yaml
+    """
+    if Patterns.of(services).keys:
+        raise WrongSetting("no service has a slash in its name; for keys, use --keys")
+    urls = parse_urls(url)
+    access = cluster.access_at(urls)
+    if not services and (access.discover or not keys):
+        services = ("*",)
+    asked = Patterns(services, [one.removeprefix("/") for one in keys])
+    _check_rights("discover", access.discover, asked.services)
+    _check_rights("read_keys", access.read_keys, asked.keys)
+    stored = cluster.read(urls, Settings(), asked)
+    settings = Settings(
+        {n: count for n, count in stored.expectations.items() if matches(services, n)},
+        {
+            n: p.own
+            for n, p in stored.policies.items()
+            if matches(services, n) and p.own != DEFAULT
+        },
+        {name: key.value for name, key in stored.keys.items() if not key.session},
+    )
+    if locked := sorted(stored.keys.keys() - settings.keys.keys()):
+        note(f"registry: locked keys are left out: {listed(locked, MAX_NAMED)}")
+    if keys and not stored.keys:
+        note(f"registry: no key matches {listed(keys)}")
+    click.echo(_file_of(settings, as_json=output == "json"), nl=False)
+
+
+def _check_rights(right: str, granted: list[str], patterns: Sequence[str]) -> None:
+    for one in patterns:
+        if not overlaps(granted, one):
+            detail = f"the token needs `{right}` for {one}"
+            raise CommandFailed(detail, code=NotPermitted.code)
+        if not matches(granted, one):
+            note(f"registry: the token has `{right}` for only a part of {one}")
+
+
+def _file_of(settings: Settings, *, as_json: bool) -> bytes:
+    """Raises CommandFailed unless `apply` would read the same settings from it."""
+    _check_size(sum(map(len, settings.keys.values())))
+    document = document_of(settings)
+    content = (json_text(document) + "\n" if as_json else yaml_of(document)).encode()
+    _check_size(len(content))
+    reader = Reader()
+    reader.add("dump.json" if as_json else "dump.yaml", content)
+    if reader.settings != settings:
+        causes = reader.mistakes[:1] or ["YAML changes a value; use --output json"]
+        raise CommandFailed(f"`registry apply` could not use this file: {causes[0]}")
+    return content
+
+
+def _check_size(size_bytes: int) -> None:
+    if size_bytes > MAX_BYTES:
+        raise CommandFailed(
+            f"`registry apply` takes at most {MAX_BYTES >> 20} MiB; use narrower"
+            " patterns, or `registry keys export`"
+        )

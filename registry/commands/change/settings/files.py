@@ -1,0 +1,220 @@
+"""The files of settings. No message quotes the value of a key, which may be secret."""
+
+import os
+from base64 import b64decode, b64encode
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+
+import click
+import yaml
+
+from registry.catalog.limits import MAX_EXPECTED
+from registry.catalog.policies.policy import Policy
+from registry.commands.failures import WrongSetting
+from registry.commands.printing.output import note
+from registry.copying.sync.files import scan
+from registry.copying.sync.files.formats import Place, Text, letters, place_of
+from registry.errors import InvalidField
+from registry.fields import SERVICE, whole
+from registry.keys.names import key_mistake
+from registry.keys.state.limits import MAX_VALUE_BYTES
+from registry.routing.policies import rules
+from registry.routing.policies.document import Document, differing, full
+
+MAX_BYTES = scan.MAX_TOTAL_BYTES
+MAX_MISTAKES = 20
+
+
+@dataclass(slots=True)
+class Settings:
+    """What files say, by the name of the service or key."""
+
+    expectations: dict[str, int] = field(default_factory=dict)
+    policies: dict[str, Policy] = field(default_factory=dict)
+    keys: dict[str, bytes] = field(default_factory=dict)
+
+
+def read_path(path: str, *, prunes: bool) -> Settings:
+    """Read a file, a folder, or - for stdin. Raises WrongSetting with the mistakes."""
+    reader = Reader()
+    for name in _files_in(path) if os.path.isdir(path) else [path]:
+        try:
+            with click.open_file(name, "rb") as file:
+                content = file.read(MAX_BYTES + 1)
+        except OSError as error:
+            raise WrongSetting(f"{name} {scan.cannot_be_read(error)}") from None
+        if len(content) > MAX_BYTES:
+            raise WrongSetting(f"{name} is larger than {MAX_BYTES >> 20} MiB")
+        if prunes and not content.strip():
+            # A command that fails leaves such a file behind its `>`.
+            raise WrongSetting(f"{name} is empty; --prune needs it filled or deleted")
+        reader.add(name, content)
+    if reader.mistakes:
+        raise reader.error()
+    if not reader.has_section:
+        raise WrongSetting(
+            f"nothing was changed: {path} has no `services` and no `keys`;"
+            " to say that there are none, write `services: {}`"
+        )
+    return reader.settings
+
+
+def _files_in(folder: str) -> Iterator[str]:
+    try:
+        found = scan.Scan(folder, MAX_BYTES)
+    except scan.Unusable as error:
+        raise WrongSetting(str(error)) from None
+    note(*(f"registry: {text}" for text in scan.warnings_of(found.ignored)))
+    for name, stamp in sorted(found.stamps.items()):
+        if stamp.error:
+            raise WrongSetting(f"{os.path.join(folder, name)} {stamp.error}")
+        yield os.path.join(folder, name)
+
+
+class Reader:
+    """Collects the settings of files, and their mistakes."""
+
+    def __init__(self) -> None:
+        self.settings = Settings()
+        self.mistakes: list[str] = []
+        self.has_section = False
+        # The file that has each setting.
+        self._homes: dict[str, str] = {}
+
+    def error(self) -> WrongSetting:
+        """Return the error that lists the first mistakes."""
+        shown = self.mistakes[:MAX_MISTAKES]
+        if len(self.mistakes) > MAX_MISTAKES:
+            shown.append(f"and {len(self.mistakes) - MAX_MISTAKES} more mistakes")
+        return WrongSetting(
+            "\n  ".join(["nothing was changed", *shown]), mistakes=shown
+        )
+
+    def add(self, name: str, content: bytes) -> None:
+        """Read one file. Its name tells the format; the default is YAML."""
+        try:
+            self._name, self._text = name, Text(name, content, ("routes", "split"))
+        except ValueError as error:
+            self.mistakes.append(f"{name}: {error}")
+            return
+        for number, document in enumerate(self._text.documents):
+            if not isinstance(document, dict | None):
+                self._wrong((number,), "expected `services:` or `keys:`")
+                continue
+            for section, value in (document or {}).items():
+                self.has_section |= value is not None
+                self._add_section(number, section, value)
+
+    def _add_section(self, number: int, section: str, value: object) -> None:
+        at = (number, section)
+        if letters(section) == "services":
+            for name, fields in self._entries(at, value):
+                for kind, given in self._entries((*at, name), fields):
+                    self._add_field((*at, name, kind), name, letters(kind), given)
+        elif letters(section) == "keys":
+            for key, given in self._entries(at, self._text.as_typed[number][section]):
+                self._add_key((*at, key), key, given)
+        else:
+            self._wrong(at, f"{section[:64]!r} is neither `services` nor `keys`")
+
+    def _entries(self, at: Place, value: object) -> Iterator[tuple[str, object]]:
+        """Repeated blocks of HCL are a list of objects."""
+        for part in value if isinstance(value, list) else [value]:
+            if isinstance(part, dict):
+                yield from part.items()
+            elif part is not None:
+                self._wrong(at, f"{at[-1]} must hold names with their values")
+
+    def _add_field(self, at: Place, name: str, kind: str, value: object) -> None:
+        try:
+            SERVICE.check(name, "the name", None)
+            if kind not in ("expect", "policy"):
+                self._wrong(at, f"{name}: {at[-1]!r} is neither `expect` nor `policy`")
+            elif value is None:
+                self._wrong(at, f"{name}: {kind} has no value")
+            elif kind == "expect":
+                number = whole(0, MAX_EXPECTED).check(value, kind, None)
+                self.settings.expectations[name] = number
+            elif isinstance(policy := rules.read(value, name), Policy):
+                self.settings.policies[name] = policy
+            else:
+                for text in policy:
+                    self._wrong((*at, *place_of(text.split()[0])), f"{name}: {text}")
+        except InvalidField as error:
+            self._wrong(at, f"{name}: {error.detail}")
+        self._claim(at, f"`{kind}` of {name}")
+
+    def _add_key(self, at: Place, key: str, given: object) -> None:
+        value = _bytes_of(given)
+        if mistake := key_mistake(key) if key else "it is empty":
+            self._wrong(at, f"the key {key[:64]!r} is not valid: {mistake}")
+        elif given is None:
+            rule = 'an empty one, or one that begins with #, needs quotes (")'
+            self._wrong(at, f"{key} has no value; {rule}")
+        elif value is None:
+            rule = "write a key with its whole path, and JSON in quotes"
+            self._wrong(at, f"{key} must be a text, or {{base64: TEXT}}; {rule}")
+        elif len(value) > MAX_VALUE_BYTES:
+            self._wrong(at, f"{key} has more than {MAX_VALUE_BYTES >> 10} KiB")
+        else:
+            self.settings.keys[key] = value
+            self._claim(at, f"the key {key}")
+
+    def _claim(self, at: Place, what: str) -> None:
+        if what in self._homes:
+            self._wrong(at, f"{what} is also set in {self._homes[what]}")
+        self._homes[what] = self._name
+
+    def _wrong(self, at: Place, cause: str) -> None:
+        # Finding a line takes long in a large file.
+        line = self._text.line(at) if len(self.mistakes) < MAX_MISTAKES else 0
+        self.mistakes.append(f"{self._name}: line {line}: {cause}")
+
+
+def _bytes_of(given: object) -> bytes | None:
+    match given:
+        case str():
+            return given.encode()
+        case {"base64": str(text), **others} if not others:
+            with suppress(ValueError):
+                return b64decode("".join(text.split()), validate=True)
+    return None
+
+
+def written(value: bytes) -> str | dict[str, str]:
+    """Return the value of a key as a file has it."""
+    try:
+        return value.decode()
+    except UnicodeDecodeError:
+        return {"base64": b64encode(value).decode()}
+
+
+def document_of(settings: Settings) -> Document:
+    """Return the content of a file, sorted by name."""
+    names = sorted({*settings.expectations, *settings.policies})
+    services: dict[str, Document] = {name: {} for name in names}
+    for name, number in settings.expectations.items():
+        services[name]["expect"] = number
+    for name, policy in settings.policies.items():
+        services[name]["policy"] = differing(full(policy))
+    keys = {key: written(value) for key, value in sorted(settings.keys.items())}
+    return {"services": services, **({"keys": keys} if keys else {})}
+
+
+class _Dumper(yaml.SafeDumper):
+    def text(self, text: str) -> yaml.ScalarNode:
+        style = "|" if "\n" in text else None
+        if not text.replace("\n", "").isprintable():
+            style = '"'  # Only this style has escapes.
+        return self.represent_scalar("tag:yaml.org,2002:str", text, style)
+
+
+_Dumper.add_representer(str, _Dumper.text)
+
+
+def yaml_of(document: Document) -> str:
+    """Return YAML that keeps the lines of a value, for a readable diff."""
+    return yaml.dump(
+        document, Dumper=_Dumper, sort_keys=False, allow_unicode=True, width=MAX_BYTES
+    )

@@ -1,0 +1,312 @@
+"""`registry apply` and `registry dump` against a server."""
+
+import json
+import random
+import signal
+from fnmatch import fnmatchcase
+
+import pytest
+
+from bench.launchers.http import ask
+from registry.commands.change.settings import cluster
+from registry.commands.failures import Unavailable
+from registry.protocols.consul.frontend import ConsulFrontend
+from tests.support.api.in_thread import in_thread
+from tests.support.command_line import run
+
+SHOP = """\
+services:
+  shop:
+    expect: 3
+    policy: {retry: {attempts: 3}}
+keys:
+  config/shop/timeout: 5s
+"""
+POLICY = "/services/shop/policy"
+
+
+class Site:
+    def __init__(self, harness, do, folder):
+        self.harness, self.url, self.folder = harness, harness.url, folder
+        for number, version in enumerate(("v1", "v1", "v2"), 1):
+            do(harness.add("shop", number, version=version, zone="a"))
+
+    def run(self, line, code=0):
+        done = run(self.url, *line.split())
+        assert done.exit_code == code, (done.output, done.exception)
+        assert isinstance(done.exception, SystemExit | None)
+        return done
+
+    def apply(self, text, options="", code=0):
+        text = text if isinstance(text, str) else json.dumps(text)
+        (self.folder / "all.yaml").write_text(text)
+        return self.run(f"apply {self.folder} {options}", code)
+
+    def put(self, path, body):
+        answer = ask(self.url, path, method="PUT", body=body)
+        assert answer.status == 200
+        return answer
+
+    def lock(self, key, value=7):
+        session = self.put("/v1/session/create", {})["ID"]
+        self.put(f"/v1/kv/{key}?acquire={session}", value)
+
+    @property
+    def index(self):
+        return self.harness.context.catalog.index
+
+    @property
+    def state(self):
+        """All settings, by kind and name. A policy is its number of attempts."""
+        context = self.harness.context
+        keys, catalog = context.keys.store.pairs, context.catalog
+        return {
+            **{("key", name): one.value.decode() for name, one in keys.items()},
+            **{
+                ("expect", name): one.instances
+                for name, one in catalog.expectations.by_operator.items()
+            },
+            **{
+                ("policy", name): one.policy.retry.attempts
+                for name, one in catalog.policies.entries.items()
+            },
+        }
+
+    @property
+    def release(self):
+        policies = self.harness.context.catalog.policies
+        return policies.release("shop"), policies.in_force("shop").routes[-1]
+
+
+@pytest.fixture
+def site(tmp_path):
+    with in_thread(protocols=[ConsulFrontend]) as (harness, do):
+        yield Site(harness, do, tmp_path)
+
+
+@pytest.fixture
+def before_step(monkeypatch):
+    """Maps the number of a write to what happens just before it."""
+    events, steps, write = {}, [], cluster.write
+
+    def disturbed(urls, step):
+        steps.append(step)
+        events.get(len(steps), lambda: None)()
+        write(urls, step)
+
+    monkeypatch.setattr(cluster, "write", disturbed)
+    return events
+
+
+def with_route(route, **policy):
+    return {"services": {"shop": {"policy": {"routes": [route], **policy}}}}
+
+
+def test_only_what_differs_is_shown_and_written(site):
+    index = site.index
+    planned = site.apply(SHOP, "--dry-run")
+    site.apply(SHOP, "--check", 1)
+    assert site.index == index
+
+    done = site.apply(SHOP)
+
+    assert done.stdout.splitlines() == [
+        "+ key config/shop/timeout",
+        "+ expect shop",
+        "    3",
+        "+ policy shop",
+        "    The field retry.attempts is 3; before, it was 2.",
+        "3 changes made",
+    ]
+    assert planned.stdout.splitlines()[:-1] == done.stdout.splitlines()[:-1]
+    assert (
+        site.apply(SHOP).output
+        == site.apply(SHOP, "--check").output
+        == "nothing to change\n"
+    )
+    assert site.index == index + 3
+
+
+@pytest.mark.parametrize("output", ["table", "json"])
+def test_values_appear_only_on_request_and_flags_stay(site, output):
+    site.put("/v1/kv/db?flags=7", "old-secret")
+    text = 'keys: {db: "new-secret\\e[2J"}'
+
+    shown = site.apply(text, f"--dry-run --show-values --output {output}").output
+
+    assert "old-secret" in shown
+    assert "+new-secret\\" in shown
+    assert "secret" not in site.apply(text, f"--output {output}").output
+    assert ask(site.url, "/v1/kv/db").json[0]["Flags"] == 7
+
+
+@pytest.mark.parametrize("end", ["v2 20", "--abort --unlist", "--promote"])
+def test_a_release_is_left_alone(site, end):
+    pinned = with_route({"subset": {"version": "v1", "zone": "a"}})
+    site.apply(pinned)
+    site.run("canary shop v2 10")
+    site.run(f"canary shop {end}")
+    release = site.release
+
+    assert "release of v2" in site.apply(pinned, "--check").stderr
+    dumped = site.run("dump").stdout
+    assert ("zone: a" in dumped, "version" in dumped) == (True, False)
+    assert site.apply(dumped, "--prune *").output == "nothing to change\n"
+
+    moved = with_route({"subset": {"zone": "b"}}, retry={"attempts": 5})
+    assert "! shop: the route" in site.apply(moved, code=1).stdout
+    assert (site.release, site.state) == (release, {("policy", "shop"): 5})
+    site.apply("services: {}", "--prune *", 1)
+    assert (site.release, site.state) == (release, {("policy", "shop"): 2})
+
+
+def test_a_rollback_just_before_the_write_stays(site, before_step):
+    site.run("canary shop v2 10")
+    abort = "/services/shop/canary/abort"
+    before_step[3] = lambda: ask(site.url, abort, method="POST", body={})
+
+    site.apply(SHOP)
+
+    assert (site.release[0].phase, site.state["policy", "shop"]) == ("rolled_back", 3)
+    site.apply("services: {}", "--prune *")
+    assert site.release[0].phase == "rolled_back"
+    assert site.run("dump").stdout == "services: {}\n"
+
+
+def test_a_route_to_a_version_that_is_gone_is_not_set(site):
+    done = site.apply(with_route({"subset": {"version": "v0"}}), code=1)
+
+    assert "would find no instance" in done.stdout
+    assert site.state == {}
+
+
+@pytest.mark.parametrize("is_removal", [False, True])
+@pytest.mark.parametrize(
+    ("setting", "path", "body", "value"),
+    [
+        (("key", "config/shop/timeout"), "/v1/kv/config/shop/timeout", 9, "9"),
+        (("expect", "shop"), "/services/shop/expectation", {"instances": 0}, 0),
+        (("policy", "shop"), POLICY, {"retry": {"attempts": 9}}, 9),
+    ],
+)
+def test_a_change_in_between_stops_it_and_a_second_run_finishes(
+    site, before_step, setting, path, body, value, is_removal
+):
+    text, options = "services: {}" if is_removal else SHOP, "--prune * --prune /*"
+    if is_removal:
+        site.apply(SHOP)
+    before_step[1 + 3 * is_removal] = lambda: site.put(path, body)
+
+    stopped = site.apply(text, f"{options} --output json", 1)
+
+    assert site.state[setting] == value
+    changes = json.loads(stopped.stdout)["changes"]
+    left = [(one["kind"], one["name"]) for one in changes if not one["done"]]
+    assert left[0] == setting
+    assert f"{3 - len(left)} of 3 changes made" in json.loads(stopped.stderr)["hint"]
+    assert f"{len(left)} change" in site.apply(text, options).stdout
+    site.apply(text, f"{options} --check")
+
+
+def test_a_key_that_is_locked_in_between_is_not_pruned(site, before_step):
+    site.put("/v1/kv/a/b", 7)
+    before_step[1] = lambda: site.lock("a/b")
+
+    site.apply("keys: {}", "--prune a/*", 1)
+
+    assert site.state == {("key", "a/b"): "7"}
+
+
+def _no_answer():
+    raise Unavailable("no replica could answer")
+
+
+@pytest.mark.parametrize(
+    ("stop", "code"),
+    [(_no_answer, 3), (lambda: signal.raise_signal(signal.SIGTERM), 1)],
+)
+def test_it_says_which_change_may_have_happened(site, before_step, stop, code):
+    before_step[2] = stop
+
+    said = site.apply(SHOP, code=code).stderr
+
+    assert "1 of 3 changes made, up to key config/shop/timeout, and perhaps" in said
+
+
+@pytest.mark.parametrize("content", [None, "", "# soon\n", "services:\n"])
+def test_an_empty_folder_removes_nothing(site, content):
+    site.apply(SHOP)
+    (site.folder / "all.yaml").unlink()
+    if content is not None:
+        (site.folder / "all.yaml").write_text(content)
+
+    site.run(f"apply {site.folder} --prune * --prune /*", 2)
+
+    assert len(site.state) == 3
+
+
+def test_a_mistyped_service_gets_a_warning(site):
+    done = site.apply("services: {shpo: {expect: 3}}", "--dry-run")
+
+    assert "did you mean shop?" in done.stderr
+
+
+def test_nothing_is_written_until_the_upgrade_is_finalized(site):
+    site.harness.cases.machine.agreed(12)
+
+    assert "upgrade finalize" in site.apply(SHOP, code=3).stderr
+    assert site.state == {}
+
+
+def test_policies_come_in_pages(site):
+    site.apply({"services": {n: {"policy": {"retry": {"attempts": 3}}} for n in "cab"}})
+
+    first, last = (
+        ask(site.url, f"/policies?limit=2{q}").json for q in ("", "&after=b")
+    )
+
+    assert [one["service_name"] for one in first["policies"] + last["policies"]] == [
+        *"abc"
+    ]
+    assert (first["next"], "next" in last) == ("b", False)
+
+
+@pytest.mark.parametrize("seed", range(2))
+def test_random_files_and_patterns_agree_with_a_naive_model(site, seed):
+    dice, model = random.Random(seed), {("key", "a/1"): "7"}
+    site.lock("a/1")
+    services, patterns = ["a", "ab", "b"], ["a", "a*", "*", "a/*", "a/2", "/a", "/*"]
+    for _ in range(12):
+        keys = ["a", "ab/1", *(f"a/{n}" for n in range(dice.choice((3, 3, 300))))]
+        every = {("key", name): dice.choice(("", "x", "7")) for name in keys}
+        every |= {("expect", name): dice.randrange(3) for name in services}
+        every |= {("policy", name): dice.randrange(3, 5) for name in services}
+        wanted = {one: value for one, value in every.items() if dice.random() < 0.6}
+        pruned, file = (
+            dice.sample(patterns, dice.randrange(3)),
+            {"services": {}, "keys": {}},
+        )
+        for (kind, name), value in wanted.items():
+            if kind == "key":
+                file["keys"][name] = value
+            else:
+                field = value if kind == "expect" else {"retry": {"attempts": value}}
+                file["services"].setdefault(name, {})[kind] = field
+        kept = {
+            (kind, name): value
+            for (kind, name), value in model.items()
+            if not any(
+                fnmatchcase(name, p.lstrip("/")) and ("/" in p) == (kind == "key")
+                for p in pruned
+            )
+        }
+        before, model = model, kept | wanted | {("key", "a/1"): "7"}
+        is_blocked = wanted.get(("key", "a/1"), "7") != "7"
+        options = " ".join(f"--prune {one}" for one in pruned)
+
+        site.apply(file, f"{options} --check", int(is_blocked or model != before))
+        site.apply(file, options, int(is_blocked))
+
+        assert site.state == model
+        site.apply(site.run("dump --keys *").stdout, "--check --prune * --prune /*")
+    assert "keys" not in site.run("dump").stdout
