@@ -2,7 +2,7 @@
 
 A module has ``WORKLOAD`` and ``run(stage) -> Outcome``. It is imported when it runs, so
 a scenario that is not asked for needs none of its libraries. To add one, write the
-module, a row here, and a row in docs/internals/benchmarking.md.
+module, a row here, and its name in docs/internals/benchmarking.md.
 """
 
 from typing import NamedTuple

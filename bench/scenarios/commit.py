@@ -18,14 +18,16 @@ from bench.scenarios.stage import Stage
 
 WORKLOAD = (
     "One write at a time is synced by a majority of three replicas: in one process, "
-    "then over HTTP at the leader and at a follower."
+    "then over HTTP at the leader and at a follower. This mostly measures the disk, "
+    "so it means nothing on a tmpfs."
 )
 P50_MS = 1.5
 WARM_UP = 10
 
 
 def run(stage: Stage) -> Outcome:
-    """Measure in one process, then over HTTP at the leader and at a follower."""
+    """Measure in one process, then over HTTP at the leader and at a follower. This mostly measures the disk, "
+    "so it means nothing on a tmpfs."""
     size, folder = stage.size, stage.folder
     latencies_ms = uvloop.run(_in_process(size.requests, folder))
     figures = _figures("in process, at the leader", latencies_ms)

@@ -24,8 +24,8 @@ from bench.scenarios.stage import Stage
 WORKLOAD = (
     "2,000 instances with a lease of 90 s send 333 proofs of life a second to three "
     "durable replicas, each from its own address and connection, in an open loop. Then "
-    "one more client sends proofs one after another beside them. Each protocol has new "
-    "clusters. Replicas on one core, the load on another"
+    "one more client sends proofs one after another beside them, with and without "
+    "pauses. Each protocol has new clusters. Replicas on one core, the load on another"
 )
 PROOFS: dict[str, type[Client]] = {
     "heartbeat": NativeClient,

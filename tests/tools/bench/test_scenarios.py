@@ -18,10 +18,10 @@ def _restore_forking(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ReplicaProcess, "is_forked", ReplicaProcess.is_forked)
 
 
-def test_every_scenario_has_a_row_in_the_docs() -> None:
+def test_every_scenario_is_named_in_the_docs() -> None:
     page = (TOP / "docs/internals/benchmarking.md").read_text()
 
-    assert [name for name in SCENARIOS if f"\n| `{name}` |" not in page] == []
+    assert [name for name in SCENARIOS if f"`{name}`" not in page] == []
 
 
 def test_url_leaves_out_the_scenarios_that_need_their_own_cluster(
