@@ -26,8 +26,7 @@ WARM_UP = 10
 
 
 def run(stage: Stage) -> Outcome:
-    """Measure in one process, then over HTTP at the leader and at a follower. This mostly measures the disk, "
-    "so it means nothing on a tmpfs."""
+    """Measure in one process, then over HTTP at the leader and at a follower."""
     size, folder = stage.size, stage.folder
     latencies_ms = uvloop.run(_in_process(size.requests, folder))
     figures = _figures("in process, at the leader", latencies_ms)
