@@ -59,7 +59,7 @@ class Scan:
         self,
         path: str,
         max_file_bytes: int,
-        on_folder: Callable[[str], None] = lambda _: None,
+        on_folder: Callable[[str], object] = lambda _: None,
     ) -> None:
         self._path, self._max_file_bytes = path, max_file_bytes
         self._on_folder, self._entries = on_folder, 0
