@@ -63,6 +63,7 @@ export function KeyEditor({ name: given, opened = ABSENT, close }) {
   };
   const submit = (event) => {
     event.preventDefault();
+    say(""); // an earlier "is saved" must not stand beside a conflict
     const text = inFormatOf(opened.text ?? "", typed);
     const body = html`<${Lock} pair=${base} /><${TextDiff} from=${base.text === null ? "(binary)" : (base.text ?? "")} to=${text} />`;
     openDialog({ title: `${base.bytes ? "Change" : "Create"} "${name}"?`, body, label: "Save", run: () => save(text) });
