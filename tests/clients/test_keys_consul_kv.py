@@ -16,6 +16,7 @@ from tests.clients.configuration import rights_of, settings_of, start_with_token
 from tests.clients.consul_server import start_consul
 from tests.clients.running import installed
 from tests.clients.site import Site
+from tests.integration.registry.commands.own_replica import run
 
 pytestmark = pytest.mark.clients
 
@@ -164,3 +165,24 @@ def test_an_import_stops_at_a_key_that_cannot_be_stored(
     assert reason in kv.refused("import", "-", given=exported)
 
     assert orjson.loads(kv("export")) == [entry("#first")]
+
+
+@pytest.mark.before_release
+def test_registry_keys_exchanges_exports_with_consul(
+    site: Site, consul_url: str
+) -> None:
+    ours = command_for(site, 'write_keys = ["*"]').settings
+    url, token = ours["CONSUL_HTTP_ADDR"], ours["CONSUL_HTTP_TOKEN"]
+    consul = Command({"CONSUL_HTTP_ADDR": consul_url})
+    # Consul cannot import a name with a line break.
+    odd = [entry(f"odd/{one}", one.encode()) for one in ODD_NAMES if "\n" not in one]
+    set_in_consul(consul_url, [*odd, entry("folder/", flags=2**64 - 1)])
+    consul("put", "large", "-", given=random.Random(1).randbytes(MAX_VALUE_BYTES))
+    (file := site.folder / "keys.json").write_bytes(consul("export"))
+    consul("delete", "-recurse", "")
+
+    run(url, "keys", "import", str(file), SERVICE_REGISTRY_TOKEN=token)
+    exported = run(url, "keys", "export", SERVICE_REGISTRY_TOKEN=token)
+    consul("import", "-", given=exported.stdout_bytes)
+
+    assert consul("export") == file.read_bytes()

@@ -16,6 +16,7 @@ from bench.launchers.waiting import wait_until
 from registry.commands.root import root
 from tests.integration.registry.commands.own_replica import run
 from tests.support.api.key_tokens import FILE, OPS, SHOP, TWIN
+from tests.support.pages import Shell
 
 pytestmark = pytest.mark.e2e
 
@@ -116,3 +117,41 @@ def test_a_follower_that_was_away_gets_keys_and_sessions_by_a_snapshot(
 
     assert content(follower) == content(leader)
     assert follower.logged("Installed a snapshot")
+
+
+@pytest.mark.before_release
+def test_the_watch_command_survives_a_failover_and_a_restore(
+    cluster: ProcessCluster, tmp_path: Path
+) -> None:
+    leader, log, file = cluster.leader(), tmp_path / "watch", str(tmp_path / "backup")
+    urls = ",".join(one.url for one in (leader, *cluster.others(leader)))
+
+    def keys(*words: str) -> int:
+        return run(urls, "keys", *words, SERVICE_REGISTRY_TOKEN="shop").exit_code
+
+    def expect(text: str) -> None:
+        wait_until(lambda: text in log.read_text(), text, deadline_s=30)
+
+    keys("put", "shop/a", "1")
+    run(urls, "snapshot", "save", file, SERVICE_REGISTRY_TOKEN="backup")
+    script = f"exec registry keys watch shop --url {urls}"
+    with Shell(tmp_path).begin(script, log, SERVICE_REGISTRY_TOKEN="shop") as watch:
+        try:
+            expect("set shop/a = 1\n")
+            leader.kill()
+            assert keys("put", "shop/a", "2") == keys("put", "shop/b/c", "3") == 0
+            expect("set shop/a = 2\n")
+            expect("set shop/b/c = 3\n")
+            cluster.others(leader)[0].kill()
+            assert keys("export") == 3
+            expect("still trying")
+            cluster.others(leader)[1].kill()
+            for replica in cluster:
+                shutil.rmtree(tmp_path / replica.node_id)
+            restore = ["snapshot", "restore", file, "--data-dir", str(tmp_path / "a")]
+            CliRunner().invoke(root, restore)
+            cluster.start()
+            expect("set shop/a = 1\ndeleted shop/b/c\n")
+            assert "deleted shop/a" not in log.read_text()
+        finally:
+            watch.kill()
