@@ -12,7 +12,8 @@ import { plural } from "./words.js";
 // A text area turns every line end into \n. So the editor takes off CRLF and a BOM, and puts them back.
 const forTyping = (text) => text.replace(/^\ufeff/, "").replace(/\r\n?/g, "\n");
 const inFormatOf = (original, typed) =>
-  (original.startsWith("\ufeff") ? "\ufeff" : "") + (original.includes("\r\n") ? typed.replaceAll("\n", "\r\n") : typed);
+  (original.startsWith("\ufeff") ? "\ufeff" : "") +
+  (original.includes("\r\n") ? typed.replaceAll("\n", "\r\n") : typed);
 const isEditable = ({ text = "" }) => text !== null && inFormatOf(text, forTyping(text)) === text;
 const NOT_EDITABLE = "This value is binary or has unusual line ends. Change it with `registry keys put`.";
 
@@ -24,7 +25,8 @@ function download(name, bytes) {
 }
 
 const Lock = ({ pair: { holder } }) =>
-  holder && html`<p class="conflict">This key is <b>locked</b> by the session ${holder}. A change may disturb its program, and deleting the key ends the lock.</p>`;
+  holder &&
+  html`<p class="conflict">This key is <b>locked</b> by the session ${holder}. A change may disturb its program, and deleting the key ends the lock.</p>`;
 
 function Value({ name, pair: { bytes, text, flags } }) {
   if (!bytes) return html`<p>This key does not exist.</p>`;
@@ -117,7 +119,8 @@ export function Key({ name }) {
     { label: "Edit", why: OBSTACLES.key(name), act: () => read(edit) },
     { label: "Delete", why: OBSTACLES.key(name), act: () => (pair?.bytes ? remove(pair) : read(remove)) },
   ].map((button) => (isBusy ? { ...button, act: null } : button)); // a second answer would close the editor
-  if (isEditing) return html`<${Lock} pair=${pair} /><${KeyEditor} name=${name} opened=${pair} close=${() => read()} />`;
+  if (isEditing)
+    return html`<${Lock} pair=${pair} /><${KeyEditor} name=${name} opened=${pair} close=${() => read()} />`;
   return html`
     <${Buttons} id="key" of=${buttons} />
     ${isBusy && html`<p class="dim" role="status">Loading …</p>`}

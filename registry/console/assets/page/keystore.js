@@ -4,7 +4,9 @@ import { ask, path, Refused } from "./api.js";
 
 // A browser resolves dots in a path before it sends the request, which would then reach another key or route.
 export const nameTrouble = (name) =>
-  /^\/|\/\/|(^|\/)\.\.?(\/|$)/.test(name) ? "A key cannot begin with a slash, contain //, or have . or .. as a part." : "";
+  /^\/|\/\/|(^|\/)\.\.?(\/|$)/.test(name)
+    ? "A key cannot begin with a slash, contain //, or have . or .. as a part."
+    : "";
 
 function keyPath(name) {
   if (nameTrouble(name)) throw new Error(nameTrouble(name));
@@ -28,7 +30,13 @@ export async function readKey(name) {
     const { body, json } = await ask(keyPath(name));
     const bytes = Uint8Array.from(atob(body[0].Value ?? ""), (char) => char.charCodeAt(0));
     const digits = (field) => json.match(`"${field}":\\s*(\\d+)`)[1]; // JSON.parse rounds numbers of 64 bits
-    return { bytes, text: textOf(bytes), index: digits("ModifyIndex"), flags: digits("Flags"), holder: body[0].Session };
+    return {
+      bytes,
+      text: textOf(bytes),
+      index: digits("ModifyIndex"),
+      flags: digits("Flags"),
+      holder: body[0].Session,
+    };
   } catch (error) {
     // The 404 for an unknown token has a code, and a proxy's 404 has no index.
     if (error.status === 404 && !error.code && error.headers.has("X-Consul-Index")) return ABSENT;
