@@ -80,7 +80,7 @@ function Facts({ told }) {
         ["Last seen", !told.sync && html`<${Since} time=${told.last_heartbeat} /> ago`],
         ["Lease", told.sync ? `renewed by its ${told.datacenter ? "link" : "sync"}: the instance stays while its source has it` : leaseText(lease, Boolean(check || checks?.some(({ kind }) => kind !== "reported")), checks)],
         ["Check", check ? html`${checkText(check)}<${Body} probe=${probeOf("")} />` : !checks && (told.sync ? "none: its source decides whether it is healthy" : "none: heartbeats only")],
-        ["Drained", drained && html`<${Since} time=${drained.at} /> ago: ${drained.reason || "no reason given"}`],
+        ["Drained", drained && told.cause !== `drained: ${drained.reason}` && html`<${Since} time=${drained.at} /> ago: ${drained.reason || "no reason given"}`],
         ["Drain ends", drained && (drained.limit_seconds ? html`<${Until} time=${endOf(drained)} />` : "when ended manually")],
         ...LABELS.map((label) => [capitalized(label), told[label]]),
         ["Weight", told.weight],
@@ -108,8 +108,8 @@ function Breaker({ one, found }) {
       <h2>Circuit breaker</h2>
       <p>${BREAKERS[one.breaker] ?? "Closed: the instance receives calls while it is healthy."}</p>
       ${one.breaker && html`<${Known} rows=${[
-        ["Why", causeText(one.breaker_cause)],
-        ["Since", found?.since && html`<${Since} time=${found.since} /> ago`],
+        ["Why", !hasBreakerCause(one) && causeText(one.breaker_cause)],
+        ["Since", !hasBreakerCause(one) && found?.since && html`<${Since} time=${found.since} /> ago`],
         ["Ends", found && (found.until ? html`<${Until} time=${found.until} />` : one.breaker !== "half_open" && "when reset manually")],
         ["Cut off", found?.ejections > 1 && `${plural(found.ejections, "time")} in a row`],
       ]} />`}
@@ -208,7 +208,8 @@ export function Instance({ name, id }) {
           : { label: "Drain …", act: () => drain(now), why: OBSTACLES.drain(name) },
         told && { label: "Deregister …", act: () => deregister(told), why: OBSTACLES.register(name) },
       ].filter(Boolean)} />` : html`<p>It runs in the datacenter ${datacenterOf(id)}. To drain or deregister it, use the registry there.</p>`}`}
-    <${Explanation} query=${id} state=${state} without=${TOLD} />
+    <${Explanation} query=${id} state=${state} without=${TOLD} onlyAdvice=${["check_failing", "check_warning"]}
+      causeAt=${(place = at) => place !== at ? "" : isGone ? causeText(told.cause) : now && reason(now)} />
     ${told && (isGone ? html`<${Gone} told=${told} now=${now} />` : html`<${Facts} told=${told} />`)}
     ${(told?.instances_at_address > 1 || told?.registrations > 1) && html`<${Sharing} key=${at} name=${name} at=${at} state=${state} />`}
     ${now && !isGone && isOurs && html`<${Breaker} one=${now} found=${breaker} /><${Host} one=${now} />`}

@@ -15,6 +15,7 @@ import { FindNote, LongList, useNarrow } from "./virtual.js";
 import { Mark, Since, address, plural, some } from "./words.js";
 
 const ASK_EACH_MS = 10_000;
+const TOLD = ["unknown", "none_left", "none_healthy", "draining", "machine_draining"];
 
 function row(registered) {
   // Only events say why a breaker is open, and whether its instance is listed all the same.
@@ -25,7 +26,7 @@ function row(registered) {
     <a class="row" data-level=${level} href=${link(["services", one.service_name, one.service_id])}>
       <b>${one.service_name}</b>
       <span class="why" title=${reason(one)}>${address(one)}${level !== "ok" && ` · ${reason(one)}`}</span>
-      <span class="count"><${Mark} level=${level}>${word}<//></span>
+      <span class="count"><${Mark} level=${level}>${word}${one.status !== "healthy" && one.since && html` for <${Since} time=${one.since} />`}<//></span>
     </a>`;
 }
 
@@ -43,6 +44,7 @@ export function Machine({ name }) {
   const failed = (useFailures().body?.hosts ?? []).filter((one) => [name, ...addresses].includes(one.name));
   const lost = failed.reduce((sum, one) => sum + one.lost, 0);
   const lostServices = [...new Set(failed.flatMap((one) => one.lost_services))];
+  const causeAt = (at) => instances.filter((one) => address(one) === at).map(reason)[0];
   const [level, word] = RECORD_STATES[machine?.status] ?? [];
   return html`
     <nav class="up" aria-label="Up"><a href=${link(["machines"])}>Machines</a></nav>
@@ -68,5 +70,6 @@ export function Machine({ name }) {
       </section>`}
     <${FindNote} count=${instances.length} instead="The search in the header" />
     <${LongList} items=${instances} height=${isNarrow ? 64 : 44} keyOf=${(one) => one.service_id} label="Instances" draw=${row} />
-    <${Explanation} query=${name} state=${picture.lastId} without=${["unknown"]} />`;
+    <${Explanation} query=${name} state=${picture.lastId} without=${machine ? TOLD : ["unknown"]}
+      onlyAdvice=${checks.map((one) => `machine_check_${one.state}`)} causeAt=${causeAt} />`;
 }

@@ -36,9 +36,31 @@ const pastCause = (cause) =>
   IN_THE_PAST.reduce((text, [pattern, words]) => text.replace(new RegExp(`^${pattern}`), words), causeText(cause));
 
 // "Its last instance was lost (10.0.0.7:80, crashed: exit code 3)."
-export function problemText({ text, address, cause }) {
-  const last = [address, pastCause(cause)].filter(Boolean).join(", ");
-  return `${capitalized(text)}${last && ` (${last})`}.`;
+export function problemText({ text, address, cause }, place = 0, all = []) {
+  const former = address && all[place - 1]?.address === address && all[place - 1];
+  const last = [former ? "the same instance" : address, former.cause !== cause && pastCause(cause)].filter(Boolean);
+  return `${capitalized(text)}${last.length ? ` (${last.join(", ")})` : ""}.`;
+}
+
+// The parts of a state's `summary` that a problem's text says, too. The cause of an outage is worded differently.
+const SAID = { lost: / lost/, unhealthy: / unhealthy$/, cut_off: / cut off$/, too_few: / (expected|retired)$/ };
+const SAID_IF_DOWN = { lost: /^none listed$|^1 lost/, unhealthy: /^none listed$/, missed: /^none listed$/ };
+const ALWAYS_SAID = { no_leader: /^no leader$/, failed_over: /^failed over/ };
+
+// Returns a sentence for each problem of a state, and the counts that these sentences leave out.
+export function factsOf({ health, since, summary, problems, failed_over_to: there }) {
+  let parts = summary.split(/, (?!the last)/);
+  const merged = problems.map((one, place) => {
+    const isOutage = health === "down" && place === 0;
+    const pattern = ALWAYS_SAID[one.code] ?? (isOutage ? SAID_IF_DOWN : SAID)[one.code];
+    const said = parts.filter((part) => pattern?.test(part));
+    parts = parts.filter((part) => !said.includes(part));
+    // For these two, the summary knows more: the numbers, and a time that is not that of the state.
+    const isLater = one.code === "lost" && one.since !== since;
+    if (!said.length || !(isLater || one.code === "too_few")) return one;
+    return { ...one, text: said.join(", ") + (isLater ? ", and not replaced" : "") };
+  });
+  return { sentences: merged.map(problemText), counts: parts.join(", ").replace("from there", `from ${there}`) };
 }
 
 // "Last change: 10.0.0.7:80, it was drained: new disk."
@@ -78,12 +100,14 @@ export function Unmatched({ health, names }) {
 }
 
 function Troubled({ state, isCurrent }) {
-  const { service_name: name, health, summary } = state;
-  const mark = isCurrent ? html`<${StateMark} state=${state} />` : html`<${Mark} level="calm">unknown<//>`;
+  const { service_name: name, health, since } = state;
+  const { sentences, counts } = factsOf(state);
+  const level = health === "down" ? health : levelOf(health);
+  const mark = isCurrent && since && html`<${Mark} level=${level}>for <${Since} time=${since} /><//>`;
   return html`
     <li>
-      <div><b>${serviceLink(name)}</b> ${mark} ${(health !== "down" || state.listed > 0) && html`<span>${summary}</span>`}</div>
-      <p>${state.problems.map(problemText).join(" ")} <${CalledBy} of=${state} /></p>
+      <div><b>${serviceLink(name)}</b> ${mark} ${(health !== "down" || state.listed > 0) && html`<span>${counts}</span>`}</div>
+      <p>${sentences.join(" ")} <${CalledBy} of=${state} /></p>
       <${Contact} state=${state} />
       ${isCurrent && state.can_dismiss && html`<${DismissButton} name=${name} state=${state} />`}
     </li>`;
@@ -119,7 +143,7 @@ export function UnknownNames({ names }) {
   if (!names.length) return null;
   const item = (one) => html`
     <li key=${one.service_name}>
-      <div><b>${serviceLink(one.service_name)}</b> <${Mark} level="warn">asked for <${Since} time=${one.last_seen} /> ago<//></div>
+      <div><b>${serviceLink(one.service_name)}</b> <${Mark} level="warn">last <${Since} time=${one.last_seen} /> ago<//></div>
       <p>${one.nearest && html`This may be a typo for ${serviceLink(one.nearest)}. `}<${CalledBy} of=${one} /></p>
       <${DismissButton} name=${one.service_name} />
     </li>`;

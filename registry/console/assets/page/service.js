@@ -8,7 +8,6 @@ import { CallerNames, Callers, Calls, ReportedCalls, figures, isRemoteService, i
 import { useCatalog } from "./catalog.js";
 import { Copyable } from "./copy.js";
 import { html, useMemo } from "./dom.js";
-import { Explanation } from "./explanation.js";
 import { FIELDS, filterOf } from "./filter.js";
 import { LineSample } from "./graph.js";
 import { History } from "./history.js";
@@ -19,7 +18,7 @@ import { Policy } from "./policy.js";
 import { homeOf, isRemote, isStandIn, plainName } from "./remotenames.js";
 import { go, link, replace } from "./router.js";
 import { Filter } from "./services.js";
-import { Expectation, Headline, StateCard, useServiceState } from "./servicestate.js";
+import { Expectation, Findings, Headline, StateCard, useServiceState } from "./servicestate.js";
 import { may, session } from "./session.js";
 import { Sharing } from "./sharing.js";
 import { byLevel, hasBreakerCause, isBadVerdict, judge, reason, verdictOf } from "./verdicts.js";
@@ -167,9 +166,9 @@ function UnknownName({ usage }) {
   const { service_name: name, nearest } = usage;
   return html`
     <section class="card service-notice" data-level="warn" aria-label="Unknown name">
-      <h2>Callers have asked for ${name}, but no service has this name</h2>
+      <h2>Asked for, but never registered</h2>
       <${DismissButton} name=${name} />
-      <p>The name is mistyped in the caller, or the service has not registered yet.</p>
+      <p>The name is mistyped in the caller, or the service has not started yet.</p>
       <dl class="known">
         ${nearest && html`<dt>Nearest name</dt><dd><a href=${link(["services", nearest])}>${nearest}</a></dd>`}
         <dt>Callers</dt><dd><${CallerNames} usage=${usage} hasLinks /></dd>
@@ -214,9 +213,6 @@ export function Service({ name, query }) {
   const hasInstances = instances.size > 0;
   const isUnknown = !hasInstances && usage?.state === "unknown" && usage.callers.length + usage.hidden_callers > 0;
   const isTypo = isUnknown && Boolean(usage.nearest);
-  // Without a state, as from an older replica, the findings say that the service is down.
-  const onCard = told.trouble ? [] : ["down", "dismissed", ...(health === "down" || told.state?.last_change ? ["gone"] : [])];
-  const shownElsewhere = ["asked_for", ...(told.state?.failed_over_to ? ["failed_over"] : []), ...onCard, ...(hasInstances ? ["gone", "expired", "draining"] : ["none_left"])];
   const kept = new URLSearchParams(FIELDS.filter((field) => query.get(field)).map((field) => [field, query.get(field)]));
   return html`
     <${Up} />
@@ -227,12 +223,12 @@ export function Service({ name, query }) {
       ${hasInstances && html`<${Register} name=${name} />`}
     </div>
     <${LateCopies} picture=${catalog.picture} name=${name} />
-    <${StateCard} name=${name} told=${told} />
+    <${StateCard} told=${told} />
     ${hasInstances && html`<${Instances} key=${`instances ${name}`} name=${name} instances=${instances} query=${kept} traffic=${traffic} styleOf=${styleOf} />`}
     <${Leader} name=${name} instances=${instances} state=${told.state} changes=${state} />
     <${Versions} told=${versions} styleOf=${styleOf} />
     ${!hasInstances && !["down", "idle", "dismissed"].includes(health) && !isUnknown && html`<p>No instance of ${name} is registered now, so calls to it fail.</p>`}
-    ${isUnknown ? html`<${UnknownName} usage=${usage} />` : html`<${Explanation} query=${name} state=${`${state} ${[...catalog.picture.lateLinks.keys()]}`} without=${shownElsewhere} isService />`}
+    ${isUnknown ? html`<${UnknownName} usage=${usage} />` : html`<${Findings} name=${name} told=${told} instances=${instances} changes=${`${state} ${[...catalog.picture.lateLinks.keys()]}`} />`}
     ${told.state && health !== "unknown" && html`<${Expectation} state=${told.state} />`}
     ${usage?.traffic && html`<${ReportedCalls} traffic=${usage.traffic} />`}
     <${LastHour} answer=${lastHour} charted=${charted} styleOf=${styleOf} />

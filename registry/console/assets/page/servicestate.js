@@ -5,10 +5,12 @@ import { useAnswer } from "./answer.js";
 import { path } from "./api.js";
 import { catalog } from "./catalog.js";
 import { html } from "./dom.js";
+import { Explanation } from "./explanation.js";
 import { outages } from "./outages.js";
-import { CalledBy, Contact, lastChangeText, problemText } from "./problems.js";
+import { CalledBy, Contact, factsOf, lastChangeText, problemText } from "./problems.js";
 import { isTroubled, levelOf, troubleOf } from "./states.js";
-import { Advice, capitalized, clock, localTime, Mark, plural, Since } from "./words.js";
+import { reason } from "./verdicts.js";
+import { Advice, capitalized, causeText, clock, Mark, plural, Since } from "./words.js";
 
 const ASK_EACH_MS = 3_000;
 const LEAST_MS = 500;
@@ -30,55 +32,64 @@ export function useServiceState(name, changes) {
   return { state: trouble ? null : answer.body, trouble, last: answer.body, heardAt: answer.heardAt };
 }
 
-// "degraded: 1 listed, 1 lost 3 min ago"
+// "degraded for 3 min: 1 listed". The card below repeats none of this.
 export function Headline({ state, trouble }) {
-  if (!state) return trouble && html`<${Mark} level="calm">unknown<//>`;
-  const { health, summary } = state;
-  return health !== "unknown" && html`<${Mark} level=${levelOf(health)}>${health}: ${summary}<//>`;
+  if (!state) return trouble && html`<${Mark} level="calm">state unknown<//>`;
+  if (state.health === "unknown") return null;
+  const { counts } = factsOf(state);
+  const time = state.since && html` for <${Since} time=${state.since} />`;
+  return html`<${Mark} level=${levelOf(state.health)}>${state.health}${time}${counts && `: ${counts}`}<//>`;
 }
 
 function Problems({ state }) {
-  const { service_name: name, health, since } = state;
-  const item = (one) => html`<p>${problemText(one)}<br /><${Advice}>${one.advice}<//></p>`;
+  const advice = state.problems.map((one) => html`<p><${Advice}>${one.advice}<//></p>`);
   return html`
-    <h2 title=${since ? `since ${localTime(since)}` : undefined}>
-      ${since ? html`${name} has been ${health} for <${Since} time=${since} />` : `${name} is ${health}`}
-    </h2>
-    ${state.can_dismiss && html`<${DismissButton} name=${name} state=${state} />`}
-    <div class="told">
-      ${state.problems.map(item)}
-      <p><${CalledBy} of=${state} /></p>
-      <${Contact} state=${state} />
-    </div>`;
+    ${state.can_dismiss && html`<${DismissButton} name=${state.service_name} state=${state} />`}
+    ${factsOf(state).sentences.map((text) => html`<p>${text}</p>`)}
+    <p><${CalledBy} of=${state} /></p>
+    <${Contact} state=${state} />
+    ${advice.length > 1 ? html`<details class="raw"><summary>Advice</summary>${advice}</details>` : advice}`;
 }
 
-function Quiet({ state: { service_name: name, health, last_change: last } }) {
+function Quiet({ state: { health, last_change: last } }) {
+  const text = health === "dismissed" ? "An operator has accepted the outage" : "This is no outage";
   return html`
-    <h2>${health === "dismissed" ? `The outage of ${name} was dismissed` : `${name} is idle`}</h2>
-    <div class="told">
-      <p>It lists no instance${outages.areRecorded ? ", and that is no outage" : ". Outages are recorded only after the upgrade is finalized"}.</p>
-      ${last && html`<p>${lastChangeText(last)} <span class="dim"><${Since} time=${last.at} /> ago</span></p>`}
-    </div>`;
+    <p>${outages.areRecorded ? text : "Outages are recorded only after the upgrade is finalized"}.</p>
+    ${last && html`<p>${lastChangeText(last)} <span class="dim"><${Since} time=${last.at} /> ago</span></p>`}`;
 }
 
-function Unknown({ name, trouble, last, heardAt }) {
-  return html`
-    <h2>The state of ${name} is unknown</h2>
-    <div class="told">
-      <p>${capitalized(trouble)}.</p>
-      ${isTroubled(last?.health) && html`<p>At ${clock(heardAt)} it was ${last.health}. ${last.problems.map(problemText).join(" ")}</p>`}
-    </div>`;
-}
+const Unknown = ({ trouble, last, heardAt }) => html`
+  <p>${capitalized(trouble)}.</p>
+  ${isTroubled(last?.health) && html`<p>At ${clock(heardAt)} the service was ${last.health}. ${last.problems.map(problemText).join(" ")}</p>`}`;
 
 // told: the result of useServiceState(). A healthy service has no card.
-export function StateCard({ name, told }) {
+export function StateCard({ told }) {
   const { state, trouble } = told;
   if (state ? ["healthy", "unknown"].includes(state.health) : !trouble) return null;
   const View = isTroubled(state?.health) ? Problems : Quiet;
   return html`
     <section class="card service-notice" data-level=${levelOf(state?.health)} aria-label="State" id="state">
-      ${state ? html`<${View} state=${state} />` : html`<${Unknown} name=${name} ...${told} />`}
+      ${state ? html`<${View} state=${state} />` : html`<${Unknown} ...${told} />`}
     </section>`;
+}
+
+// What GET /why adds to the card and to the rows of the instances. changes: see useAnswer().
+export function Findings({ name, told: { state, trouble }, instances, changes }) {
+  const { health, problems = [], last_change: last } = state ?? {};
+  const without = [
+    "asked_for",
+    // Without a state, as from an older replica, the findings say that the service is down.
+    !trouble && ["down", "dismissed", "none_healthy"],
+    state && health !== "unknown" && "policy_failover",
+    state?.failed_over_to && "failed_over",
+    health === "down" && problems[0]?.code === "unrouted" && "unrouted",
+    (health === "down" || last) && "gone",
+    instances.size ? ["gone", "expired", "draining"] : "none_left",
+  ].flat();
+  const onlyAdvice = problems.some((one) => one.code === "cut_off") ? ["panic"] : [];
+  const onCard = (at) => causeText([...problems, last].find((one) => one?.address === at)?.cause);
+  const causeAt = (at = last?.address) => (instances.has(at) ? reason(instances.get(at)) : onCard(at));
+  return html`<${Explanation} query=${name} state=${changes} ...${{ without, onlyAdvice, causeAt }} isService />`;
 }
 
 function expectationText({ expected, expected_by: by }) {

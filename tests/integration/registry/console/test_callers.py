@@ -139,12 +139,12 @@ async def test_a_service_and_its_dialogs_name_the_callers() -> None:
         await page.until_has("[aria-label='Unknown name']", "mail")
         assert not await page.has("main", "registry register")
         await page.click("[aria-label='Unknown name'] a", "shop")
-        await page.until_has("#state", "down", "exit code 3", "<b>web")
+        await page.until_has("#state[data-level=bad]", "exit code 3", "<b>web")
         await page.until_has("tr", "<b>web", "itself", "20/s", "10 %", "3 ms")
         await page.until_has("[aria-label='What it calls']", "db", "healthy")
         await page.click("button", "Dismiss …")
         await page.click("dialog button.main")
-        await page.until_has("#state", "was dismissed")
+        await page.until_has("#state", "has accepted the outage")
         assert page.complaints == []
 
 

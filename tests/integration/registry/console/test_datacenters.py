@@ -46,7 +46,7 @@ async def test_a_failover_is_shown_and_its_instances_are_not_ours():
         await at.crash("shop")
         await at.look_up("shop", "web")
         await page.open(at.api.url)
-        await page.until_has("#degraded", "shop", "failed over to west")
+        await page.until_has("#degraded", "shop", "Failed over to west")
         await page.until_has("#summary", "Failed over to west: shop")
         await page.until_has("[data-link=west]", "current", "2shop*, web7")
         await page.until_has(".history .mark", "failed over to west")

@@ -39,7 +39,7 @@ async def test_an_administrator_breaks_only_the_grant_that_was_shown() -> None:
         await page.click("dialog button", "Cancel")
         await page.click("#leader button")
         await page.click("dialog button", "Break the lock")
-        await page.until_shows("1 listed, no leader", "An administrator broke it")
+        await page.until_shows("but has no leader", "An administrator broke it")
         await page.click("#state button", "Dismiss")
         await page.until_shows("This ends the elections of shop")
 

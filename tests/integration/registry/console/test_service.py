@@ -136,7 +136,7 @@ async def test_a_name_without_instances_is_explained_until_one_registers() -> No
         await page.until(_lists(1))
 
         await harness.request("DELETE", "/deregister/shop-1")
-        await page.until_shows("shop is idle")
+        await page.until_shows("idle: none listed")
         await page.until(f"{HISTORY}[0]?.includes('deregistered')")
         assert "registry register shop HOST PORT" in await page.text()
 

@@ -38,7 +38,7 @@ async def test_a_lost_instance_degrades_its_service_in_each_view():
         await at.crash("shop")
         await note_callers(at.api, [("web", "shop")])
         await page.open(at.api.url)
-        await page.until_has("#degraded", "shop degraded 1 listed, 1 lost", "by web")
+        await page.until_has("#degraded", "shop for", "1 listed", "is lost", "by web")
         assert await page.has("#summary", "1 service is degraded")
 
         await page.click("header a", "1 degraded")
@@ -46,13 +46,40 @@ async def test_a_lost_instance_degrades_its_service_in_each_view():
         await page.click("nav a", "Map")
         await page.until_has(".map-node[data-level=warn]", "shop", "degraded")
         await page.tell("location.hash = '#/services/shop'")
-        await page.until_has(".title [data-level=warn]", "degraded: 1 listed, 1 lost")
+        await page.until_has(".title [data-level=warn]", "degraded for", ": 1 listed")
 
         await page.click("#state button", "Dismiss")
         await page.until_has("dialog", "forgets the lost instances")
         await page.click("dialog button.main")
         await page.until_has(".title [data-level=ok]", "healthy: 1 listed")
         assert page.complaints == []
+
+
+async def test_each_fact_of_a_problem_is_said_once():
+    facts = ("1 listed", "of 4 expected", "lost", "code 3", "by heartbeat", "by web")
+    async with bed() as at, browsing() as page:
+        await at.start("shop", "10.0.0.2", metadata={"registry-expect": 4})
+        sick = await at.start("shop", "10.0.0.3")
+        await at.send("POST", f"/heartbeat/{sick}", {"status": "unhealthy"})
+        for _ in range(3):
+            await at.crash("shop")
+        await note_callers(at.api, [("web", "shop")])
+        await page.open(at.api.url)
+        await page.until_has("#degraded")
+        overview = await page.text("#degraded")
+        await page.click("#degraded a", "shop")
+        await page.until_has("#state", "by web")
+        await page.until_has(".findings", "10.0.0.3:80", "see its log")
+        boxes = [await page.text(one) for one in (".title", "#state", ".findings")]
+
+        for text in (overview.lower(), " ".join(boxes).replace(sick, "")):
+            for fact in (*facts, "shop", "degraded"):
+                assert text.count(fact) == 1, (fact, text)
+
+        for address in ("machines/10.0.0.3", f"services/shop/{sick}"):
+            await page.tell(f"location.hash = '#/{address}'")
+            await page.until_has("main", "10.0.0.3", "Drain", "see its log")
+            await page.until_gone(".findings", "by heartbeat")
 
 
 async def test_crashes_calls_and_policies_are_problems_of_listed_services():
@@ -139,7 +166,7 @@ async def test_an_idle_service_names_the_maintenance():
         await at.send("DELETE", f"/deregister/{service_id}?crashed=killed")
         await page.tell("location.hash = '#/services/db'")
 
-        await page.until_has("#state", "db is idle", "was in maintenance: new disk")
+        await page.until_has("#state", "no outage", "was in maintenance: new disk")
         await page.until_gone(".instance")
         assert not await page.has("main", "calls to it fail")
         assert await page.tell("document.title") == "db · service-registry"
@@ -155,7 +182,7 @@ async def test_an_expectation_is_set_and_removed_with_the_keyboard():
         await page.press("Enter")
         await page.write("3", into="dialog input")
         await page.press("Enter")
-        await page.until_has(".title", "degraded: 1 listed of 3 expected")
+        await page.until_has("#state", "1 listed of 3 expected")
         assert await page.tell("document.activeElement.textContent") == "Expect …"
 
         await page.click("button", "Remove the expectation")
@@ -182,7 +209,7 @@ async def test_without_an_answer_each_state_is_unknown():
         for address, *shown in (
             ("services", ".row", "shop", "unknown"),
             ("map", ".map-node", "shop", "unknown"),
-            ("services/shop", "#state", "The state of shop is unknown"),
+            ("services/shop", "main", "state unknown", "an older version"),
         ):
             await page.tell(f"location.hash = '#/{address}'")
             await page.until_has(*shown)
