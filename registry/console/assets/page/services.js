@@ -73,7 +73,7 @@ function updateRanking(byName) {
 }
 
 const FIGURES = [["calls", "Calls", "calls_per_second"], ["errors", "Errors", "error_ratio"], ["p95", "p95", "p95_ms"]].map(([id, title, field], place) => ({
-  id, title, width: "4.5rem", isCount: true,
+  id, title, width: id === "calls" ? "5.5rem" : "4.2rem", isCount: true,
   sortKey: (row) => ranking.get(row.name)?.traffic?.[field] ?? "",
   draw: (row) => row.traffic && html`<span>${figures(row.traffic)[place]}</span>`,
 }));
@@ -173,7 +173,7 @@ export function Services({ query }) {
     ${["down", "degraded"].map((health) => html`<${Unmatched} health=${health} names=${unmatched.filter((row) => row.health === health).map((row) => row.name)} />`)}
     ${shown.length > 0 && html`
       <p class="find-note dim" id="figures">${calls.gap || "The figures cover the calls reported in the last minute."}
-        ${FIGURES.some(({ id }) => id === sortedBy) && " Rows keep their order while you point at them."}</p>`}
+        ${!isNarrow && FIGURES.some(({ id }) => id === sortedBy) && " Rows keep their order while you point at them."}</p>`}
     <${Table} label="Services" columns=${columns} rows=${shown} linkOf=${(row) => link(["services", row.name], kept)}
       sort=${sort} sorted=${(next) => replace(["services"], { ...kept, level, sort: next })} />
     ${isKnown && !shown.length && (isFiltered

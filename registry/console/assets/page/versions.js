@@ -18,7 +18,8 @@ const ALL_EACH_MS = 5_000;
 const MAX_INSTANCES = 5_000; // the registry's limit
 const FIRST_ROWS = 6;
 
-const whyOutdated = (answer) => troubleOf(answer) || catalog.lag || (answer.isOverdue ? "this replica answers late" : "");
+const whyOutdated = (answer) =>
+  troubleOf(answer) || catalog.lag || (answer.isOverdue ? "this replica answers late" : "");
 
 // Returns { traffic, trouble }. traffic is null until a replica has answered; one of an older version never does.
 // trouble says why it is out of date. changes: see useAnswer().
