@@ -77,7 +77,6 @@ async def test_an_edit_keeps_the_format_and_never_overwrites_unseen() -> None:
         assert values(api) == {}
 
 
-@pytest.mark.before_release
 async def test_new_keys_get_exactly_their_names_and_overwrite_nothing() -> None:
     names = (" a b?c#%41+ä\\ ", "folder/", "%2e%2e/x", '"Flags":7')
     async with serving() as api, browsing() as page:
@@ -136,7 +135,6 @@ async def test_a_failure_is_neither_a_missing_key_nor_a_conflict() -> None:
         await page.until_shows("cannot be read: The token is unknown")
 
 
-@pytest.mark.before_release
 async def test_a_value_that_typing_would_damage_is_not_edited() -> None:
     async with at_key(b"mixed\r\nends\n") as (api, page):
         await page.click("button", "Edit")
@@ -154,7 +152,6 @@ async def test_a_value_that_typing_would_damage_is_not_edited() -> None:
         assert await page.do(download()) == ("app_x.bin", binary)
 
 
-@pytest.mark.before_release
 async def test_the_diff_of_the_largest_value_has_only_its_changes() -> None:
     value = b"".join(b"%031d\n" % number for number in range(8_192)) + b"." * 2**18
     async with at_key(value) as (api, page):
@@ -170,7 +167,6 @@ async def test_the_diff_of_the_largest_value_has_only_its_changes() -> None:
         assert values(api) == {KEY: value[1:] + b"x"}
 
 
-@pytest.mark.before_release
 async def test_a_reader_sees_a_value_on_request_and_until_the_log_out() -> None:
     async with at_key(b"") as (api, page):
         await session(api, "shared/lock", Node="n1")
@@ -190,7 +186,6 @@ async def test_a_reader_sees_a_value_on_request_and_until_the_log_out() -> None:
         )
 
 
-@pytest.mark.before_release
 @pytest.mark.parametrize("has_tokens", [False, True])
 async def test_a_foreign_page_can_neither_read_nor_write(has_tokens: bool) -> None:
     async def blank(_request: web.BaseRequest) -> web.Response:
