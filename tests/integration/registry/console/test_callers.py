@@ -50,7 +50,7 @@ async def test_the_map_marks_problems_in_place_and_follows_the_keyboard() -> Non
         assert page.complaints == []
 
 
-async def test_a_large_map_shows_the_neighbours_of_a_service_that_is_down() -> None:
+async def test_a_large_map_shows_a_service_that_is_down() -> None:
     async with running() as harness, browsing() as page:
         await harness.add("db", port=80, service_id="db")
         await harness.add("shop", port=81, service_id="shop")
@@ -58,7 +58,7 @@ async def test_a_large_map_shows_the_neighbours_of_a_service_that_is_down() -> N
         await note_callers(harness, [("shop", "db"), ("web", "shop")])
         await _crash(harness, "shop")
         await page.open(f"{harness.url}/#/map")
-        await page.until_has(".map-node[aria-current]", "shop", "down")
+        await page.until_has(".map-node[data-level=bad]", "shop", "down")
 
         await page.click(".map-node[title=db]")
         await page.until_has(".map-frame", "101 callers", "shop", "93 more")
