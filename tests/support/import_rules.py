@@ -153,7 +153,7 @@ OWNERS = {
     "pysyncobj": "cluster/raft/library.py",
     "re2": "registry/protocols/consul/reading/filtering/",
     "rich": "registry/commands/",
-    "yaml": "registry/copying/sync/",
+    "yaml": "registry/copying/sync/ or registry/commands/change/settings/files.py",
 }
 
 TLS_MAKERS = (
