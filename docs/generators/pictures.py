@@ -70,7 +70,7 @@ async def pictures(running: RunningDemo) -> dict[str, bytes]:
             "3 of 3 replicas",
             "median",
         )
-        await take("map", "map", 370, "1 down", "wider: more calls")
+        await take("map", "map", 560, "1 down", "wider: more calls")
         await take("machines", "machines", 430, "all lost", "failures are on the host")
 
         (last,) = get("/services/checkout")["instances"]

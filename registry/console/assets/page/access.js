@@ -12,6 +12,7 @@ const RIGHTS = {
   policy: "Change the policy of",
   report: "Report call results (from programs, not from this page) for",
 };
+const OTHER_RIGHTS = { lock: "Hold the locks", read_keys: "Read the keys", write_keys: "Change the keys" };
 
 const services = (patterns) => patterns.includes("*") ? "all services" : patterns.join(", ") || "no service";
 
@@ -29,7 +30,8 @@ export function Access() {
   const may = access.admin ? html`<p>You may do everything${access.tokens ? "" : ", because you are connected from the replica's own machine"}.</p>` : html`
     <dl class="rights">${Object.entries(RIGHTS).map(([right, words]) => html`
       <dt>${words}</dt><dd data-right=${right}><b>${services(access[right])}</b></dd>`)}
-      <dt>Hold the locks</dt><dd data-right="lock"><b>${access.lock?.includes("*") ? "all" : access.lock?.join(", ") || "none"}</b></dd>
+      ${Object.entries(OTHER_RIGHTS).map(([right, words]) => html`
+      <dt>${words}</dt><dd data-right=${right}><b>${access[right]?.includes("*") ? "all" : access[right]?.join(", ") || "none"}</b></dd>`)}
       ${access.link?.length > 0 && html`<dt>Run the links to the datacenters</dt><dd data-right="link"><b>${access.link.join(", ")}</b></dd>`}
       <dt>Drain hosts, set circuit breakers, break locks, change the cluster</dt><dd><b>no</b></dd>
     </dl>`;

@@ -93,6 +93,8 @@ async def test_a_person_logs_in_sees_their_rights_and_logs_out() -> None:
             "no service",
             "all services",
             "none",
+            "none",
+            "none",
         ]
 
         await page.click("button", "Log out")
