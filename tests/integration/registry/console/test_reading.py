@@ -56,9 +56,9 @@ async def test_every_time_is_local_and_names_its_zone() -> None:
         for number, ago_ms in ((1, 120_000), (2, 0)):
             await harness.add("shop", number, version=f"v{number}")
             await last_hour.look(harness.cases.clock.wall_ms() - ago_ms)
-        await harness.request("POST", "/heartbeat/shop-1", body={"status": "unhealthy"})
+        await harness.request("PUT", "/machines/10.0.0.1/maintenance", body={})
         await page.open(f"{harness.url}/#/services/shop")
-        await page.until_has("main", "is unhealthy since")
+        await page.until_has("main", "is in maintenance since")
         await page.until_has(".marks time")
         await page.focus(".plot")
         await page.press("Home")
