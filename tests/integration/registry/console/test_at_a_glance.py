@@ -71,7 +71,6 @@ async def test_rows_stay_under_the_pointer_and_old_figures_disappear():
         assert not await page.has(".row", "/s")
 
 
-@pytest.mark.gate
 async def test_instances_come_first_are_painted_and_do_not_bury_the_rollback():
     async with running() as harness, browsing(width=1280, height=800) as page:
         harness.consensus.elect_all()
