@@ -201,7 +201,7 @@ export function Instance({ name, id }) {
     ${hindrance ?? (refused && html`<p class="refused">${refused.status === 404 ? `No instance has the id ${id}. Removed instances are remembered for about a day.` : `This instance cannot be shown now: ${refused.message}.`}</p>`)}
     <${LateCopies} picture=${picture} name=${isOurs ? "" : name} />
     ${now && !isGone && html`
-      <p>${now.listed ? `This instance is listed: callers of ${name} can use it.` : `This instance is not listed: callers of ${name} ${speaker.listed ? "still get its address, because another instance there is healthy" : "do not see it"}.`}${" "}
+      <p>${now.listed ? `This instance is listed: callers of ${name} see it.` : `This instance is not listed: callers of ${name} ${speaker.listed ? "still get its address, because another instance there is healthy" : "do not see it"}.`}${" "}
         <span class="dim">${reason(now)} · <${Since} time=${isCut ? breaker?.since : now.since} /> ago</span></p>
       ${isOurs ? html`<${Buttons} id="instance" of=${[
         now.drain ? { label: "End the drain …", act: () => undrain(now), why: OBSTACLES.drain(name) }

@@ -104,9 +104,9 @@ function Drawing({ nodes, edges, place, titles }) {
   const active = !titles && byId.has(pointedAt) ? pointedAt : null;
   const touches = (edge) => edge.from === active || edge.to === active;
   const near = new Set(edges.filter(touches).flatMap((edge) => [edge.from, edge.to])).add(active);
-  // On a narrow screen, start at the chosen service, or one that is down, and its callers.
+  // On a narrow screen, start at the chosen service, or at the worst one, and its callers.
   useEffect(() => {
-    const box = frame.current.querySelector("[aria-current]") ?? frame.current.querySelector("[data-level=bad]");
+    const box = ["[aria-current]", "[data-level=bad]", "[data-level=warn]"].map((one) => frame.current.querySelector(one)).find(Boolean);
     if (box) frame.current.scrollLeft = box.offsetLeft + box.offsetWidth + 6 - room.width;
   }, [room.width]);
 
@@ -141,7 +141,7 @@ function Drawing({ nodes, edges, place, titles }) {
         onMouseEnter=${on} onMouseLeave=${off} onFocus=${on} onBlur=${off}>
         <b>${node.label}</b>
         <small class="health" title=${node.details || undefined}><span aria-hidden="true">${signOf(node)}</span>${node.words}${titles && node.details && `: ${node.details}`}</small>
-        ${node.canary && html`<small class="canary" title=${`Version ${node.canary.version}`}>canary ${percent(node.canary.pct / 100)} · ${node.canary.version}</small>`}
+        ${node.canary && html`<small class="canary" title=${`Version ${node.canary.version}`}>canary ${percent(node.canary.pct / 100)}</small>`}
         ${leftOut > 0 && html`<small class="dim">+ ${plural(leftOut, "caller")}</small>`}
         ${node.isCentre && node.traffic && html`<small class=${hasManyErrors(node.traffic) ? "refused" : "dim"}>${trafficText(node.traffic)}</small>`}
         ${called.length > 0 && html`<span class="spoken">calls ${called.join(", ")}</span>`}

@@ -52,7 +52,9 @@ function whyOf({ state, health, note, instances: { failedOverTo } }) {
   if (failedOverTo && !state?.problems.length) return `Failed over to ${failedOverTo}.`;
   if (!state) return note ?? "";
   if (!state.problems.length) return state.last_change ? lastChangeText(state.last_change) : "";
-  const text = `${state.problems.map(problemText).join(" ")} ${calledBy(state).join("")}${state.owner && ` Owner: ${state.owner}.`}`;
+  // The column of instances has the numbers that are too few.
+  const problems = state.problems.filter((one) => one.code !== "too_few" || one.address || health === "unknown");
+  const text = `${problems.map(problemText).join(" ")} ${calledBy(state).join("")}${state.owner && ` Owner: ${state.owner}.`}`;
   return health === "unknown" ? `Last known as ${state.health}: ${text}` : text;
 }
 

@@ -41,7 +41,8 @@ async def test_the_map_fills_the_window_and_shows_reported_calls_and_a_canary() 
         for place, title in (("map", "Map"), ("map/shop", "Neighbours")):
             await page.open(f"{harness.url}/#/{place}")
             await page.until_has("h1", title)
-            await page.until_has(".map-node[title=shop]", "canary 20 % · <b>v2")
+            await page.until_has(".map-node[title=shop]", "canary 20 %")
+            await page.until_has('.canary[title="Version <b>v2"]')
             await page.until(FILLS_WINDOW)
             (figures,) = await page.tell(FIGURES)  # cron reports no calls.
             assert "/s 2 %" in figures
