@@ -94,6 +94,8 @@ def put(
       registry keys put config/shop/retries -- -1
       cat logo.png | registry keys put config/shop/logo -
     """
+    if value.startswith(b"@") and os.path.isfile(value[1:]):  # Consul would send it.
+        raise WrongSetting("to send this file, or this text, pipe it to `put KEY -`")
     if value == b"-":
         value = sys.stdin.buffer.read(MAX_VALUE_BYTES + 1)
     if len(value) > MAX_VALUE_BYTES:
@@ -271,6 +273,8 @@ def _prefix(folder: str) -> str:
 
 def _tree(urls: list[str], name: str) -> list[StoredKey]:
     found, prefix = store.read_tree(urls, name), _prefix(name)
+    if name.endswith("*") and not found:
+        raise WrongSetting(f"there is no key {name}; name a folder without the star")
     return [one for one in found if one.key == name or one.key.startswith(prefix)]
 
 

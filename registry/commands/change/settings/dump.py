@@ -69,7 +69,9 @@ def dump(
     if locked := sorted(stored.keys.keys() - settings.keys.keys()):
         note(f"registry: locked keys are left out: {listed(locked, MAX_NAMED)}")
     if keys and not stored.keys:
-        note(f"registry: no key matches {listed(keys)}")
+        note(f"registry: no key matches {listed(keys)}; a folder needs /* at its end")
+    if not (keys or settings.expectations or settings.policies):
+        note(f"registry: no expectation or policy matches {listed(services)}")
     click.echo(_file_of(settings, as_json=output == "json"), nl=False)
 
 

@@ -112,4 +112,8 @@ def name_for_audit(request: Request, operations: Sequence[Operation]) -> None:
     """Let the audit log name the first key that a transaction writes, or else reads."""
     if operations:
         first = next((op for op in operations if op.verb in WRITING), operations[0])
-        request[parse.SUBJECT] = {"key": first.key, "operations": str(len(operations))}
+        request[parse.SUBJECT] = {
+            "key": first.key,
+            "verb": first.verb.name.lower(),
+            "operations": str(len(operations)),
+        }

@@ -100,6 +100,23 @@ async def test_a_missing_right_never_looks_like_missing_keys():
         assert "there is no key" in (await keys("get app/b", code=1)).stderr
 
 
+async def test_the_habits_of_other_commands_are_refused():
+    async with replica() as (api, keys):
+        await put(api, "app/a")
+        for verb in ("list", "export", "watch", "delete --recurse --yes"):
+            assert "without the star" in (await keys(f"{verb} app/*", code=2)).stderr
+        assert "pipe it" in (await keys(f"put app/a @{__file__}", code=2)).stderr
+        await keys("put app/a @daily")
+
+
+async def test_the_audit_says_that_a_transaction_has_deleted_keys():
+    async with replica() as (api, keys):
+        await put(api, "app/a")
+        await keys("delete app --recurse --yes")
+        answer = await api.get("/audit", headers={"Authorization": f"Bearer {OPS}"})
+        assert b"delete_if" in answer.body
+
+
 async def test_a_locked_key_needs_force():
     async with replica() as (api, keys):
         holder = await session(api, "a")
