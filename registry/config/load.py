@@ -170,6 +170,10 @@ def load(
     directory). Raises ConfigMistakes with all mistakes.
     """
     reading = _read(environ, directory or Path(), config_file)
+    for name, meant in unknown_names(environ):
+        hint = f"; did you mean {meant}?" if meant else ""
+        printable = name.encode("ascii", "backslashreplace").decode()
+        reading.warnings.append(f"env {printable}: is not a setting of a replica{hint}")
     config = _with_password(reading, _build(reading))
     reading.mistakes += find_mistakes(config, environ, reading.origins, reading.failed)
     if not reading.mistakes:
@@ -307,10 +311,6 @@ def _read_environment(
             elif is_set:
                 reading.take(setting, value, place, place)
         _keep_folder(reading, base, setting, written, place)
-    for name, meant in unknown_names(environ):
-        hint = f"; did you mean {meant}?" if meant else ""
-        printable = name.encode("ascii", "backslashreplace").decode()
-        reading.warnings.append(f"env {printable}: is not a setting of a replica{hint}")
 
 
 def _env_value(setting: Setting, text: str) -> object:

@@ -8,6 +8,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from registry.config.env_values import plain_value
+from registry.config.load import read_unchecked
 from registry.config.names import unknown_names
 from tests.unit.registry.config.loading import load_in, mistakes_in, write_file
 
@@ -246,3 +247,11 @@ def test_unused_files_of_a_template_stop_no_replica(tmp_path: Path) -> None:
 
     env = {"HANA_TLS_CA_FILE": "-----BEGIN CERTIFICATE-----\nMII"}
     assert "not its content" in mistakes_in(tmp_path, env)[0]
+
+
+def test_a_command_does_not_search_the_environment_for_each_request() -> None:
+    class Unsearched(dict[str, str]):
+        def __iter__(self):
+            raise AssertionError("the search for mistyped names is slow")
+
+    assert read_unchecked(Unsearched()) == read_unchecked({})
