@@ -7,6 +7,7 @@ content of the file, which may be secret.
 
 import json
 import re
+from collections import Counter
 from collections.abc import Iterable
 
 # The first of these encodings that turns all unusual bytes into letters is named.
@@ -175,8 +176,8 @@ def _load(text: str) -> object:
 def _unique_keys(pairs: list[tuple[str, object]]) -> dict[str, object]:
     found = dict(pairs)
     if len(found) != len(pairs):
-        keys = [key for key, _ in pairs]
-        twice = next(key for key in keys if keys.count(key) > 1)
+        counts = Counter(key for key, _ in pairs)
+        twice = next(key for key in counts if counts[key] > 1)
         raise ValueError(f"the key {twice!r} appears twice")
     return found
 

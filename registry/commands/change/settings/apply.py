@@ -169,7 +169,7 @@ def _demand(lacking: list[str]) -> None:
 
 
 def _is_safe(urls: list[str], change: Change, found: Difference) -> bool:
-    """False for a policy that fails calls, as by naming a version that is long gone."""
+    """False if calls would begin to fail or fail over, as for a stopped version."""
     if not isinstance(change, PolicyChange):
         return True
     name, before, after = change.name, change.before.policy, change.after.policy
@@ -177,14 +177,16 @@ def _is_safe(urls: list[str], change: Change, found: Difference) -> bool:
         return True
     preview = cluster.preview(urls, name, after)
     found.notes += (f"{name}: {text}" for text in preview.warnings)
-    if (
-        not preview.routes[-1].fails
-        or cluster.preview(urls, name, before).routes[-1].fails
-    ):
+    new = preview.routes[-1]
+    if not (new.fails or new.failover):
         return True
+    old = cluster.preview(urls, name, before).routes[-1]
+    if old.fails or (old.failover and new.failover):
+        return True
+    fate = "find no instance" if new.fails else f"fail over to {new.failover}"
     found.blocked.append(
-        f"the policy of {name} stays as it is, because its calls would find no"
-        f" instance; `registry policy {name} set` does not check that"
+        f"the policy of {name} stays as it is, because its calls would {fate};"
+        f" `registry policy {name} set` does not check that"
     )
     return False
 

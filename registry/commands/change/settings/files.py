@@ -147,11 +147,11 @@ class Reader:
 
     def _add_key(self, at: Place, key: str, given: object) -> None:
         value = _bytes_of(given)
-        if mistake := key_mistake(key) if key else "it is empty":
+        if given is None:  # Its name may be a value, as in `{db:secret}`.
+            rule = 'use quotes (") if the value is empty, or has a # or a comma'
+            self._wrong(at, f"a key has no value after `: `; {rule}")
+        elif mistake := key_mistake(key) if key else "it is empty":
             self._wrong(at, f"the key {key[:64]!r} is not valid: {mistake}")
-        elif given is None:
-            rule = 'an empty one, or one that begins with #, needs quotes (")'
-            self._wrong(at, f"{key} has no value; {rule}")
         elif value is None:
             rule = "write a key with its whole path, and JSON in quotes"
             self._wrong(at, f"{key} must be a text, or {{base64: TEXT}}; {rule}")

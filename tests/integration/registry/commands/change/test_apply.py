@@ -180,6 +180,22 @@ def test_a_route_to_a_version_that_is_gone_is_not_set(site):
     assert site.state == {}
 
 
+def test_a_stale_version_does_not_send_all_calls_to_the_failover(site):
+    site.put("/v1/agent/service/register", {"Name": "spare", "Port": 1})
+    stale = with_route({"subset": {"version": "v0"}}, failover=["spare"])
+
+    assert "would fail over to spare" in site.apply(stale, code=1).stdout
+    assert site.state == {}
+
+    # During a failover, the policy may change, but not lose that failover.
+    policy = stale["services"]["shop"]["policy"]
+    site.put(POLICY, policy)
+    policy["retry"] = {"attempts": 5}
+    site.apply(stale)
+    del policy["failover"]
+    assert "would find no instance" in site.apply(stale, code=1).stdout
+
+
 @pytest.mark.parametrize("is_removal", [False, True])
 @pytest.mark.parametrize(
     ("setting", "path", "body", "value"),

@@ -1,6 +1,7 @@
 """The files of `registry apply`."""
 
 import random
+import time
 
 import pytest
 
@@ -81,7 +82,9 @@ def test_every_format_gives_the_same_however_it_was_saved(ending):
         ("services:\n  shop:\n    expect: -1", "line 3: shop: expect must be a whole"),
         ("services:\n  shop@west: {expect: 1}", "line 2: shop@west: the name must"),
         ("services:\n  a:\n    policy:\n      retri: {}", "line 4: a: retri is not"),
-        ("keys:\n  colour: #secret", "line 2: colour has no value"),
+        ("keys:\n  colour: #secret", "line 2: a key has no value"),
+        ("keys: {/db:secret}", "line 1: a key has no value"),
+        ("keys: {db: top,secret}", "line 1: a key has no value"),
         ("keys:\n  db: {password: secret}", "line 2: db must be a text"),
         ("keys:\n  db: {base64: secret!}", "line 2: db must be a text"),
         ("keys:\n  /db: secret", "line 2: the key '/db' is not valid"),
@@ -94,6 +97,16 @@ def test_a_mistake_has_its_line_and_no_value(text, said):
 
     assert said in mistake
     assert "secret" not in mistake
+
+
+def test_a_repeated_key_is_found_quickly_among_many():
+    keys = ",\n".join(f'"config/{n}": 1' for n in (*range(30_000), 29_999))
+    began_s = time.thread_time()
+
+    (mistake,) = read("json", b'{"keys": {%b}}' % keys.encode())
+
+    assert "line 30001" in mistake
+    assert time.thread_time() - began_s < 4
 
 
 def test_a_folder_counts_only_as_a_whole(tmp_path):
