@@ -80,7 +80,7 @@ function Facts({ told }) {
         ["Last seen", !told.sync && html`<${Since} time=${told.last_heartbeat} /> ago`],
         ["Lease", told.sync ? `renewed by its ${told.datacenter ? "link" : "sync"}: the instance stays while its source has it` : leaseText(lease, Boolean(check || checks?.some(({ kind }) => kind !== "reported")), checks)],
         ["Check", check ? html`${checkText(check)}<${Body} probe=${probeOf("")} />` : !checks && (told.sync ? "none: its source decides whether it is healthy" : "none: heartbeats only")],
-        ["Drained", drained && told.cause !== `drained: ${drained.reason}` && html`<${Since} time=${drained.at} /> ago: ${drained.reason || "no reason given"}`],
+        ["Drained", drained && !(told.cause_kind === "drained" && told.since === drained.at) && html`<${Since} time=${drained.at} /> ago: ${drained.reason || "no reason given"}`],
         ["Drain ends", drained && (drained.limit_seconds ? html`<${Until} time=${endOf(drained)} />` : "when ended manually")],
         ...LABELS.map((label) => [capitalized(label), told[label]]),
         ["Weight", told.weight],
