@@ -259,6 +259,7 @@ def _write(urls: list[str], changes: list[Change], shown: list[_Shown]) -> None:
             text += f", and perhaps the next {len(sent)}"
             for one in sent:
                 one.done = None
-        raise error.with_hint(f"{text}; a second run makes the rest") from None
+        rest = "; a second run makes the rest" if done else ""
+        raise error.with_hint(text + rest) from None
     finally:
         signal.signal(signal.SIGTERM, handler)
