@@ -29,6 +29,7 @@ from registry.commands.printing.output import (
 from registry.commands.printing.waiting import end_notices
 from registry.errors import NotFound, NotPermitted
 from registry.keys.state.limits import MAX_VALUE_BYTES
+from registry.names.prefix_patterns import prefix_of
 from registry.wire.keys import Keys
 from registry.wording.visible import visible
 
@@ -273,7 +274,7 @@ def _prefix(folder: str) -> str:
 
 def _tree(urls: list[str], name: str) -> list[StoredKey]:
     found, prefix = store.read_tree(urls, name), _prefix(name)
-    if name.endswith("*") and not found:
+    if prefix_of(name) is not None and not found:
         raise WrongSetting(f"there is no key {name}; name a folder without the star")
     return [one for one in found if one.key == name or one.key.startswith(prefix)]
 

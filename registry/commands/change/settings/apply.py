@@ -9,6 +9,7 @@ from itertools import islice
 import click
 
 from registry.catalog.policies.policy import DEFAULT
+from registry.catalog.policies.policy_history import default_route
 from registry.commands.asking.replicas import parse_urls, target_options
 from registry.commands.change.expect import unknown_name
 from registry.commands.change.settings import cluster
@@ -23,6 +24,8 @@ from registry.commands.change.settings.changes import (
 )
 from registry.commands.change.settings.files import read_path, written
 from registry.commands.failures import CommandFailed, Unavailable
+from registry.commands.look.outages import callers_of
+from registry.commands.look.services import is_known
 from registry.commands.look.states import state_of
 from registry.commands.printing.output import note, print_json, say
 from registry.copying.sync.files.scan import MAX_NAMED
@@ -181,7 +184,11 @@ def _is_safe(urls: list[str], change: Change, found: Difference) -> bool:
     if not (new.fails or new.failover):
         return True
     old = cluster.preview(urls, name, before).routes[-1]
-    if old.fails or (old.failover and new.failover):
+    # During an outage, nothing tells whether a new route would prolong it.
+    is_doubtful = default_route(after) not in (None, default_route(before)) and (
+        is_known(urls, name) or callers_of(urls, name).outage
+    )
+    if (old.fails or (old.failover and new.failover)) and not is_doubtful:
         return True
     fate = "find no instance" if new.fails else f"fail over to {new.failover}"
     found.blocked.append(

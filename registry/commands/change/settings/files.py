@@ -115,8 +115,8 @@ class Reader:
         elif letters(section) == "keys":
             for key, given in self._entries(at, self._text.as_typed[number][section]):
                 self._add_key((*at, key), key, given)
-        else:
-            self._wrong(at, f"{section[:64]!r} is neither `services` nor `keys`")
+        else:  # It may be a line of a value that lacks its indentation.
+            self._wrong(at, "this name is neither `services` nor `keys`")
 
     def _entries(self, at: Place, value: object) -> Iterator[tuple[str, object]]:
         """Repeated blocks of HCL are a list of objects."""

@@ -224,6 +224,23 @@ def test_a_change_in_between_stops_it_and_a_second_run_finishes(
     site.apply(text, f"{options} --check")
 
 
+@pytest.mark.parametrize("failover", [[], ["spare"]])
+def test_an_outage_lets_no_outdated_route_in_but_a_new_service_gets_its_own(
+    site, failover
+):
+    site.run("register spare 127.0.0.1 80")
+    site.put(POLICY, {"failover": failover})
+    for one in ask(site.url, "/services/shop")["instances"]:
+        ask(site.url, f"/deregister/{one['service_id']}?crashed=kill", method="DELETE")
+    file = with_route({"subset": {"version": "v0"}}, failover=failover)
+    file["services"]["new"] = file["services"]["shop"]
+
+    said = site.apply(file, code=1).stdout
+
+    assert "+ policy new" in said
+    assert "! the policy of shop stays" in said
+
+
 def test_a_key_that_is_locked_in_between_is_not_pruned(site, before_step):
     site.put("/v1/kv/a/b", 7)
     before_step[1] = lambda: site.lock("a/b")

@@ -74,7 +74,7 @@ def test_every_format_gives_the_same_however_it_was_saved(ending):
 @pytest.mark.parametrize(
     ("text", "said"),
     [
-        ("service: {}", "line 1: 'service' is neither"),
+        ("secret: {}", "line 1: this name is neither"),
         ("- shop", "expected `services:`"),
         ("services:\n  shop: 3", "line 2: shop must hold names"),
         ("services:\n  shop:\n  expect: 3", "line 3: expect must hold names"),
