@@ -83,6 +83,8 @@ class Slow(Service):
 
     exit_code, reason = 1, WORSE + "took longer than"
     callers, has_latency = 10, True
+    # On a busy machine its calls take seconds, and a breaker would open.
+    policy: ClassVar = {"breaker": {"slow_rate_pct": 0}}
 
     async def new(self, at, request):
         for _ in range(20):  # In parts, so that a busy machine prolongs this, too.
