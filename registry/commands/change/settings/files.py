@@ -95,6 +95,7 @@ class Reader:
         """Read one file. Its name tells the format; the default is YAML."""
         try:
             self._name, self._text = name, Text(name, content, ("routes", "split"))
+            self._typed = self._text.as_typed()
         except ValueError as error:
             self.mistakes.append(f"{name}: {error}")
             return
@@ -113,7 +114,7 @@ class Reader:
                 for kind, given in self._entries((*at, name), fields):
                     self._add_field((*at, name, kind), name, letters(kind), given)
         elif letters(section) == "keys":
-            for key, given in self._entries(at, self._text.as_typed[number][section]):
+            for key, given in self._entries(at, self._typed[number][section]):
                 self._add_key((*at, key), key, given)
         else:  # It may be a line of a value that lacks its indentation.
             self._wrong(at, "this name is neither `services` nor `keys`")

@@ -78,9 +78,13 @@ class Text:
         except ValueError as error:
             raise ValueError(self._with_line(str(error))) from None
 
-    @cached_property
     def as_typed(self) -> list[Any]:
-        """The documents, with the values of fields as their text: 1.10 is "1.10"."""
+        """Return the documents with the values of fields as text: 1.10 is "1.10".
+
+        Raises ValueError if a repeated key of HCL would replace a value.
+        """
+        if not self.documents:
+            return []
         if bare := _BARE.get(self._format):
             return self._parse(bare.sub(_quote, self._text))
         # A block at the end has the same value, whether or not an editor ends the line.

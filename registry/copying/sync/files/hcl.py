@@ -94,6 +94,8 @@ class _Values(Transformer[Token, Any]):
             value = [value] if isinstance(value, dict) else value
             if isinstance(value, list) and isinstance(known := values.get(key), list):
                 known += value
+            elif self._as_typed and key in values:
+                raise _Wrong(f"the key {key[:64]!r} appears twice", position)
             else:
                 values[key], positions[key] = value, position
         return {self._key(k, positions[k]): v for k, v in values.items()}

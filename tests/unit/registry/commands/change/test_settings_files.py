@@ -109,6 +109,13 @@ def test_a_repeated_key_is_found_quickly_among_many():
     assert time.thread_time() - began_s < 4
 
 
+@pytest.mark.parametrize("block", ["keys", 'services "shop"'])
+def test_a_repeated_field_is_a_mistake_in_hcl_too(block):
+    (mistake,) = read("hcl", f"{block} {{ expect = 1\nexpect = 2 }}".encode())
+
+    assert "line 2: the key 'expect' appears twice" in mistake
+
+
 def test_a_folder_counts_only_as_a_whole(tmp_path):
     for name in ("team/a.yml", ".git/a.yaml", "a.yaml.bak"):
         (tmp_path / name).parent.mkdir(exist_ok=True)
