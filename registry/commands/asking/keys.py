@@ -105,13 +105,6 @@ def write_key(
     raise Unavailable(f"another client has written {key} meanwhile; its value stays")
 
 
-def delete_key(
-    urls: list[str], key: str, *, index: int | None = None, force: bool = False
-) -> bool:
-    """Delete a key. False if it exists at another ``index``."""
-    return write_key(urls, key, None, index=index, force=force)
-
-
 def write_batch(urls: list[str], batch: list[StoredKey]) -> bool:
     """Write all keys of one of ``batches``. False if one is no longer at its index."""
     if len(batch) == 1:  # The largest values do not fit into a transaction.

@@ -145,7 +145,7 @@ def delete(
     """
     urls = parse_urls(url)
     if not recurse and store.read_key(urls, key):
-        store.delete_key(urls, key, force=force)
+        store.write_key(urls, key, None, force=force)
         return print_result(output, {"deleted": 1}, f"{key}: deleted")
     if not (found := _visible_tree(urls, key) if recurse else _tree(urls, key)):
         return print_result(output, {"deleted": 0}, f"{key}: nothing to delete")

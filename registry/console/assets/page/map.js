@@ -1,4 +1,4 @@
-// The map of who calls whom: all services while they fit, and otherwise an excerpt; or the neighbours of one (#/map/NAME).
+// The map of calls between services. It draws an excerpt if they do not all fit. #/map/NAME draws one service's neighbours.
 // A node is { id, label, level, words, details, canary, href }; an edge is { from, to, traffic, hasErrors }, with the ids of two nodes.
 // An edge stands for look-ups. It has traffic only if its caller reports calls.
 // A box is as wide as its label needs, or its longWords: the usual changes of state must not move it.
