@@ -4,7 +4,7 @@ global:
   evaluation_interval: 15s
 rule_files:
   - alerts.yaml
-# Prometheus only finds out which alerts fire. An Alertmanager sends them to people; name yours here:
+# Prometheus only finds out which alerts fire. An Alertmanager sends them to people (alertmanager.yaml); name yours here:
 # alerting:
 #   alertmanagers:
 #     - static_configs:
