@@ -13,7 +13,13 @@ from markdown_it import MarkdownIt
 from bench.launchers.browser import browsing
 from docs.generators.site.building import BrokenManual, build, on_site
 from registry.commands.get_started.manual.pages import Manual
-from tests.docs.questions import QUESTIONS, unanswered
+from tests.docs.questions import (
+    EVERYDAY_QUESTIONS,
+    MAX_EVERYDAY_MISSES,
+    QUESTIONS,
+    everyday_misses,
+    unanswered,
+)
 from tests.support.machine.chromium import shared_chromium  # noqa: F401
 from tests.support.pages import TOP
 
@@ -99,12 +105,13 @@ async def test_sidebar_and_search_work_without_the_internet(site: Path) -> None:
         await page.press("ControlOrMeta+a")
         await page.write("kubernets")  # A typing error.
         await page.until(f"{RESULTS}[0]?.includes('kubernetes')")
-        arguments = json.dumps([worker_of(site), list(QUESTIONS)])
+        arguments = json.dumps([worker_of(site), list(QUESTIONS | EVERYDAY_QUESTIONS)])
         found = await page.tell(f"({ASK_WORKER})(...{arguments})")
 
     assert set(map(address_of, MANUAL.contents)) <= set(listed)
     assert marked[:2] == ["Revoke", "leaked token"]
     assert unanswered(found) == {}
+    assert len(everyday_misses(found)) <= MAX_EVERYDAY_MISSES
     assert page.complaints == []
 
 

@@ -4,6 +4,7 @@ The pages are written for GitHub. So the site is built from a copy of them, whic
 has the changelog and the hints for the search.
 """
 
+import json
 import posixpath
 import re
 import shutil
@@ -14,6 +15,7 @@ from tempfile import TemporaryDirectory
 import click
 import yaml
 
+from registry.commands.get_started.manual import vocabulary
 from registry.commands.get_started.manual.pages import CONTENTS, LINK, Manual, Page
 
 TOP = Path(__file__).parents[3]
@@ -53,9 +55,15 @@ def build(site: Path, top: Path = TOP) -> None:
                 findings = findings.partition("Traceback (most recent")[0]
             raise BrokenManual(findings)
         (worker,) = copy.glob("site/assets/javascripts/workers/search.*.js")
-        worker.write_text(f"{worker.read_text()}\n{SEARCH.read_text()}")
+        worker.write_text(f"{worker.read_text()}\n{search_script()}")
         shutil.rmtree(site, ignore_errors=True)
         shutil.copytree(copy / "site", site)
+
+
+def search_script() -> str:
+    words = [vocabulary.FILLERS, vocabulary.VAGUE_WORDS, vocabulary.SYNONYMS]
+    filled = json.dumps(words, default=sorted)
+    return f"self.vocabulary = {filled};\n{SEARCH.read_text()}"
 
 
 def on_site(path: str) -> str:

@@ -14,19 +14,26 @@
   const PART_WEIGHTS = { "internals/": 0.5, changelog: 0.5, "reference/": 0.85 };
   const HALF_SCORE_MENTIONS = 1.2;
   const USUAL_LENGTH_WORDS = 100;
-  const FILLERS = new Set(
-    `a an and are at be but by can do does for from has have how i if in into is
-    it me my of on or our s the them to we what when why with`.split(/\s+/),
-  );
+  const VAGUE_WORD_WEIGHT = 0.3;
+  const TYPED_WORD_WEIGHT = 0.3;
+  // building.py sets this to the lists of `registry docs`.
+  const [FILLERS, VAGUE_WORDS, SYNONYMS] = self.vocabulary;
   const WORD = /[\p{L}\d]+(?:\.\d+)*/gu;
   const MARKUP = /<[^>]*>|&[#\w]+;/g;
-  const ENDING = /(?<=\w{4})(ing|ed|es|[esy])$/;
+  const ENDING = /(?<=\w\w([gmnpt]))\1(?:ing|ed)$|(?<=\w{4})(?:ing|i?e[ds]|[ey])$|(?<=\w{3})s$/;
 
   let sections = [];
 
   // Spaces take the place of the markup, so that each word keeps its position.
   const withoutMarkup = (html) => html.replace(MARKUP, (found) => " ".repeat(found.length));
-  const wordsOf = (text) => (text.toLowerCase().match(WORD) ?? []).filter((word) => !FILLERS.has(word));
+  const wordsOf = (text) => (text.toLowerCase().match(WORD) ?? []).filter((word) => !FILLERS.includes(word));
+  const spaced = (text) => ["", ...wordsOf(text)].join(" ");
+  const stemOf = (word) => word.replace(ENDING, "");
+  const synonymsOf = (word) =>
+    Object.entries(SYNONYMS)
+      .filter(([typed]) => typed.split(" ").map(stemOf).includes(stemOf(word)))
+      .flatMap(([, synonyms]) => synonyms.split(", "))
+      .map((synonym) => (synonym.length > 3 ? stemOf(synonym) : `${synonym}s?\\b`));
 
   function sectionOf(item, id) {
     const part = Object.keys(PART_WEIGHTS).find((name) => item.location.split("#")[0].includes(name));
@@ -34,16 +41,39 @@
       id,
       item,
       weight: PART_WEIGHTS[part] ?? 1,
-      pageTitle: wordsOf(item.path.at(-1) ?? ""),
-      heading: wordsOf(withoutMarkup(item.title)),
-      text: wordsOf(withoutMarkup(item.text)),
+      pageTitle: spaced(item.path.at(-1) ?? ""),
+      heading: spaced(withoutMarkup(item.title)),
+      text: spaced(withoutMarkup(item.text)),
+      words: wordsOf(withoutMarkup(item.text)).length,
     };
   }
 
-  // A term is one stem, or two that must follow each other.
+  // Returns patterns with their weights.
+  function termsOf(question) {
+    const isName = question.includes("_");
+    const terms = new Map();
+    let previous;
+    for (const word of wordsOf(question).slice(0, MAX_WORDS)) {
+      let term = ` ${stemOf(word).replaceAll(".", "\\.")}`;
+      if (VAGUE_WORDS.includes(word) && !isName) {
+        terms.set(term, VAGUE_WORD_WEIGHT);
+        continue;
+      }
+      const synonyms = synonymsOf(word);
+      if (synonyms.length && !isName) {
+        terms.set(term, TYPED_WORD_WEIGHT);
+        term = ` (?:${[term.slice(1), ...synonyms].join("|")})`;
+      }
+      terms.set(term, 1);
+      if (previous) terms.set(`${previous}\\S*${term}`, PAIR_WEIGHT);
+      previous = term;
+    }
+    return terms;
+  }
+
   function mentions(term, section) {
-    const count = (words) => words.filter((_, at) => term.every((stem, n) => words[at + n]?.startsWith(stem))).length;
-    const length = (1 + section.text.length / USUAL_LENGTH_WORDS) / 2;
+    const count = (text) => text.match(term)?.length ?? 0;
+    const length = (1 + section.words / USUAL_LENGTH_WORDS) / 2;
     return (
       HEADING_WEIGHT * Math.min(1, count(section.heading)) +
       PAGE_TITLE_WEIGHT * Math.min(1, count(section.pageTitle)) +
@@ -51,14 +81,12 @@
     );
   }
 
-  function ranked(stems) {
-    const pairs = stems.slice(1).map((stem, at) => `${stems[at]} ${stem}`);
+  function ranked(question) {
     const scores = sections.map(() => 0);
-    for (const words of new Set([...stems, ...pairs])) {
-      const term = words.split(" ");
+    for (const [pattern, weight] of termsOf(question)) {
+      const term = new RegExp(pattern, "g");
       const counts = sections.map((section) => mentions(term, section));
       const rarity = Math.log(1 + sections.length / counts.filter(Boolean).length);
-      const weight = term.length === 1 ? 1 : PAIR_WEIGHT;
       counts.forEach((count, at) => {
         if (count) scores[at] += (weight * sections[at].weight * rarity * count) / (count + HALF_SCORE_MENTIONS);
       });
@@ -78,10 +106,8 @@
     const { type, data } = event.data;
     if (type === SETUP) sections = data.items.map(sectionOf);
     const question = type === QUERY && typeof data.input === "string" ? data.input : "";
-    const stems = wordsOf(question)
-      .slice(0, MAX_WORDS)
-      .map((word) => word.replace(ENDING, ""));
-    const items = ranked(stems)
+    const stems = wordsOf(question).slice(0, MAX_WORDS).map(stemOf);
+    const items = ranked(question)
       .slice(0, MAX_HITS)
       .map(({ id, item }) => ({
         id,

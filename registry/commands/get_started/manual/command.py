@@ -49,6 +49,8 @@ def docs(words: tuple[str, ...], must_search: bool) -> None:
     hits = Search(manual).hits(asked)
     if not hits:
         raise CommandFailed(f"the manual has nothing on {asked!r}")
+    if not any(hit.fits_well for hit in hits[:3]):
+        note("Nothing fits well. These sections have only some of your words:")
     for hit in hits[:MAX_HITS]:
         say(hit.title, f"  registry docs {hit.citation}")
 

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import pairwise
 
+from registry.commands.get_started.manual import vocabulary
 from registry.commands.get_started.manual.pages import LINK, Manual
 
 MAX_WORDS = 20
@@ -23,20 +24,27 @@ PART_WEIGHTS = {"/internals/": 0.5, "changelog": 0.5, "/reference/": 0.85}
 # section of the usual length.
 HALF_SCORE_MENTIONS = 1.2
 USUAL_LENGTH_WORDS = 100
-_FILLERS = frozenset(
-    re.findall(
-        r"\w+",
-        """a an and are at be but by can do does for from has have how i if in into is
-        it me my of on or our s the them to we what when why with""",
-    )
-)
+VAGUE_WORD_WEIGHT = 0.3
+# A word that has synonyms counts this much more where it stands as it was typed.
+TYPED_WORD_WEIGHT = 0.3
+# A section fits well if it has over this share of the words, weighted by rarity.
+GOOD_FIT = 0.5
 # A word may begin after an underscore, as in a setting's name.
 _WORD = re.compile(r"[^\W_]+(?:\.\d+)*")
-_ENDING = re.compile(r"(?<=\w{4})(?:ing|ed|es|[esy])$")
+_ENDING = re.compile(
+    r"(?<=\w\w([gmnpt]))\1(?:ing|ed)$|(?<=\w{4})(?:ing|i?e[ds]|[ey])$|(?<=\w{3})s$"
+)
 
 
 @dataclass(frozen=True)
 class Hit:
+    citation: str
+    title: str
+    fits_well: bool
+
+
+@dataclass(frozen=True, eq=False)
+class _Section:
     citation: str
     title: str
     weight: float
@@ -55,31 +63,67 @@ class Search:
 
         A rare word counts more than a common one. "restoring" also finds "restore".
         """
+        words, bonuses = _terms(question)
         scores = dict.fromkeys(self._sections, 0.0)
-        for term, weight in _terms(question).items():
-            mentions = {one: _mentions(term, one) for one in scores}
+        covered, asked = scores.copy(), 0.0
+        for term, weight in (bonuses | words).items():
+            pattern = re.compile(term)
+            mentions = {one: _mentions(pattern, one) for one in scores}
             found = {one: count for one, count in mentions.items() if count}
+            worth = weight * math.log(1 + len(scores) / (len(found) or 1))
             for one, count in found.items():
-                rarity = math.log(1 + len(scores) / len(found))
                 share = count / (count + HALF_SCORE_MENTIONS)
-                scores[one] += weight * one.weight * rarity * share
-        return sorted(filter(scores.get, scores), key=lambda one: -scores[one])
+                scores[one] += worth * one.weight * share
+            if term in words:
+                asked += worth
+                for one in found:
+                    covered[one] += worth
+        return [
+            Hit(one.citation, one.title, covered[one] > GOOD_FIT * asked)
+            for one in sorted(filter(scores.get, scores), key=lambda one: -scores[one])
+        ]
 
 
-def _terms(question: str) -> dict[re.Pattern[str], float]:
-    """Return a pattern and a weight for each word, and for each pair of words."""
-    words = _words(question).split()[:MAX_WORDS]
-    stems = [f" {re.escape(_ENDING.sub('', word))}" for word in words]
-    return {re.compile(stem): 1.0 for stem in stems} | {
-        re.compile(rf"{one}\S*{other}"): PAIR_WEIGHT for one, other in pairwise(stems)
-    }
+def _terms(question: str) -> tuple[dict[str, float], dict[str, float]]:
+    """Return patterns with weights: one for each word, and those that give a bonus."""
+    # The name of a setting, a metric or an error code is meant literally.
+    is_name = "_" in question
+    words, bonuses, topics = {}, {}, []
+    for word in _words(question).split()[:MAX_WORDS]:
+        term = f" {re.escape(_stem(word))}"
+        if word in vocabulary.VAGUE_WORDS and not is_name:
+            words[term] = VAGUE_WORD_WEIGHT
+            continue
+        if (synonyms := _synonyms(word)) and not is_name:
+            bonuses[term] = TYPED_WORD_WEIGHT
+            term = f" (?:{'|'.join([term[1:], *synonyms])})"
+        words[term] = 1.0
+        topics.append(term)
+    pairs = {rf"{one}\S*{other}": PAIR_WEIGHT for one, other in pairwise(topics)}
+    return words, bonuses | pairs
+
+
+def _synonyms(word: str) -> list[str]:
+    """Return patterns. Short ones match whole words: "go" must not find "gone"."""
+    return [
+        _stem(synonym) if len(synonym) > 3 else rf"{synonym}s?\b"
+        for typed, synonyms in vocabulary.SYNONYMS.items()
+        if _stem(word) in map(_stem, typed.split())
+        for synonym in synonyms.split(", ")
+    ]
+
+
+def _stem(word: str) -> str:
+    return _ENDING.sub("", word)
 
 
 def _words(text: str) -> str:
-    return "".join(f" {w}" for w in _WORD.findall(text.lower()) if w not in _FILLERS)
+    return "".join(
+        f" {w}" for w in _WORD.findall(text.lower()) if w not in vocabulary.FILLERS
+    )
 
 
-def _mentions(term: re.Pattern[str], section: Hit) -> float:
+def _mentions(term: re.Pattern[str], section: _Section) -> float:
     length = (1 + section.text.count(" ") / USUAL_LENGTH_WORDS) / 2
     return (
         HEADING_WEIGHT * bool(term.search(section.heading))
@@ -88,13 +132,13 @@ def _mentions(term: re.Pattern[str], section: Hit) -> float:
     )
 
 
-def _sections(manual: Manual) -> Iterator[Hit]:
+def _sections(manual: Manual) -> Iterator[_Section]:
     for page in map(manual.page, manual.contents):
         weights = (w for part, w in PART_WEIGHTS.items() if part in page.path.lower())
         weight = next(weights, 1.0)
         for section in page.sections:
             is_top = section.level == 1
-            yield Hit(
+            yield _Section(
                 citation=page.path if is_top else f"{page.path}#{section.anchor}",
                 title=page.title if is_top else f"{page.title}: {section.title}",
                 weight=weight,

@@ -12,7 +12,13 @@ from registry.commands.get_started.manual.search import Search
 from registry.commands.get_started.manual.terminal import laid_out
 from registry.commands.root import root
 from tests.docs.manual import EXAMPLES, PAGES
-from tests.docs.questions import QUESTIONS, unanswered
+from tests.docs.questions import (
+    EVERYDAY_QUESTIONS,
+    MAX_EVERYDAY_MISSES,
+    QUESTIONS,
+    everyday_misses,
+    unanswered,
+)
 
 RUNBOOK = "docs/operations/on-call.md#no-replica-leads"
 
@@ -99,7 +105,43 @@ def test_the_questions_of_readers_find_their_answers() -> None:
     def best_three(question: str) -> list[str]:
         return [hit.citation for hit in search.hits(question)[:3]]
 
-    assert unanswered({one: best_three(one) for one in QUESTIONS}) == {}
+    found = {one: best_three(one) for one in QUESTIONS | EVERYDAY_QUESTIONS}
+
+    assert unanswered(found) == {}
+    assert len(everyday_misses(found)) <= MAX_EVERYDAY_MISSES
+
+
+@pytest.mark.parametrize(
+    ("question", "found"),
+    [
+        ("golang", ["Go"]),
+        ("stopped", ["Stop"]),
+        ("pods", ["A pod"]),
+        ("node", ["Node", "Replica"]),
+        ("node_id", ["Node"]),
+        ("which replica", ["Replica", "Which is gone"]),
+    ],
+)
+def test_other_forms_and_synonyms_of_a_word_are_found(
+    tmp_path: Path, question: str, found: list[str]
+) -> None:
+    headings = ["Which is gone", "Go", "Stop", "A pod", "Replica", "Node"]
+    (tmp_path / "docs").mkdir()
+    (tmp_path / "docs/index.md").write_text("# All\n## A\n[B](b.md)")
+    (tmp_path / "docs/b.md").write_text("\n## ".join(["# B", *headings]))
+
+    hits = Search(Manual(tmp_path)).hits(question)
+
+    assert [hit.title.removeprefix("B: ") for hit in hits] == found
+
+
+def test_a_poor_fit_is_noted_outside_the_pipe() -> None:
+    done = docs("GraphQL schema stitching")
+
+    assert done.exit_code == 0
+    assert done.stderr.startswith("Nothing fits well.")
+    assert done.stdout.splitlines()[1].startswith("  registry docs ")
+    assert docs("call a service from Rust").stderr == ""
 
 
 def test_a_search_without_a_result_fails() -> None:
