@@ -15,7 +15,7 @@ def test_make_knows_the_targets() -> None:
     targets = re.findall(r"^([\w-]+):", (TOP / "Makefile").read_text(), re.MULTILINE)
     named = {
         target
-        for page in PAGES
+        for page in [*PAGES, TOP / "CONTRIBUTING.md"]
         for target in re.findall(r"(?:`|^)make ([a-z][\w-]*)", page.read_text(), re.M)
     }
 
