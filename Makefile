@@ -18,7 +18,7 @@ DOCS_PORT ?= 8000
 VENV := .venv
 PY := $(VENV)/bin/python
 PIP := $(PY) -m pip --disable-pip-version-check --quiet
-SOURCES := registry cluster typings tests bench docs/generators deploy/install.py
+SOURCES := registry cluster typings tests bench docs/generators deploy/install.py deploy/version.py
 LOCKS := deploy/locks
 
 .DEFAULT_GOAL := help
@@ -26,13 +26,14 @@ LOCKS := deploy/locks
   test-tools test-lowest test-hana test-clients install-clients install-slow-clients install-hana install-podman \
   install-lowest test-browser test-docker test-kubernetes check check-js format-js simulate chaos fuzz soak bench \
   bench-gate wheel image chart-files metrics settings lock audit docs docs-serve install-docs pictures \
-  page-libraries canaries clean
+  page-libraries canaries clean dist version install-build install-release-tools
 
 help:
 	@echo "make run              run a local cluster of three durable replicas, in a terminal view"
 	@echo "make demo             kill a service, the leader and then all replicas within half a minute; writes $(PAGE)"
 	@echo "make hana-demo        run a local cluster that sends its logs to SAP's own framework (needs npm)"
 	@echo "make install          install the command registry in .venv/bin"
+	@echo "                      (HDBCLI=0, also for make run: do not install SAP's proprietary driver)"
 	@echo "make test             run the quick tests, and the main job on real replicas"
 	@echo "                      (JOBS=2 at a time, ARGS=\"-k name\")"
 	@echo "make test-all         run all tests that need no docker, browser, npm or real clients"
@@ -41,7 +42,7 @@ help:
 	@echo "make test-gate        run the tests that .ci/run adds to make test"
 	@echo "                      (needs docker, Chromium, npm, Go and micromamba)"
 	@echo "make test-release     run the tests that are too slow for the gate, except those of clients and tools"
-	@echo "                      (needs docker, Go and Chromium)"
+	@echo "                      (needs docker, Go, Chromium and micromamba)"
 	@echo "make coverage         report the branches that no test takes, also in child processes"
 	@echo "                      (ARGS=tests/unit/cluster FILES='cluster/*')"
 	@echo "make test-lowest      test the client and a cluster with the oldest versions that pyproject.toml allows"
@@ -66,6 +67,9 @@ help:
 	@echo "make bench            measure speed (ARGS=\"--quick discovery\", ARGS=\"compare A.json B.json\", ARGS=--help)"
 	@echo "make bench-gate       compare the CPU time of each request with that of the releases"
 	@echo "make wheel            build the package for pipx and pip, in dist/"
+	@echo "make dist             replace dist/ with the last commit's wheel, source archive, chart and checksums"
+	@echo "                      (needs git, and Helm or micromamba)"
+	@echo "make version          copy the version from pyproject.toml into the image, chart, manifests and manual"
 	@echo "make image            build the container image (IMAGE=$(IMAGE); HDBCLI=0 for one that may be published)"
 	@echo "make chart-files      copy the alerts and the dashboard into the Helm chart"
 	@echo "make docs             build the manual into a site with a sidebar and a search, in site/"
@@ -162,7 +166,7 @@ $(VENV)/cap/.installed: tests/support/sinks/cap/package.json | $(VENV)/.created
 test-clients: $(VENV)/.installed-dev install-clients install-slow-clients
 	$(PYTEST) -m clients $(ARGS)
 
-test-release: $(VENV)/.installed-dev install-docs install-hana install-podman
+test-release: $(VENV)/.installed-dev install-docs install-hana install-podman install-release-tools
 	$(PYTEST) -m "full and not (clients or tools or kubernetes or soak)" --durations=20 $(ARGS)
 
 # The files install.mk add to these.
@@ -236,7 +240,7 @@ $(VENV)/kubernetes-%/.installed: | $(VENV)/.created
 check: $(VENV)/.installed-dev check-js
 	$(PY) -m ruff check $(SOURCES)
 	$(PY) -m ruff format --check $(SOURCES)
-	$(PY) -m mypy registry cluster deploy/install.py
+	$(PY) -m mypy registry cluster deploy/install.py deploy/version.py
 	$(PY) -m pytest -q tests/test_architecture.py tests/test_javascript.py
 
 # biome.jsonc lists the files that stay out.
@@ -279,11 +283,49 @@ bench: $(VENV)/.installed-dev
 bench-gate: $(VENV)/.installed-dev
 	$(PY) -m bench gate
 
+install-build:
+	$(NEEDS_PYTHON)
+	@$(PYTHON) deploy/install.py build
+
+# With its cache, pip could reuse the wheel of an earlier archive of the same name.
+BUILD_WHEEL := $(PIP) wheel --no-deps --no-build-isolation --use-pep517 --no-cache-dir
+
 # Otherwise deleted modules would stay in build/ and get into the wheel.
-wheel: $(VENV)/.installed
+wheel: install-build
 	rm -rf build
-	$(PIP) wheel --no-deps --no-build-isolation --wheel-dir dist .
+	$(BUILD_WHEEL) --wheel-dir dist .
 	@ls dist/*.whl
+
+# Builds from an export of the last commit, so no untracked or stale file gets in.
+# The wheel is built from the source archive, which shows that the archive is complete.
+HELM ?= $(if $(shell command -v helm 2>/dev/null),helm,$(CLIENTS)/helm/bin/helm)
+SHA256SUM = $(if $(shell command -v sha256sum 2>/dev/null),sha256sum,shasum -a 256)
+dist: install-build $(if $(filter $(CLIENTS)/helm/%,$(HELM)),$(CLIENTS)/helm/.installed)
+	@command -v "$(HELM)" >/dev/null || { echo "make: the chart needs Helm; name it with HELM=PATH" >&2; exit 1; }
+	@test -e .git && git diff --quiet HEAD || \
+	  { echo "make: dist needs a clone without uncommitted changes; make wheel does not" >&2; exit 1; }
+	rm -rf build/release && mkdir -p build/release/source
+	git -c tar.umask=022 archive --output build/release/source.tar HEAD
+	tar -xpf build/release/source.tar -C build/release/source
+	cd build/release/source && "$(CURDIR)/$(PY)" -c \
+	  'from setuptools.build_meta import build_sdist; build_sdist("../dist")' >/dev/null
+	$(BUILD_WHEEL) --wheel-dir build/release/dist build/release/dist/*.tar.gz
+	"$(HELM)" package --destination build/release/dist build/release/source/k8s/chart >/dev/null
+	cd build/release/dist && $(SHA256SUM) *.* > SHA256SUMS
+	rm -rf dist && mv build/release/dist dist && rm -rf build/release
+	@ls dist/*
+
+install-release-tools: $(CLIENTS)/helm/.installed $(CLIENTS)/actionlint/.installed
+$(CLIENTS)/helm/.installed: PACKAGES = $(shell grep helm $(PROGRAMS)/conda.txt)
+$(CLIENTS)/actionlint/.installed: PACKAGES = actionlint=1.7.12 shellcheck
+$(CLIENTS)/helm/.installed $(CLIENTS)/actionlint/.installed: | $(VENV)/.created
+	@$(call INSTALL_WITH,micromamba); \
+	  micromamba create --quiet --yes --prefix "$(CURDIR)/$(@D)" --override-channels --channel conda-forge \
+	  $(PACKAGES) && touch $@
+
+version:
+	$(NEEDS_PYTHON)
+	@$(PYTHON) deploy/version.py
 
 image:
 	docker build --file deploy/Dockerfile --tag $(IMAGE) --build-arg HDBCLI=$(HDBCLI) $(ARGS) .

@@ -1,11 +1,13 @@
 """Installs the locked packages and this project into .venv; the Makefile calls it.
 
     python3 deploy/install.py               only creates .venv
+    python3 deploy/install.py build         only what builds the wheel
     python3 deploy/install.py runtime       what a replica and the command line need
     python3 deploy/install.py runtime dev   also what the tests need
 
 Packages come only from the lock files, checked by hash. They are downloaded by several
 pips at a time, as one spends most of its time reading the index. Needs no packages.
+With HDBCLI=0 in the environment, SAP's proprietary driver is left out.
 """
 
 import fcntl
@@ -232,6 +234,8 @@ def main(groups: Sequence[str]) -> None:
             progress.say(f"Installing {what}into {VENV.name}: about a minute, once")
         if not CREATED.exists():
             create(progress)
+        if "build" in groups or "runtime" in groups:
+            install_build_tools(progress)
         if "runtime" in groups:
             install_runtime(progress)
         if "dev" in groups:
@@ -275,18 +279,23 @@ def create(progress: Progress) -> None:
     CREATED.write_text(f"{TOP}\n")
 
 
-def install_runtime(progress: Progress) -> None:
-    """Install what a replica needs, and this project as an editable one."""
-    build = requirements("build")
-    if missing(build):
+def install_build_tools(progress: Progress) -> None:
+    """Install what builds this project and pysyncobj."""
+    if missing(requirements("build")):
         progress.step("installing the build tools")
         lock = LOCKS / "build.lock"
         run(progress, *PIP, "install", "--no-compile", "--require-hashes", "-r", lock)
+
+
+def install_runtime(progress: Progress) -> None:
+    """Install what a replica needs, and this project as an editable one."""
     needed = requirements("runtime")
     groups = {"runtime": needed}
     for group in OPTIONAL:
         more = requirements(group)
         groups[group] = {name: more[name] for name in more.keys() - needed.keys()}
+    if os.environ.get("HDBCLI") == "0":
+        del groups["hana"]
     install(progress, groups, "--no-build-isolation", "--editable", ".")
 
 

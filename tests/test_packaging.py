@@ -1,10 +1,12 @@
-"""The lock files and the package data say the same everywhere."""
+"""The version, the lock files and the package data say the same everywhere."""
 
 import re
 import tomllib
 from pathlib import Path
 
 import pytest
+
+from deploy.version import VERSION, changes
 
 TOP = Path(__file__).parent.parent
 LOCKS = sorted((TOP / "deploy" / "locks").glob("*.lock"))
@@ -24,6 +26,21 @@ def test_a_lock_pins_by_hash_and_names_no_index(lock: Path) -> None:
     assert all("--hash=sha256:" in package for package in packages)
     assert "://" not in text
     assert not re.search(r"--(index-url|find-links|trusted-host)", text)
+
+
+def test_every_copy_of_the_version_is_current() -> None:
+    assert list(changes(VERSION)) == [], "run `make version`"
+
+
+def test_a_new_version_reaches_every_tag_label_and_file_name() -> None:
+    changed = changes("99.0.0")
+    copy = re.compile(rf'(?:registry[:-]|[tT]ag: |ersion: |="){re.escape(VERSION)}')
+    places = ("README.md", "deploy/Dockerfile", "docs/**/*.md")
+    places += ("deploy/*.yaml", "docs/**/*.yaml", "k8s/**/*.yaml")
+    files = [file for place in places for file in TOP.glob(place)]
+    missed = [f for f in files if copy.search(changed.get(f) or f.read_text())]
+
+    assert missed == [], "add them to COPIES in deploy/version.py"
 
 
 def test_the_locks_agree() -> None:

@@ -14,11 +14,11 @@ SOURCES = Path(__file__).parent / "programs"
 SPRING_START_S = 180.0
 
 
-def installed(name: str) -> Path:
+def installed(name: str, target: str = "test-clients") -> Path:
     """Return the folder of a client. Without it the test is skipped, or fails in CI."""
     folder = INSTALLED / name
     if not is_installed(name):
-        reason = f"{folder.relative_to(TOP)} is missing: `make test-clients` gets it"
+        reason = f"{folder.relative_to(TOP)} is missing: `make {target}` gets it"
         if os.environ.get("CI") == "true":
             pytest.fail(reason)
         pytest.skip(reason)

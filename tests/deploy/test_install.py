@@ -113,6 +113,20 @@ def test_first_make_says_what_it_installs_and_the_second_nothing(project: Path) 
     assert {"one==1.0", "two==1.0"} <= set(installed.split())
 
 
+@pytest.mark.parametrize("settings", [{}, {"HDBCLI": "0"}])
+def test_saps_driver_is_installed_unless_it_is_declined(
+    project: Path, settings: dict[str, str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.delenv("HDBCLI", raising=False)
+    locked = write_wheel(project / "wheels", "hdbcli")
+    (project / "deploy/locks/hana.lock").write_text(locked)
+    code, said = make(project, **settings)
+    modules = {file.stem for file in project.glob(".venv/lib/*/site-packages/*.py")}
+
+    assert (code, "three" in modules) == (0, True), said
+    assert ("hdbcli" in modules) == (not settings)
+
+
 @pytest.mark.slow
 def test_index_that_cannot_be_reached_is_named(project: Path) -> None:
     with closing(ReservedPorts()) as ports:

@@ -9,6 +9,7 @@ import click
 import pytest
 import yaml
 
+from deploy.version import VERSION
 from registry.commands.root import root
 from registry.config.load import load
 from tests.k8s.manifests import K8S, Manifests, render, render_with
@@ -81,7 +82,7 @@ def test_the_overlay_of_a_user_has_its_settings_and_image(tmp_path: Path) -> Non
     assert settings["SERVICE_TTL"] == "60"
     assert settings["SERVICE_REGISTRY_EXCLUSIVE_ADDRESS"] == "replace"
     images = {pods.spec["containers"][0]["image"] for pods in manifests.pods()}
-    assert images == {"YOUR.REGISTRY/service-registry:0.5.0"}
+    assert images == {f"YOUR.REGISTRY/service-registry:{VERSION}"}
 
 
 # The log of a job is empty at first, as the kubelet takes a pod that starts for ended.

@@ -7,6 +7,7 @@ import pytest
 import yaml
 
 from bench.launchers.waiting import wait_until
+from deploy.version import VERSION
 from tests.deploy.compose import composed
 from tests.deploy.sidecar import application
 from tests.deploy.sidecar.application import CART, PAGE, WHOLE_LOG
@@ -60,7 +61,7 @@ def projects(tmp_path):
     shell.run(SECURE)
     network = f"registry-{os.urandom(4).hex()}"
     names = {
-        "YOUR.REGISTRY/service-registry:0.5.0": engine.IMAGE,
+        f"YOUR.REGISTRY/service-registry:{VERSION}": engine.IMAGE,
         "YOUR.REGISTRY/checkout": application.IMAGE,
         "service-registry_clients": network,
     }

@@ -1,17 +1,21 @@
-"""The server, installed outside its repository from a wheel or from a git URL."""
+"""The files of `make dist`, and a git URL, tried outside the repository."""
 
-import signal
+import shutil
 import subprocess
+import tarfile
 import zipfile
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
 
-from bench.launchers.cluster import ALONE, process_cluster
 from bench.launchers.dev_ports import free_base
 from bench.launchers.http import ask
 from bench.launchers.replica import TOP, environment
 from bench.launchers.waiting import wait_until
+from deploy.version import VERSION
+from tests.clients.running import installed
 from tests.docs.manual import EXAMPLES, PAGES
 from tests.support.machine.installed import copy_sources, install
 
@@ -22,6 +26,16 @@ pytestmark = [
 ]
 
 NAME = "raft-service-registry"
+WHEEL = f"raft_service_registry-{VERSION}-py3-none-any.whl"
+SOURCE = f"raft_service_registry-{VERSION}.tar.gz"
+CHART = f"service-registry-{VERSION}.tgz"
+LEFTOVERS = (
+    "registry/leftover.py", "docs/leftover.md", "k8s/chart/leftover.token",
+    "build/lib/registry/leftover.py", "dist/leftover.whl",
+)  # fmt: skip
+# These would lead a program back to this checkout, or to the make that runs the tests.
+OUTSIDE = {"PYTHONPATH": "", "MAKEFLAGS": ""}
+COMMAND_S = 240.0
 ENDS_S = 30.0
 # A program's own files, by names that modules of the server have.
 OWN_FILES = ("registry", "cluster", "click", "json", "types", "aiohttp", "uvloop")
@@ -33,50 +47,111 @@ METADATA = {
 }  # fmt: skip
 
 
-def test_the_wheel_holds_only_the_two_packages_and_the_manual(wheel: Path) -> None:
+def run(*command: str | Path, folder: Path) -> str:
+    done = subprocess.run(
+        command, cwd=folder, env=environment(OUTSIDE), capture_output=True, text=True,
+        timeout=COMMAND_S, check=False,
+    )  # fmt: skip
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout
+
+
+@pytest.fixture(scope="module")
+def helm() -> Path:
+    return installed("helm", "install-release-tools") / "bin/helm"
+
+
+@pytest.fixture(scope="module")
+def clone(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """Return a repository of today's files, with untracked ones beside them."""
+    top = copy_sources(tmp_path_factory.mktemp("clone"))
+    more = ("Makefile", "MANIFEST.in", ".gitignore", "deploy", "k8s")
+    run("cp", "-R", *more, top, folder=TOP)
+    commit_all(top)
+    for name in LEFTOVERS:
+        (top / name).parent.mkdir(parents=True, exist_ok=True)
+        (top / name).touch()
+    return top
+
+
+@pytest.fixture(scope="module")
+def dist(clone: Path, helm: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
+    run("make", "dist", f"HELM={helm}", folder=clone)
+    return shutil.copytree(clone / "dist", tmp_path_factory.mktemp("release") / "dist")
+
+
+def test_dist_has_three_files_and_their_checksums(dist: Path) -> None:
+    checked = run("sha256sum", "--check", "SHA256SUMS", folder=dist).splitlines()
+
+    assert set(checked) == {f"{name}: OK" for name in (WHEEL, SOURCE, CHART)}
+    assert {f.name for f in dist.iterdir()} == {WHEEL, SOURCE, CHART, "SHA256SUMS"}
+
+
+@pytest.mark.parametrize("name", [SOURCE, CHART])
+def test_archive_holds_no_untracked_file(dist: Path, name: str) -> None:
+    with tarfile.open(dist / name) as archive:
+        assert [held for held in archive.getnames() if "/leftover." in held] == []
+
+
+@pytest.mark.usefixtures("dist")
+def test_dist_and_wheel_install_only_the_build_tools(clone: Path) -> None:
+    run("make", "wheel", folder=clone)
+    packages = clone.glob(".venv/lib/*/site-packages/*.dist-info")
+
+    assert {folder.name.split("-")[0] for folder in packages} == {"pip", "setuptools"}
+
+
+def test_dist_refuses_uncommitted_changes(clone: Path, helm: Path) -> None:
+    (clone / "README.md").write_text("changed")
+    try:
+        with pytest.raises(AssertionError, match="without uncommitted changes"):
+            run("make", "dist", f"HELM={helm}", folder=clone)
+    finally:
+        run("git", "checkout", "README.md", folder=clone)
+
+
+def test_packaged_chart_renders_like_its_folder(dist: Path, helm: Path) -> None:
+    run(helm, "lint", "--strict", CHART, folder=dist)
+    packaged = run(helm, "template", CHART, folder=dist)
+
+    assert f"service-registry:{VERSION}" in packaged
+    assert packaged == run(helm, "template", "k8s/chart", folder=TOP)
+
+
+def test_the_wheel_holds_only_the_two_packages_and_the_manual(dist: Path) -> None:
     listing = ["ls-files", "--cached", "--others", "--exclude-standard"]
-    known = subprocess.run(
-        ["git", *listing, "registry", "cluster"],
-        cwd=TOP, capture_output=True, text=True, check=True,
-    ).stdout.split()  # fmt: skip
+    known = run("git", *listing, "registry", "cluster", folder=TOP).split()
     assets = "registry/console/assets/"
     expected = {n for n in known if n.startswith(assets) or not n.endswith(".md")}
     manual = "registry/commands/get_started/manual/"
     pages = [TOP / "CHANGELOG.md", *PAGES, *EXAMPLES]
     expected.remove(f"{manual}docs")
     expected |= {f"{manual}{page.relative_to(TOP)}" for page in pages}
-    with zipfile.ZipFile(wheel) as archive:
+    with zipfile.ZipFile(dist / WHEEL) as archive:
         held = set(archive.namelist())
     (folder,) = {name.partition("/")[0] for name in held if ".dist-info/" in name}
 
     assert held == expected | {f"{folder}/{name}" for name in METADATA}
 
 
+@pytest.mark.parametrize("name", [WHEEL, SOURCE])
 def test_installed_server_serves_and_shows_its_manual(
-    wheel: Path, tmp_path: Path
+    dist: Path, name: str, tmp_path: Path
 ) -> None:
-    programs = install(str(wheel), tmp_path, extra="server")
-    program = str(programs / "registry")
-    with process_cluster(tmp_path, size=1, start=False) as alone:
-        replica = alone[ALONE]
-        replica.command = (program, "serve")
-        alone.start()
-        page = ask(replica.url, "/")
-        asked = subprocess.run(
-            [program, "status", "--url", replica.url],
-            cwd=tmp_path, env=environment({}), capture_output=True, text=True,
-            timeout=ENDS_S, check=False,
-        )  # fmt: skip
-        replica.send(signal.SIGTERM)
-        code = replica.wait()
-    cited = "docs/operations.md#no-replica-leads"
-    runbook = subprocess.check_output(
-        [program, "docs", cited], cwd=tmp_path, env=environment({}), timeout=ENDS_S
-    )
+    program = install(str(dist / name), tmp_path, extra="server") / "registry"
 
-    assert b"registry doctor" in runbook
+    def registry(line: str) -> str:
+        return run(program, *line.split(), folder=tmp_path)
+
+    with local_cluster(program, tmp_path) as url:
+        registry(f"register web 127.0.0.1 9000 --ttl 0 --url {url}")
+        assert "127.0.0.1:9000" in registry(f"services web --url {url}")
+        page = ask(url, "/")
+
     assert (page.status, b"<title>" in page.body) == (200, True)
-    assert (asked.returncode, code) == (0, 0), asked.stderr
+    assert VERSION in registry("--version")
+    assert "registry doctor" in registry("docs docs/operations.md#no-replica-leads")
+    assert "0.1.0" in registry("docs CHANGELOG.md")
 
 
 def test_local_cluster_from_a_git_url_runs_beside_any_files(tmp_path: Path) -> None:
@@ -94,12 +169,23 @@ def test_local_cluster_from_a_git_url_runs_beside_any_files(tmp_path: Path) -> N
     folder.mkdir()
     for name in OWN_FILES:
         (folder / f"{name}.py").write_text("raise SystemExit('the wrong file')")
-    arguments = ["--base-port", str(free_base()), "--data-dir", str(tmp_path / "dev")]
-    log = tmp_path / "log"
+    with local_cluster(programs / "registry", folder) as url:
+        assert ask(url, "/health").status == 200
+
+    assets = packages / "registry/console/assets"
+    assert [name for name in NEW_ASSETS if not (assets / name).is_file()] == []
+
+
+@contextmanager
+def local_cluster(program: Path, folder: Path) -> Iterator[str]:
+    """Run an installed `registry dev` in a folder; yield the URL of a replica."""
+    base = free_base()
+    arguments = ["--base-port", str(base), "--data-dir", str(folder / "dev")]
+    log = folder / "log"
     with log.open("wb") as output:
         running = subprocess.Popen(
-            [programs / "registry", "dev", *arguments],
-            cwd=folder, env=environment({}), stdin=subprocess.DEVNULL,
+            [program, "dev", *arguments],
+            cwd=folder, env=environment(OUTSIDE), stdin=subprocess.DEVNULL,
             stdout=output, stderr=subprocess.STDOUT,
         )  # fmt: skip
     try:
@@ -108,12 +194,11 @@ def test_local_cluster_from_a_git_url_runs_beside_any_files(tmp_path: Path) -> N
             "a ready cluster",
         )
         assert running.poll() is None, log.read_text()
+        yield f"http://127.0.0.1:{base}"
     finally:
         running.terminate()
         running.wait(ENDS_S)
-
-    installed = packages / "registry/console/assets"
-    assert [name for name in NEW_ASSETS if not (installed / name).is_file()] == []
+    assert running.returncode == 0, log.read_text()
 
 
 def commit_all(folder: Path) -> None:

@@ -16,6 +16,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from bench.launchers.waiting import wait_until
+from deploy.version import VERSION
 from tests.k8s.manifests import K8S
 from tests.k8s.real.layout import (
     CONTAINERD,
@@ -38,7 +39,7 @@ PROGRAMS = (
 )
 SEPARATE = ("--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child")
 # The names of the image in our manifests.
-NAMES = ("service-registry:dev", "service-registry:0.5.0")
+NAMES = ("service-registry:dev", f"service-registry:{VERSION}")
 
 
 class Kubernetes:

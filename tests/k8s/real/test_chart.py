@@ -13,6 +13,7 @@ import pytest
 import yaml
 
 from bench.launchers.waiting import wait_until
+from deploy.version import VERSION
 from tests.k8s.manifests import K8S
 from tests.k8s.real.client import calling
 from tests.k8s.real.cluster import Kubernetes, running
@@ -156,8 +157,8 @@ def test_pod_registers_only_the_name_of_its_service_account(blue):
 def test_sync_lists_a_pod_and_lets_it_call_a_registered_service(blue):
     page, back = "docs/guides/sync-kubernetes.md", "Call registered services from pods"
     blue.paste(
-        "kubectl -n shop run web --image=service-registry:0.5.0 --port=8000 --expose"
-        " --command -- python -m http.server 8000"
+        f"kubectl -n shop run web --image=service-registry:{VERSION} --port=8000"
+        " --expose --command -- python -m http.server 8000"
     )
     install, label = steps("List the pods of a Service", page)
     blue.paste(install)
@@ -191,7 +192,7 @@ def test_canary_gets_its_share_by_the_labels_of_its_pod(blue):
     page, other_name = "docs/guides/sync-kubernetes.md", {"prod": "canary"}
     for version in ("v1", "v2"):
         blue.paste(
-            f"kubectl -n shop run cart-{version} --image=service-registry:0.5.0"
+            f"kubectl -n shop run cart-{version} --image=service-registry:{VERSION}"
             f" --labels=app=cart,app.kubernetes.io/version={version}"
             " --command -- python -m http.server 8000"
         )
@@ -254,7 +255,7 @@ def test_no_request_fails_in_an_upgrade_and_a_rollback(blue, tmp_path, tell):
         blue.paste(replaced(UPGRADE, {"k8s/chart": newer}))
         assert blue.paste(images).split() == ["service-registry:dev"] * 3
         blue.paste(ROLL_BACK)
-        assert blue.paste(images).split() == ["service-registry:0.5.0"] * 3
+        assert blue.paste(images).split() == [f"service-registry:{VERSION}"] * 3
 
     assert not seen.has_failed, seen.verdict
     tell(seen.verdict)

@@ -49,6 +49,7 @@ def install(distribution: str, folder: Path, *, extra: str = "") -> Path:
     (packages,) = (folder / "venv/lib").glob("python*/site-packages")
     _link(["setuptools"], packages, "")  # Builds what is no wheel.
     options = ["--no-deps", "--no-index", "--no-compile", "--no-build-isolation"]
+    options.append("--no-cache-dir")
     subprocess.run(
         [*PIP, "--python", str(programs / "python"), "install", *options, distribution],
         check=True,
