@@ -1,0 +1,54 @@
+# Runs the gate for each change, and all of `.ci/run --all` once a week or on request.
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  schedule:
+    - cron: "17 2 * * 6"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.event_name }}-${{ github.ref }}
+  cancel-in-progress: ${{ github.event_name == 'pull_request' }}
+
+jobs:
+  gate:
+    if: github.event_name == 'push' || github.event_name == 'pull_request'
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - {python: "3.11", sections: quick check speed}
+          - {python: "3.11", sections: gate}
+          - {python: "3.14", sections: quick}
+    uses: ./.github/workflows/sections.yml
+    with:
+      python: ${{ matrix.python }}
+      arguments: ${{ matrix.sections }}
+      minutes: 90
+
+  # Several jobs, because GitHub ends a job after six hours. The section `newest` installs its own Python.
+  full:
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - {minutes: 150, sections: quick check speed gate}
+          - {minutes: 180, sections: release}
+          - {minutes: 180, sections: clients}
+          - {minutes: 180, sections: tools benchmarks}
+          - {minutes: 120, sections: lowest newest}
+          - {minutes: 120, sections: simulation canaries}
+          - {minutes: 90, sections: kubernetes}
+          - {minutes: 360, sections: soak}
+    uses: ./.github/workflows/sections.yml
+    with:
+      python: "3.11"
+      arguments: --all ${{ matrix.sections }}
+      minutes: ${{ matrix.minutes }}

@@ -1,0 +1,52 @@
+"""The workflows of GitHub Actions run the same checks as .ci/run."""
+
+import re
+import subprocess
+
+import pytest
+import yaml
+
+from bench.launchers.replica import TOP
+from tests.clients.running import installed
+
+SCRIPT = (TOP / ".ci/run").read_text()
+JOBS = yaml.safe_load((TOP / ".github/workflows/ci.yml").read_text())["jobs"]
+
+
+def runs(job: str) -> list[dict[str, str]]:
+    return JOBS[job]["strategy"]["matrix"]["include"]
+
+
+@pytest.mark.parametrize(("job", "lists"), [("gate", "GATE"), ("full", "GATE|BEYOND")])
+def test_job_runs_exactly_the_sections_of_its_tier(job: str, lists: str) -> None:
+    listed = " ".join(re.findall(rf"^(?:{lists})=\((.*)\)", SCRIPT, re.M)).split()
+    named = {section for run in runs(job) for section in run["sections"].split()}
+
+    assert named == set(listed)
+    assert named <= set(re.findall(r"^run_(\w+)\(\)", SCRIPT, re.M))
+    assert ("--all" in JOBS[job]["with"]["arguments"]) == (job == "full")
+
+
+def test_sections_call_targets_that_exist() -> None:
+    code = re.sub(r"# .*", "", SCRIPT)
+    called = " ".join(re.findall(r"\bmake(?: -C \S+)?((?: [a-z][a-z-]*)+)", code))
+    targets = re.findall(r"^([\w-]+):", (TOP / "Makefile").read_text(), re.M)
+
+    assert {"test", "test-all", "soak"} <= set(called.split()) <= set(targets)
+
+
+def test_each_change_is_tested_on_the_oldest_and_the_newest_python() -> None:
+    project = (TOP / "pyproject.toml").read_text()
+    oldest, *_, newest = re.findall(r"Python :: (3\.\d+)", project)
+
+    assert {run["python"] for run in runs("gate")} == {oldest, newest}
+    assert JOBS["full"]["with"]["python"] == oldest
+    assert f"\nNEWEST_PYTHON={newest}\n" in SCRIPT
+
+
+@pytest.mark.before_release
+def test_actionlint_accepts_the_workflows() -> None:
+    programs = installed("actionlint", "install-release-tools") / "bin"
+    command = [programs / "actionlint", "-shellcheck", programs / "shellcheck"]
+
+    subprocess.run(command, cwd=TOP, check=True, timeout=60)
