@@ -50,6 +50,8 @@ from registry.http.warnings import NOTED
 SHARE = Share(512, 1, inf)
 # A read that its handler answers, or a chunk that goes to aiohttp.
 HANDLER_COSTS = 8
+# The end of a connection's input, which closes it and cancels what waits.
+END_COSTS = 4
 # A read that is answered from the cache after a barrier.
 BARRIER_COSTS = 2
 # A write costs this, and 1 for each so many bytes of its body.

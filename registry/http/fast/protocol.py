@@ -73,7 +73,7 @@ from registry.http.connections.connection import (
 from registry.http.connections.half_close import DiscardingTransport
 from registry.http.connections.limits import Connection
 from registry.http.fast import encoding
-from registry.http.fast.fast_path import HANDLER_COSTS, SENT_BYTES, FastPath
+from registry.http.fast.fast_path import END_COSTS, HANDLER_COSTS, SENT_BYTES, FastPath
 from registry.http.fast.parser import Borders
 from registry.http.request import Caller, Sent
 from registry.leases.batch_delay import Pace
@@ -347,7 +347,9 @@ class FastProtocol(Connection):
 
     def eof_received(self) -> bool:
         is_idle = not (self._is_busy or self._held or self._begun or self._aiohttp)
-        if is_idle or (self.is_stopped and not self.is_answering):
+        is_over = self.is_stopped and not self.is_answering
+        if is_over or (is_idle and self._queue.room > 0):
+            self._queue.room -= END_COSTS
             return False
         stays_open = self.transport.can_write_eof()  # TLS closes in any case.
         self.end_input()
@@ -356,6 +358,14 @@ class FastProtocol(Connection):
     def end_input(self) -> None:
         if not self.has_input_ended and not self._settings.has_leader():
             self._left_without_leader_s = self._settings.now_s()
+        # Thousands end at once when a proxy or a machine of clients stops.
+        if self._queue.room > 0 or self._queue.renew():
+            self._take_end()
+        else:
+            self._queue.call(self._take_end)
+
+    def _take_end(self) -> None:
+        self._queue.room -= END_COSTS
         self.has_input_ended = True
         if self.is_watching:
             self.close()

@@ -21,8 +21,6 @@ SECONDS = 2.0
 @pytest.mark.heavy
 @pytest.mark.realtime
 def test_half_requests_do_not_block_other_clients(cluster: ProcessCluster) -> None:
-    """Closing the crowd can take half an election time-out, even on a free core."""
-
     def crowd(leader: ReplicaProcess) -> None:
         url = leader.url
         service_id = register(url, "web", "10.0.0.1", 80)

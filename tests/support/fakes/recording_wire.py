@@ -23,6 +23,7 @@ class Wire(asyncio.Transport):
         self._high_water_bytes = HIGH_WATER_BYTES
         self._is_paused = False
         self._is_lost = False
+        self._is_half_closed = False
 
     def connect(self, protocol: asyncio.Protocol) -> None:
         """Be the transport of this protocol."""
@@ -34,8 +35,15 @@ class Wire(asyncio.Transport):
         self._protocol = protocol
 
     def can_write_eof(self) -> bool:
-        """Like TLS."""
-        return False
+        """Like TLS, until ``half_close``."""
+        return self._is_half_closed
+
+    def half_close(self) -> None:
+        """Let the input end, as with plain TCP."""
+        assert self._protocol is not None
+        self._is_half_closed = True
+        if not self._protocol.eof_received():
+            self.close()
 
     def feed(self, data: bytes) -> None:
         """Let a chunk arrive."""

@@ -7,6 +7,7 @@ without. The ends of connections are compared in virtual time, to the instant.
 import asyncio
 from collections import deque
 from dataclasses import replace
+from itertools import pairwise
 from typing import NoReturn
 
 import hypothesis
@@ -434,6 +435,26 @@ async def test_some_hundreds_of_requests_are_answered_in_a_turn(
     await side.settled(wires[-1])
 
     assert {_answered([wire]) for wire in wires} == {each}
+    await side.stop()
+
+
+@pytest.mark.parametrize("sent", [get(), get()[:-2]], ids=["idle", "half a request"])
+@pytest.mark.slow
+async def test_some_hundreds_of_connections_end_in_a_turn(sent: bytes) -> None:
+    side = Side(is_plain=False, settings=USUAL)
+    await side.start()
+    wires = await _crowd(side, 1_000, sent)
+    await side.settled(wires[-1])
+
+    for wire in wires:
+        wire.half_close()
+    closed = [0]
+    for _ in range(20):
+        closed.append(sum(wire.is_closing() for wire in wires))
+        await asyncio.sleep(0)
+
+    assert closed[-1] == len(wires)
+    assert max(after - before for before, after in pairwise(closed)) < 300
     await side.stop()
 
 
