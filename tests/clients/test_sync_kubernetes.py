@@ -1,6 +1,6 @@
 """`registry sync kubernetes` between a real API server and a real replica.
 
-The numbered pitfalls are failures of other products' syncs. Further ones are in
+Several tests cover failures of other products' syncs. Further ones are in
 tests/integration/registry/copying/sync/kubernetes/.
 """
 
@@ -87,7 +87,7 @@ def bed(api, tmp_path):
         yield Bed(api, tmp_path, stack)
 
 
-def test_pitfall_5_pitfall_6_rolling_update_lists_exactly_the_ready_pods(bed, api):
+def test_rolling_update_lists_exactly_the_ready_pods(bed, api):
     shop = bed.shop
     api.patch(f"{shop.path}/services/web", spec={"publishNotReadyAddresses": True})
     old, new = ([f"192.0.2.{n + first}" for n in range(50)] for first in (1, 101))
@@ -118,9 +118,7 @@ def test_pitfall_5_pitfall_6_rolling_update_lists_exactly_the_ready_pods(bed, ap
         assert sorted(logged) == sorted(hosts)
 
 
-def test_pitfall_8_pitfall_10_copy_has_the_target_port_and_ends_with_the_label(
-    bed, api
-):
+def test_copy_has_the_target_port_and_ends_with_the_label(bed, api):
     bed.shop.start_pod("web", A)
     wait_until(lambda: bool(bed.shop.endpoints("web")), "a slice")
     shown = run(bed.url, "sync", *bed.shop.arguments([bed.url]), "--dry-run")
@@ -159,7 +157,7 @@ def test_pods_get_their_versions_once_the_sync_may_read_them(bed, api):
     assert instances(bed.url, "web")[0]["metadata"]["scheme"] == "https"
 
 
-def test_pitfall_7_pitfall_10_sync_at_rest_only_renews_and_its_copies_expire(bed):
+def test_sync_at_rest_only_renews_and_its_copies_expire(bed):
     bed.shop.start_pod("web", A)
     sync = bed.sync("--ttl=20s")
     bed.lists(A)
@@ -170,7 +168,7 @@ def test_pitfall_7_pitfall_10_sync_at_rest_only_renews_and_its_copies_expire(bed
     bed.lists()
 
 
-def test_pitfall_3_clusters_do_not_remove_each_others_pods(bed, api):
+def test_clusters_do_not_remove_each_others_pods(bed, api):
     other = Namespace(api, f"other-{next(NUMBERS)}")
     other.service("web")
     other.start_pod("web", B)
@@ -183,7 +181,7 @@ def test_pitfall_3_clusters_do_not_remove_each_others_pods(bed, api):
     bed.lists(A, B)
 
 
-def test_pitfall_13_a_role_is_enough_and_the_standby_replaces_a_killed_writer(bed, api):
+def test_a_role_is_enough_and_the_standby_replaces_a_killed_writer(bed, api):
     bed.shop.start_pod("web", A)
     writer = bed.sync("--namespace=forbidden", says="namespace forbidden: ")
     bed.lists(A)
@@ -257,7 +255,7 @@ def test_a_service_that_has_lost_its_selector_is_told_what_to_delete(bed, api):
     wait_until(lambda: not bed.shown()["problems"], "the end of the problem")
 
 
-def test_pitfall_14_pitfall_15_pitfall_16_service_gets_originals_only(bed, api):
+def test_service_gets_originals_only(bed, api):
     shop = bed.shop
     shop.start_pod("web", A)
     first = register(bed.url, "web", B, 1, ttl_seconds=0)

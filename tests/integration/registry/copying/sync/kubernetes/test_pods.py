@@ -30,7 +30,7 @@ def health(joined):
     return [(one.body["host"], not one.health_problem) for one in wanted(joined)]
 
 
-def test_pitfall_4_only_a_serving_pod_that_does_not_terminate_is_healthy():
+def test_only_a_serving_pod_that_does_not_terminate_is_healthy():
     for ready, serving, ends in product((True, False, None), repeat=3):
         joined = joined_with()
         put(joined, pod(A, ready=ready, serving=serving, terminating=ends))
@@ -47,7 +47,7 @@ def test_pitfall_4_only_a_serving_pod_that_does_not_terminate_is_healthy():
         (pod(A, terminating=True), []),
     ],
 )
-def test_pitfall_11_one_address_in_two_slices_counts_once(other, listed):
+def test_one_address_in_two_slices_counts_once(other, listed):
     for first, second in permutations((pod(A), other)):
         joined = joined_with()
         put(joined, first)
@@ -55,7 +55,7 @@ def test_pitfall_11_one_address_in_two_slices_counts_once(other, listed):
         assert health(joined) == listed
 
 
-def test_pitfall_12_a_slice_may_lack_endpoints_and_ports():
+def test_a_slice_may_lack_endpoints_and_ports():
     joined = joined_with()
     put(joined, endpoints=None, ports=None)
     put(joined, pod(A), name="b", ports=None)

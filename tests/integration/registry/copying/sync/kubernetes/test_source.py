@@ -1,4 +1,4 @@
-"""The source beside a failing API server. The pitfalls are those of other syncs."""
+"""The source beside a failing API server."""
 
 import base64
 import ssl
@@ -38,7 +38,7 @@ async def lists(source, *wanted):
     await until(lambda: hosts(source) == set(wanted))
 
 
-async def test_pitfall_1_nothing_is_announced_before_the_last_page():
+async def test_nothing_is_announced_before_the_last_page():
     api = shop(slice_of(pod(B), name="b"))
     api.later_pages.clear()
     async with api.followed() as source:
@@ -60,7 +60,7 @@ async def test_pitfall_1_nothing_is_announced_before_the_last_page():
         (200, "{}", "does not answer as an API server"),
     ],
 )
-async def test_pitfall_2_an_error_is_no_empty_list(status, body, told):
+async def test_an_error_is_no_empty_list(status, body, told):
     api = shop()
     async with api.followed() as source:
         await lists(source, A)
@@ -85,7 +85,7 @@ async def test_forbidden_namespace_keeps_its_copies_and_delays_no_other():
         assert not listing.keeps(listing.wanted[0].origin)
 
 
-async def test_pitfall_7_an_event_makes_only_the_copies_that_changed():
+async def test_an_event_makes_only_the_copies_that_changed():
     api = shop()
     async with api.followed() as source:
         await lists(source, A)
@@ -95,7 +95,7 @@ async def test_pitfall_7_an_event_makes_only_the_copies_that_changed():
         assert source.listing().wanted[0] is before
 
 
-async def test_pitfall_9_at_the_first_start_the_older_service_gets_a_name():
+async def test_at_the_first_start_the_older_service_gets_a_name():
     api = shop(service({}, "a", "2027"), slice_of(pod(B), namespace="a"))
     async with api.followed(()) as source:
         await lists(source, A)
@@ -106,7 +106,7 @@ async def test_pitfall_9_at_the_first_start_the_older_service_gets_a_name():
 
 
 @pytest.mark.slow
-async def test_pitfall_17_a_410_in_the_stream_leads_to_a_new_list():
+async def test_a_410_in_the_stream_leads_to_a_new_list():
     api = shop()
     async with api.followed() as source:
         await lists(source, A)
@@ -117,7 +117,7 @@ async def test_pitfall_17_a_410_in_the_stream_leads_to_a_new_list():
 
 
 @pytest.mark.slow
-async def test_pitfall_18_long_lines_are_read_and_silent_watches_replaced():
+async def test_long_lines_are_read_and_silent_watches_replaced():
     api = shop()
     async with api.followed() as source:
         await lists(source, A)
@@ -130,7 +130,7 @@ async def test_pitfall_18_long_lines_are_read_and_silent_watches_replaced():
         await lists(source, A, B, C)
 
 
-async def test_pitfall_19_a_lax_authority_is_trusted_and_files_are_read_again(tmp_path):
+async def test_a_lax_authority_is_trusted_and_files_are_read_again(tmp_path):
     """The authority has no key usage, which Python 3.13 refuses by default."""
     files = Authority(tmp_path, is_old=True).issue("api", dns=("localhost",))
     tls = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
