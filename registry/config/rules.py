@@ -130,7 +130,8 @@ def _member_mistakes(cluster: ClusterSettings, origins: Mapping[str, str]) -> li
     members = len(cluster.peers)
     if members not in MEMBER_COUNTS:
         reason = (
-            f"an even number survives no more failures than {members - 1} would"
+            f"an even number survives no more failures than {members - 1} would."
+            " To add a replica, list the members that the cluster will have in the end"
             if members < MAX_MEMBERS
             else f"more than {MAX_MEMBERS} only slow each write"
         )

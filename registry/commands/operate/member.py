@@ -94,8 +94,18 @@ def list_members(url: str, output: str) -> None:
 def add(node_id: str, wait_s: float, url: str, output: str) -> None:
     """Let the replica NODE_ID join the cluster.
 
-    Start the replica with the present members in its peer list. It receives the
-    catalog, and votes once it has caught up. Until then, no write waits for it.
+    First start the replica. Its SERVICE_REGISTRY_PEERS must list the 3, 5 or 7 members
+    that the cluster will have in the end. For a replica d that joins a, b and c:
+
+    \b
+      to replace c:
+        a=host1:8101,b=host2:8101,d=host4:8101
+      to grow to five:
+        a=host1:8101,b=host2:8101,c=host3:8101,d=host4:8101,e=host5:8101
+
+    It receives the catalog, and votes once it has caught up. Until then, no write waits
+    for it. To replace c, stop it first and remove it afterwards; to grow, add e next.
+    Finally give all replicas the same peers.
 
     \b
     Example:
@@ -121,6 +131,11 @@ def add(node_id: str, wait_s: float, url: str, output: str) -> None:
     _print(answer, output, f"{node_id} {'is joining' if is_joining else 'votes'}")
     if trouble and output != "json":
         say(plain(trouble))
+    elif not is_joining and output != "json":
+        note(
+            "After the last change of members, give every replica the"
+            f" SERVICE_REGISTRY_PEERS that {to_copy('member', 'list')} prints."
+        )
 
 
 def _wait_until_it_votes(

@@ -37,7 +37,7 @@ def test_add_says_if_the_replica_votes_already() -> None:
     assert added.exit_code == 0
     assert "has not caught up within 0.1 s" in waited.output
     assert waited.exit_code == 3
-    assert voting.output == "d votes; members: a,b,c,d\n"
+    assert voting.stdout == "d votes; members: a,b,c,d\n"
 
 
 def test_add_says_why_the_replica_cannot_join() -> None:
