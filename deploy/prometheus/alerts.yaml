@@ -524,7 +524,7 @@ groups:
             {{- if query (printf "registry:totals{job=%q, kind='failed'} offset 10m" $labels.job) -}}
             : they have failed, or callers miss them
             {{- else -}}
-            ; so soon after an upgrade, this may be a scale-down
+            ; failures are not counted yet, so this may be a scale-down
             {{- end }}
           try: "`registry services`, then `registry why NAME`: it shows the cause of each change. `registry doctor` looks for a common cause."
           runbook: docs/operations/on-call.md#many-instances-disappeared
@@ -535,7 +535,7 @@ groups:
           severity: ticket
         annotations:
           summary: The leader cannot keep up with its health checks
-          try: Set longer intervals. If many checks hang, shorten their time-outs, or raise a low limit of open files. From 0.5.0 on, more cores and memory let workers share the checks, unless health_check.workers limits them.
+          try: Set longer intervals. If many checks hang, shorten their time-outs, or raise a low limit of open files. More cores and memory let workers share the checks, unless health_check.workers limits them.
           runbook: docs/operations/on-call.md#health-checks-run-late
       - alert: RegistryAskedTooMuch
         expr: >-

@@ -1,7 +1,7 @@
 # docs/operations/kubernetes.md is the manual. NAME stands for the name of the release.
 
 image:
-  # Your own copy, 0.3.0 or newer: make image HDBCLI=0 IMAGE=YOUR.REGISTRY/service-registry:0.5.0
+  # Your own copy: make image HDBCLI=0 IMAGE=YOUR.REGISTRY/service-registry:0.5.0
   repository: service-registry
   # Default: the chart's appVersion.
   tag: ""
@@ -162,7 +162,7 @@ sync:
   podLabels: {}
   podAnnotations: {}
 
-# Copies the services of other datacenters: docs/guides/datacenters.md. It needs 0.4.0, finalized.
+# Copies the services of other datacenters: docs/guides/datacenters.md.
 # Only `datacenter` and `from` are required. After you remove a link, run `registry sync remove @west`.
 links: []
 #  - datacenter: west

@@ -183,8 +183,8 @@ ADVICE = {
     "clock_skew": "set the clocks with NTP; until then, times in logs and histories"
     " mislead",
     "mixed_versions": "finish the upgrade: new features wait until it is finalized",
-    "members_unknown": "start the missing replica. The rest happens by itself: there is"
-    " no upgrade to finalize. If it will never run, `registry member remove` it",
+    "members_unknown": "start the missing replica. The rest happens by itself."
+    " If it will never run, `registry member remove` it",
     "upgrade_pending": "run `registry upgrade finalize` once all replicas have the new"
     " version and you need no way back",
     "clusters_differ": "keep the data of the replica that has the catalog: after a"
@@ -216,8 +216,7 @@ ADVICE = {
     " asks to remove it",
     "raft_key_left": "delete the file of that key; in Kubernetes, its secret, such as"
     " the secret service-registry-raft. No restart is needed",
-    "not_reported": "upgrade the replica if its version is older; otherwise its log"
-    " says what is wrong with its disk",
+    "not_reported": "its log says whether something is wrong with its disk",
     "even_voters": "add a replica with `registry member add`, or remove one",
     "stray_address": "correct --url or SERVICE_REGISTRY_URL. If a replica should be"
     " there, start it, and add it with `registry member add`",
@@ -242,9 +241,8 @@ ADVICE = {
     "endless_sessions_hidden": "`GET /sessions?endless=true` lists them for a token"
     " with read_keys, and so does the doctor",
     "keys_refused": "give each of them a token with write_keys:"
-    " docs/reference/tokens.md. If the"
-    " cluster ran 0.3.0 or older, keys also need an upgrade of all replicas, and then"
-    " `registry upgrade finalize`",
+    " docs/reference/tokens.md. If they have one, the answer to their writes names"
+    " the cause",
     "keys_unknown_token": "give each of them a valid token, and every replica the same"
     " tokens file. Such a program may be running on its defaults",
     "keys_need_backup": "`registry token create tokens.toml --name backup --backup`,"
@@ -287,7 +285,7 @@ ADVICE = {
     "evictions_held": "check the network between the services and the registry; they"
     " stay listed for one more TTL, and copies for 5 minutes",
     "checks_late": "set longer intervals. If many checks hang, shorten their time-outs,"
-    " or raise a low limit of open files. From 0.5.0 on, more cores and memory let"
+    " or raise a low limit of open files. More cores and memory let"
     " workers share the checks, unless health_check.workers limits them"
     " (docs/operations/on-call.md#health-checks-run-late)",
     "checks_inconclusive": "its log says what is missing: `Health checks cannot tell"

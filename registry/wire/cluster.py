@@ -76,7 +76,7 @@ class Member(Struct):
     its start. `sync_p99_ms` is the 99th percentile of its fsyncs in the last 5 minutes.
     `same_tokens` says whether another member has this replica's tokens and rights. It,
     `version`, `sync_p99_ms` and `degraded` are empty or null while the member is
-    silent, or if it is too old to send them.
+    silent, or if it does not send them.
     """
 
     node_id: Essential[str]

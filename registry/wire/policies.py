@@ -60,7 +60,7 @@ class ChangeOfPolicy(Struct):
 class PolicyChanges(Struct):
     """The last changes of a policy, newest first.
 
-    Until `upgrade finalize`, `is_recorded` is false, and only the present one is known.
+    If `is_recorded` is false, only the present policy is known.
     """
 
     service_name: Essential[str]

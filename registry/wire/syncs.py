@@ -108,8 +108,8 @@ class SyncTerm(Struct):
     `checksum` is the sum of the CRC-32 of `SERVICE_ID DIGEST` of its copies. Like the
     list of copies, it leaves out services that the client may not register. `problems`
     then says so. Without `keeps_machines`, the replica ignores the `machine` of a copy.
-    `names_checksum` changes with its reserved names; it is null until the upgrade to
-    0.4.0 is finalized.
+    `names_checksum` changes with its reserved names; it is null while the cluster
+    cannot reserve names.
     """
 
     term: Essential[int]

@@ -236,4 +236,4 @@ async def test_mass_loss_pages_before_an_upgrade_is_finalized(tmp_path, old):
     await at.passes(11)
     at.end(Fleet.crash, 20)
     await at.pages()
-    at.check("; so soon after an upgrade, this may be a scale-down")
+    at.check("; failures are not counted yet, so this may be a scale-down")

@@ -1,19 +1,14 @@
 """Notes on older versions belong in the changelog, and on the page about upgrades."""
 
-import re
-
 import pytest
 
 from registry.commands.get_started.manual.pages import CODE_BLOCK, Page
+from registry.diagnosis.advice import ADVICE
+from registry.protocols.native.openapi.document import document
 from tests.docs.manual import PAGES
 from tests.support.pages import TOP
+from tests.support.version_notes import VERSION_NOTE
 
-# A bare "0.4" is usually a measurement, and "0.3.17" another program's version.
-NOTE = re.compile(
-    r"(?<![\d.])0\.[1-9]\d?\.0(?!\.?\d)|version 0\.\d|schemas? \d"
-    r"|finaliz|upgrade (from|to) \d",
-    re.IGNORECASE,
-)
 # Pages or sections whose subject is versions.
 HOMES = {
     "operations/upgrades.md",
@@ -44,7 +39,7 @@ def notes(page: Page) -> list[str]:
         for section in page.sections
         if HOMES.isdisjoint({page.path, f"{page.path}#{section.anchor}"})
         for line in CODE_BLOCK.sub("", section.text).splitlines()
-        if NOTE.search(line) and not any(entry in line for entry in ENTRIES)
+        if VERSION_NOTE.search(line) and not any(entry in line for entry in ENTRIES)
     ]
 
 
@@ -53,6 +48,18 @@ def test_other_pages_describe_only_the_present_version() -> None:
     found = [note for page in pages for note in notes(page)]
 
     assert found == [], "move these notes to CHANGELOG.md"
+
+
+def test_only_advice_about_an_upgrade_speaks_of_versions() -> None:
+    found = {code for code, text in ADVICE.items() if VERSION_NOTE.search(text)}
+
+    assert found == {"mixed_versions", "upgrade_pending"}
+
+
+def test_the_schemas_of_the_api_describe_only_the_present_version() -> None:
+    schemas = document()["components"]["schemas"]
+
+    assert [name for name in schemas if VERSION_NOTE.search(str(schemas[name]))] == []
 
 
 @pytest.mark.parametrize(

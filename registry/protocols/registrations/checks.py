@@ -254,8 +254,8 @@ def _why_lenient(field: str) -> str:
             "check.ttl is no check: send heartbeats, and ttl_seconds beside the check"
         )
     return (
-        f"check.{field[:MAX_KIND_LENGTH]} is not possible, so send heartbeats. With"
-        " schema 8 the check is lenient: a pass at the instance's own port, or at one"
+        f"check.{field[:MAX_KIND_LENGTH]} is not possible, so send heartbeats. The"
+        " check is lenient: a pass at the instance's own port, or at one"
         f" that it names, proves life. A full check is of the own port alone: {EXAMPLE}"
     )
 

@@ -18,12 +18,12 @@ from registry.errors import (
     OutcomeUnknown,
     PolicyChanged,
     TooManyPolicies,
-    UpgradePending,
 )
 from registry.model import ServiceName
 from registry.names.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.routing.policies.rules import read
+from registry.wire.versions import feature_is_off
 
 # Expected by a change that replaces any policy.
 WHATEVER = -1
@@ -83,10 +83,11 @@ class Policies:
         Raises PolicyChanged, TooManyPolicies, or UpgradePending.
         """
         is_linked = policy is not None and any(map(is_remote, policy.failover))
-        if is_linked and not self._proposals.agreed_rules().links:
-            raise UpgradePending(
+        if is_linked and not (rules := self._proposals.agreed_rules()).links:
+            raise feature_is_off(
+                rules.schema,
                 "a failover to another datacenter works after `registry upgrade"
-                " finalize`"
+                " finalize`",
             )
         at_ms = self._clock.wall_ms()
         command = SetPolicy(

@@ -56,7 +56,10 @@ def test_it_waits_for_that_replica_and_not_for_an_operator(tmp_path: Path) -> No
 
         assert (refused.status, refused["code"]) == (503, "members_unknown")
         assert "start c" in str(refused["detail"])
-        assert "there is no upgrade to finalize" in advice["members_unknown"]
+        assert "start the missing replica" in advice["members_unknown"]
+        assert "finaliz" not in str(advice)
+        for path in ("/outages", "/policies", "/traffic"):
+            assert ask(cluster["a"].url, path)["code"] == "members_unknown"
         assert "upgrade_pending" not in advice
         assert ask(cluster["a"].url, "/upgrade")["waits_for"] == ["c"]
 

@@ -12,6 +12,7 @@ from registry.config.settings import Address
 from registry.http.access.grants import EVERY, Grant, Right
 from registry.names.addresses import is_wildcard
 from registry.wire.cluster import Access
+from registry.wire.versions import is_before_0_5
 
 
 def find_replicas(urls: list[str], *, has_certificate: bool) -> Replicas:
@@ -19,9 +20,14 @@ def find_replicas(urls: list[str], *, has_certificate: bool) -> Replicas:
     state = cluster_state(urls)
     serving = [status.xds for status in state.statuses if status.xds]
     if not serving:
+        if any(is_before_0_5(status.schema) for status in state.statuses):
+            raise CommandFailed(
+                "replicas before 0.5.0 do not say where they serve xDS: give --xds"
+                " HOST:PORT"
+            )
         raise CommandFailed(
             "no replica says that it serves xDS: set SERVICE_REGISTRY_XDS_BIND, or use"
-            " `registry dev --xds`. For replicas before 0.5.0, give --xds HOST:PORT"
+            " `registry dev --xds`"
         )
     if not has_certificate and any(xds.needs_certificate for xds in serving):
         raise CommandFailed("the replicas' xDS port needs --client-certificate")

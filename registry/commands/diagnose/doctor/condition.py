@@ -20,14 +20,13 @@ from registry.diagnosis.advice import COMPLAINTS, OTHER_CLUSTER, finding
 from registry.names.addresses import host_port
 from registry.wire.cluster import LEADER_SILENT, WaitingCode
 from registry.wire.findings import Finding
+from registry.wire.versions import NONE_YET
 from registry.wording.enumerations import in_words, listed
 
 SKEW_S = 1.0
 
 # What a replica waits for while too few replicas run.
 AWAITED = (WaitingCode.LEADER, WaitingCode.FOUNDING, *DISK_WAS_EMPTY)
-# The schema that a new cluster writes until its members have agreed on one.
-NONE_YET = 1
 
 
 def behind(state: ClusterState) -> Iterator[Finding]:
@@ -97,7 +96,10 @@ def unreported(state: ClusterState) -> Iterator[Finding]:
             silent.setdefault(in_words(missing), []).append(status.node_id)
     for what, ids in silent.items():
         text = f"not known, and so not checked: {what} of {listed(ids)}"
-        yield finding("not_reported", text)
+        if any(status.version for status in state.statuses):
+            yield finding("not_reported", text)
+        else:
+            yield Finding("not_reported", text, "upgrade the replicas")
 
 
 def disks(state: ClusterState) -> Iterator[Finding]:

@@ -29,7 +29,7 @@ from registry.commands.operate.token.secret import (
 from registry.commands.operate.token.words import described, print_list
 from registry.commands.printing.output import json_text, note, print_json, print_result
 from registry.config.parsers import items
-from registry.errors import TokenConflict, UpgradePending
+from registry.errors import MembersUnknown, TokenConflict, UpgradePending
 from registry.http.access.token_file import mint
 from registry.parsing import scalars
 from registry.wire.tokens import TokenWritten
@@ -324,7 +324,7 @@ def _with_new_secret(
     try:
         answer = ask_tokens(url, "POST", *segments, body=body | secret)
     except Unavailable as error:
-        if error.has_code(UpgradePending.code):
+        if error.has_code(UpgradePending.code) or error.has_code(MembersUnknown.code):
             raise
         raise error.with_hint(
             f"If the cluster has stored it anyway, {remedy}"

@@ -28,15 +28,6 @@ from registry.wording.enumerations import listed
 MAX_NAMED = 10
 # The file of a folder to which `create` adds.
 FILE_IN_FOLDER = "tokens.toml"
-FIRST_BACKUP = (
-    "Replicas before version 0.3.0 refuse a file with `backup`, and do not start with"
-    " it: upgrade all of them first. See"
-    " docs/operations/backups.md#the-token-for-backups"
-)
-FIRST_USE = (
-    "Replicas before version 0.4.0 refuse a file with {}, and do not start with it:"
-    " upgrade all of them first"
-)
 NO_BACKUP = (
     "No key can be written while no entry has `backup`; `admin` does not count. See"
     " docs/operations/backups.md#the-token-for-backups"
@@ -45,8 +36,6 @@ NO_BACKUP = (
 _IN_ENTRY = re.compile(
     r"line \d+: token 1 \(.*?\) (?:has (\w+) = |needs a (name|per_second) )"
 )
-# Replicas of 0.3.0 know neither these nor the rights for keys.
-_NEWER_RIGHTS = (Right.LOCK, Right.LINK)
 
 
 def create(
@@ -84,19 +73,13 @@ def create(
     print_secret(
         made, f"Its entry is in {tokens_file}; remove it, and make another one"
     )
-    if backup and not former.has_backup_entry:
-        if readers := _snapshot_readers(former):
-            say(
-                f"With this file, these get no snapshots any more: {readers}. If a"
-                " backup job uses one of them, it fails until it has the new token",
-                err=True,
-            )
-        say(FIRST_BACKUP, err=True)
-    if any(of_keys.values()) and not _is_given(former, Right.READ_KEYS):
-        say(FIRST_USE.format("`read_keys` or `write_keys`"), err=True)
-    for right in _NEWER_RIGHTS:
-        if patterns[right] and not _is_given(former, right):
-            say(FIRST_USE.format(f"`{right}`"), err=True)
+    is_first_backup = backup and not former.has_backup_entry
+    if is_first_backup and (readers := _snapshot_readers(former)):
+        say(
+            f"With this file, these get no snapshots any more: {readers}. If a"
+            " backup job uses one of them, it fails until it has the new token",
+            err=True,
+        )
     if of_keys[Right.WRITE_KEYS] and not (backup or former.has_backup_entry):
         say(NO_BACKUP, err=True)
     note_single_keys(rights)
@@ -169,7 +152,7 @@ def list_tokens(tokens_file: Path) -> None:
     columns = ["name", "known by", *PER_SERVICE, "admin", "per second", "backup"]
     # Scripts read the columns above, so these appear only in a file that uses them.
     further = [*PER_KEY] if _is_given(found, Right.READ_KEYS) else []
-    further += [right for right in _NEWER_RIGHTS if _is_given(found, right)]
+    further += [right for right in (Right.LOCK, Right.LINK) if _is_given(found, right)]
     columns += [right.replace("_", " ") for right in further]
     print_table(columns, [_row(grant, by, further) for grant, by in known])
 

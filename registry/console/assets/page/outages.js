@@ -15,9 +15,12 @@ class Outages {
   failure = null; // of the last request; the former answer stays
   question = null;
 
-  // False during an upgrade from a version without outages: a service that is gone then counts as idle.
-  get areRecorded() {
-    return this.failure?.code !== "upgrade_pending";
+  // Why the cluster records no outages yet, if so. A service that is gone then counts as idle.
+  get onlyAfter() {
+    return {
+      upgrade_pending: "only after the upgrade is finalized",
+      members_unknown: "only after all replicas have started",
+    }[this.failure?.code];
   }
 
   // names: only these services; none: all that the token may discover. tell() is called when there is news.

@@ -27,7 +27,7 @@ function headline(catalog, { services, counts: { down, degraded, healthy } }) {
   if (!catalog.knowsStates) return ["calm", "Loading the services …", ""];
   if (down) return ["bad", are(down, "down"), degraded ? `${are(degraded, "degraded")}.` : ""];
   if (degraded) return ["warn", are(degraded, "degraded"), ""];
-  if (!outages.areRecorded) return ["warn", "It is unknown whether a service is down", "Outages are recorded only after the upgrade is finalized."];
+  if (outages.onlyAfter) return ["warn", "It is unknown whether a service is down", `Outages are recorded ${outages.onlyAfter}.`];
   if (catalog.chosen.length && states.leftOut) return ["warn", "The current state of the services is unknown", "Too many other services have problems to list them all."];
   if (catalog.isChecking || (catalog.chosen.length && !catalog.picture.isKnown)) return ["calm", "Checking whether a service is down …", ""];
   const shown = catalog.isWhole ? "" : catalog.chosen.length ? " shown on this page" : " that your token may see";

@@ -103,7 +103,7 @@ const unknownRow = (catalog, one) => ({
 function gapOf(catalog) {
   if (catalog.trouble) return `The states of the services are unknown: ${catalog.trouble}.`;
   if (states.leftOut) return `Too many services have problems: ${states.leftOut.toLocaleString("en")} of them are left out. So the state of each service without a listed problem is unknown here; its page shows it.`;
-  return outages.areRecorded ? "" : "Services that are down may be missing here: outages are recorded only after the upgrade is finalized.";
+  return outages.onlyAfter ? `Services that are down may be missing here: outages are recorded ${outages.onlyAfter}.` : "";
 }
 
 // Beyond so many matches in the page, the registry's answer would be too long.

@@ -54,7 +54,7 @@ function Problems({ state }) {
 function Quiet({ state: { health, last_change: last } }) {
   const text = health === "dismissed" ? "An operator has accepted the outage" : "This is no outage";
   return html`
-    <p>${outages.areRecorded ? text : "Outages are recorded only after the upgrade is finalized"}.</p>
+    <p>${outages.onlyAfter ? `Outages are recorded ${outages.onlyAfter}` : text}.</p>
     ${last && html`<p>${lastChangeText(last)} <span class="dim"><${Since} time=${last.at} /> ago</span></p>`}`;
 }
 

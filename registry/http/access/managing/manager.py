@@ -33,7 +33,6 @@ from registry.errors import (
     TokensNotReady,
     TooManyTokens,
     UnknownTokenName,
-    UpgradePending,
 )
 from registry.http.access.entries import normalized
 from registry.http.access.gate import Gate
@@ -50,6 +49,7 @@ from registry.wire.tokens import (
     TokensImported,
     TokenWritten,
 )
+from registry.wire.versions import feature_is_off
 
 MAX_TRIES = 5
 MAX_AUTHOR_CHARS = 200
@@ -231,10 +231,11 @@ class TokenManager:
         until_s = self._context.clock.now_s() + by.within_s
         await self._consensus.read_barrier(deadline_s=until_s)
         by.judge()
-        if not self._context.proposals.agreed_rules().tokens:
-            raise UpgradePending(
+        if not (rules := self._context.proposals.agreed_rules()).tokens:
+            raise feature_is_off(
+                rules.schema,
                 "the cluster stores tokens after `registry upgrade finalize`; until"
-                " then, use the tokens file"
+                " then, use the tokens file",
             )
         unready = [m for m, a in answers.items() if a and not a.allows_cluster_tokens]
         if unready or not (ends_leak or file.allows_cluster_tokens):

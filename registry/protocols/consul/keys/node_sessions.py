@@ -22,8 +22,8 @@ from registry.protocols.consul.writing.writer import FINALIZE, Writer
 from registry.protocols.frontend import Context
 
 _UNBOUND = (
-    "only a session that named its Node, or had an agent of its own, ends with the"
-    f" machine, and only if it began after {FINALIZE}"
+    "they were not bound to the machine when they began. A new session is bound if it"
+    " named its Node, or had an agent of its own"
 )
 _FOREIGN = "the token may not destroy them"
 
@@ -47,6 +47,9 @@ async def end_sessions(request: Request, writer: Writer, doubt: str = "") -> Hea
         return ()
     if agents.is_replica(node, context):
         doubt = "it has the name of a replica"
+    unbound = _UNBOUND
+    if not context.catalog.rules.sessions_end_with_machine:
+        unbound += f", but only after {FINALIZE}"
     client = rights.client_name(request)
     writable = rights.patterns(request, Right.WRITE_KEYS)
     store, wanted = context.keys.store, host_value(node)
@@ -57,7 +60,7 @@ async def end_sessions(request: Request, writer: Writer, doubt: str = "") -> Hea
         if session.terms.lasts_s or host_value(session.terms.node) != wanted:
             continue
         if doubt or not isinstance(session, NodeSession):
-            reasons.add(doubt or _UNBOUND)
+            reasons.add(doubt or unbound)
         elif writable and may_destroy(store, session, client, writable):
             due.append(session)
         else:

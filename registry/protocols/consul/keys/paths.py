@@ -31,15 +31,13 @@ from registry.protocols.consul.missing_features import MissingFeatures
 from registry.protocols.frontend import Context
 from registry.replication.readiness import is_leader_silent, is_sure_of_schema
 from registry.replication.upgrade import FINALIZE
+from registry.wire.versions import NONE_YET
 
 # The handlers check the rights for each key.
 _RULE = Rule(Right.READ_KEYS, is_optional=True, is_secret=True)
 _RENEWAL = replace(_RULE, is_routine=True)
 _KEY = "/v1/kv/{key:(?s:.*)}"
 _ALL_KEYS = (Kind.TREE, "")
-# The schema of a new cluster before its members have agreed on one. A replica with an
-# empty disk has 0, and cannot know what the others have agreed on.
-_NONE_YET = 1
 # How long to look for a finalized upgrade that this replica has not applied yet.
 CATCH_UP_S = 1.0
 
@@ -116,7 +114,8 @@ class KeyPaths:
                 deadline_s = context.clock.now_s() + CATCH_UP_S
                 await context.consensus.barrier(deadline_s=deadline_s)
         rules = context.catalog.rules
-        if rules.keys or rules.schema <= _NONE_YET:
+        # A replica with an empty disk has schema 0, and cannot know the agreed one.
+        if rules.keys or rules.schema <= NONE_YET:
             return await route.handler(request)
         answer = await self._without_keys(request)
         if isinstance(answer, Held):  # The first key may come while it waits.

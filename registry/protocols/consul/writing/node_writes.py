@@ -13,7 +13,7 @@ from registry.protocols.consul.writing import changes, check_writes, look_ups
 from registry.protocols.consul.writing import nodes as records
 from registry.protocols.consul.writing.ids import Client
 from registry.protocols.consul.writing.services import CatalogEntry
-from registry.protocols.consul.writing.writer import FINALIZE, Writer
+from registry.protocols.consul.writing.writer import Writer
 from registry.protocols.writes import repeated
 
 # The registrations, or sessions, that one request for a whole node ends or moves.
@@ -78,8 +78,8 @@ async def _move_services(writer: Writer, entry: CatalogEntry, former_host: str) 
         )
         if former_host != host and any(staying):
             writer.warn(
-                "services stay at the node's former address if they sent it as"
-                f" their own, or are older than {FINALIZE}: register them again"
+                "services stay at the node's former address if it is stored as"
+                " their own: register them again"
             )
     elif former_host not in ("", host):
         writer.warn(

@@ -7,7 +7,6 @@ registration is written only if what it replaces is still there (compare-and-set
 from msgspec.structs import replace
 
 from registry.catalog.indexes import LEFT
-from registry.errors import UpgradePending
 from registry.http.warnings import Warn
 from registry.machines.writer import MachineWriter
 from registry.model import Registration, RegistrationRequest
@@ -16,6 +15,7 @@ from registry.protocols.consul.writing.changes import Former
 from registry.protocols.consul.writing.ids import Client
 from registry.protocols.frontend import Context
 from registry.protocols.writes import BaseWriter, Rights
+from registry.wire.versions import feature_is_off
 
 FINALIZE = "`registry upgrade finalize`"
 
@@ -58,7 +58,8 @@ class Writer(BaseWriter):
     def need_machines(self, what: str) -> None:
         """Raise UpgradePending if the cluster cannot store machines yet."""
         if not self.catalog.rules.machines:
-            raise UpgradePending(
+            raise feature_is_off(
+                self.catalog.rules.schema,
                 f"This registry offers {what} after {FINALIZE}. Until then, `registry"
-                " drain --host HOST` takes all services of a machine off the list."
+                " drain --host HOST` takes all services of a machine off the list.",
             )

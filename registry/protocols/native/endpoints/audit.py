@@ -22,6 +22,7 @@ from registry.wire.audit import (
     AuditList,
     AuditRecord,
 )
+from registry.wire.versions import is_before_0_5
 
 TOPIC = "audit"
 ASK_WITHIN_S = 2.0
@@ -65,7 +66,8 @@ class AuditApi(Endpoints):
             if coverage.node_id in newest_cut:
                 _cut(coverage, newest_cut[coverage.node_id])
         missing = [node_id for node_id, answer in answers.items() if not answer]
-        notes = list(_notes(replicas, missing))
+        old = {m.node_id for m in context.view().members if is_before_0_5(m.schema)}
+        notes = list(_notes(replicas, missing, old))
         return struct_response(
             AuditList(records[: wanted.limit], replicas, missing, notes)
         )
@@ -108,12 +110,12 @@ def _cut(coverage: AuditCoverage, at: str) -> None:
         coverage.complete_after[kind] = max(after, at)
 
 
-def _notes(replicas: list[AuditCoverage], missing: list[str]) -> Iterator[str]:
+def _notes(
+    replicas: list[AuditCoverage], missing: list[str], old: set[str]
+) -> Iterator[str]:
     for node_id in missing:
-        yield (
-            f"Replica {node_id} did not answer, so its records are missing. It may be"
-            " out of reach, or older than 0.5.0."
-        )
+        why = "is older than 0.5.0" if node_id in old else "did not answer"
+        yield f"Replica {node_id} {why}, so its records are missing."
     for one in replicas:
         first = min(one.complete_after.values())
         text = f"Replica {one.node_id} is covered since {first}"

@@ -11,7 +11,7 @@ from aiohttp import web
 from registry.canaries.keeper import planner_of
 from registry.canaries.plans import Plan, Planner
 from registry.discovery.reads import CONSISTENT
-from registry.errors import PolicyChanged, UnknownService, UpgradePending
+from registry.errors import PolicyChanged, UnknownService
 from registry.http.access.grants import Right
 from registry.http.answers import INDEX_HEADER, fast_struct_response
 from registry.http.guard import permit, seen_by
@@ -23,6 +23,7 @@ from registry.protocols.native.endpoints.policy_conditions import author_of, exp
 from registry.protocols.native.endpoints.traffic import traffic_answer
 from registry.protocols.native.messages import orders
 from registry.routing.policies.policies import NONE, WHATEVER
+from registry.wire.versions import feature_is_off
 
 # How often a step without If-Match is planned again after another change of the policy.
 MAX_TRIES = 3
@@ -69,7 +70,9 @@ class CanaryApi(Endpoints):
         expected = await expected_of(context, request, name, deadline_s)
         await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
         if not catalog.rules.policy_history:
-            raise UpgradePending("canaries work after `registry upgrade finalize`")
+            raise feature_is_off(
+                catalog.rules.schema, "canaries work after `registry upgrade finalize`"
+            )
         service = catalog.instances.service(name)
         if service is None and catalog.policies.get(name) is None:
             raise await self._unknown(request, name)

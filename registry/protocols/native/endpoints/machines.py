@@ -13,7 +13,7 @@ from msgspec.structs import asdict
 
 from registry.catalog.indexes import host_value
 from registry.discovery.reads import CONSISTENT
-from registry.errors import InvalidField, NotPermitted, UnknownMachine, UpgradePending
+from registry.errors import InvalidField, NotPermitted, UnknownMachine
 from registry.http.answers import (
     INDEX_HEADER,
     read_headers,
@@ -40,6 +40,7 @@ from registry.protocols.native.messages import explained, options, orders, param
 from registry.protocols.writes import Rights
 from registry.syncs.coordinator import sync_findings
 from registry.wire.machines import ListedMachine, Machines, MachineWritten
+from registry.wire.versions import feature_is_off
 
 _WIDER = "was written with a token for more services, and only such a token"
 
@@ -154,7 +155,10 @@ class MachinesApi(Endpoints):
         context, deadline_s = self._context, self._context.deadline_s()
         await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
         if not context.catalog.rules.machines:
-            raise UpgradePending("machines need `registry upgrade finalize` first")
+            raise feature_is_off(
+                context.catalog.rules.schema,
+                "machines need `registry upgrade finalize` first",
+            )
         writer = MachineWriter(context.catalog, context.registrar, rights.services())
         return (
             self._find(word, rights.covers, is_bounded=is_bounded),

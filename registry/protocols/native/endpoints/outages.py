@@ -11,7 +11,7 @@ from registry.catalog.commands import Dismiss
 from registry.catalog.outages.outage_kinds import ServiceState
 from registry.catalog.outcomes import Code
 from registry.discovery.reads import CONSISTENT, Consistency
-from registry.errors import NotDown, UpgradePending
+from registry.errors import NotDown
 from registry.http.access.grants import Right
 from registry.http.answers import (
     INDEX_HEADER,
@@ -29,6 +29,7 @@ from registry.service_states.dependencies import Dependencies
 from registry.service_states.verdict import verdict_of
 from registry.wire.outages import Dismissed
 from registry.wire.states import HealthState
+from registry.wire.versions import feature_is_off
 
 SHOWN_OUTAGES, SHOWN_DEPENDENCIES = 100, 500
 # Each open console asks for the failures, and counting them reads the whole catalog. So
@@ -127,8 +128,9 @@ class OutagesApi(Endpoints):
     async def _reach(self, wanted: Consistency) -> dict[str, str]:
         provenance, catalog = await self._context.reach(wanted), self._context.catalog
         if not catalog.rules.outages:
-            raise UpgradePending(
-                "outages and callers are known after `registry upgrade finalize`"
+            raise feature_is_off(
+                catalog.rules.schema,
+                "outages and callers are known after `registry upgrade finalize`",
             )
         return read_headers(catalog.index, provenance)
 

@@ -24,7 +24,6 @@ from registry.errors import (
     InvalidPolicy,
     NotPermitted,
     PolicyChanged,
-    UpgradePending,
 )
 from registry.http.access.grants import Right, home_of
 from registry.http.access.judged import judge_again
@@ -58,6 +57,7 @@ from registry.routing.policies.preview import Previewer
 from registry.routing.policies.wording import ending
 from registry.wire.policies import OwnPolicies, OwnPolicy, PolicyHeader
 from registry.wire.times import time_of
+from registry.wire.versions import feature_is_off
 
 # The default limit of a page.
 SHOWN = 100
@@ -76,7 +76,10 @@ class PolicyApi(Endpoints):
         provenance = await context.reach(options.consistency(request.rel_url))
         if not context.catalog.rules.guarded_expectations:
             # `registry apply` asks this first, and so never writes without a guard.
-            raise UpgradePending("this works after `registry upgrade finalize`")
+            raise feature_is_off(
+                context.catalog.rules.schema,
+                "this works after `registry upgrade finalize`",
+            )
         headers = read_headers(context.catalog.index, provenance)
         names = [only] if only else sorted(context.catalog.policies.names())
         page, sees = OwnPolicies([]), seen_by(request)
@@ -186,7 +189,10 @@ class PolicyApi(Endpoints):
         expected = await expected_of(context, request, name, deadline_s)
         await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
         if not context.catalog.rules.policy_history:
-            raise UpgradePending("undo works after `registry upgrade finalize`")
+            raise feature_is_off(
+                context.catalog.rules.schema,
+                "undo works after `registry upgrade finalize`",
+            )
         try:
             wanted = context.policies.former(name, to, latest)
             if wanted.policy is not None:

@@ -22,7 +22,6 @@ from registry.errors import (
     SelfRegistered,
     ServiceIdTaken,
     TooManySyncs,
-    UpgradePending,
 )
 from registry.fields import invalid
 from registry.http.access.grants import Right
@@ -43,6 +42,7 @@ from registry.syncs.coordinator import SyncWriter, sync_metrics
 from registry.syncs.reservations import NO_ROOM, NameReserver
 from registry.wire import syncs as wire
 from registry.wire.syncs import CopyRemark
+from registry.wire.versions import feature_is_off
 
 MAX_WARNINGS = 10
 # These errors concern one copy. Any other error fails the whole request.
@@ -252,7 +252,10 @@ class SyncsApi(Endpoints):
         if not context.catalog.rules.links:
             await context.reach(CONSISTENT)
         if not context.catalog.rules.links:
-            raise UpgradePending("links work after `registry upgrade finalize`")
+            raise feature_is_off(
+                context.catalog.rules.schema,
+                "links work after `registry upgrade finalize`",
+            )
         is_new = name not in context.catalog.syncs.records
         if is_new and len(context.catalog.failovers.datacenters()) >= limits.MAX_LINKS:
             raise TooManySyncs(

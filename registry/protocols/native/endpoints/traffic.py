@@ -5,7 +5,6 @@ from heapq import nsmallest
 
 from aiohttp import web
 
-from registry.errors import UpgradePending
 from registry.http.answers import fast_struct_response, read_headers
 from registry.http.guard import seen_by
 from registry.model import ServiceName
@@ -19,6 +18,7 @@ from registry.protocols.native.endpoints.snapshot import COMMAND_AGENT
 from registry.protocols.native.messages import options, parameters
 from registry.service_states.dependencies import Dependencies
 from registry.wire.traffic import ServiceTraffic
+from registry.wire.versions import feature_is_off
 
 SHOWN_INSTANCES = 1_000
 SHOWN_ROLES = 5
@@ -58,8 +58,9 @@ class TrafficApi(Endpoints):
         provenance = await self._context.reach(options.consistency(request.rel_url))
         catalog = self._context.catalog
         if not catalog.rules.version_traffic:
-            raise UpgradePending(
-                "the calls of each version are known after `registry upgrade finalize`"
+            raise feature_is_off(
+                catalog.rules.schema,
+                "the calls of each version are known after `registry upgrade finalize`",
             )
         return read_headers(catalog.index, provenance)
 

@@ -124,5 +124,5 @@ def test_token_command_makes_and_lists_the_right(tmp_path):
     token("create", file, "--name=a", "--discover=shop")
     assert "link" not in token("list", file).stdout.lower()
     made = token("create", file, "--name=b", "--link=west,eu-*")
-    assert "refuse a file with `link`" in made.stderr
+    assert not made.stderr
     assert token("list", file).stdout.split()[-2:] == ["west", "eu-*"]

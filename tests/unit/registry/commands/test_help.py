@@ -12,6 +12,7 @@ from click.testing import CliRunner
 
 from registry.commands.arguments.login_files import CA, TOKEN
 from registry.commands.root import TASKS, root
+from tests.support.version_notes import VERSION_NOTE
 
 
 def all_commands(
@@ -52,6 +53,16 @@ def test_the_first_help_lists_each_command_by_task_on_one_screen() -> None:
     assert len(rows) == sum(map(len, TASKS.values())), "a summary takes two lines"
     assert len(lines) <= 50
     assert "`registry dev --demo`" in lines[-1]
+
+
+def test_only_the_help_of_upgrade_speaks_of_versions() -> None:
+    found = []
+    for name, command in all_commands(root, "registry"):
+        text = command.get_help(click.Context(command, terminal_width=10_000))
+        if not name.startswith("registry upgrade"):
+            found += [line for line in text.splitlines() if VERSION_NOTE.search(line)]
+
+    assert [line.split()[0] for line in found] == ["upgrade"], found
 
 
 def examples_of(command: click.Command) -> list[list[str]]:

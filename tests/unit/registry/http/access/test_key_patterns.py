@@ -130,7 +130,7 @@ def test_the_command_tells_what_keys_need(tmp_path: Path) -> None:
     second = token("create", file, "--name", "b", "--write-keys", "b/*")
     removed = token("remove", file, "--name", "backup")
 
-    assert "before version 0.4.0 refuse" in first.stderr
+    assert "version" not in first.stderr
     assert "No key can be written" in first.stderr
     assert not second.stderr
     assert "No key can be written" in removed.stderr

@@ -65,8 +65,7 @@ def test_the_list_gets_a_column_only_once_a_token_has_locks(tmp_path: Path) -> N
     assert before[0].lower().split()[-1] == "backup"
     assert after[1].split() == [*before[1].split(), "-"]
     assert after[2].split()[-2:] == ["job", "batch-*"]
-    assert "before version 0.4.0 refuse a file with `lock`" in first.stderr
-    assert "backup" not in first.stderr
+    assert not first.stderr
     assert not second.stderr
 
 

@@ -176,7 +176,7 @@ async def test_a_session_from_before_the_upgrade_stays() -> None:
         api.cases.machine.agreed(SCHEMA)
         await create(consul, ONE, Node="db-1")
 
-        assert "finalize" in await remove(consul, "force-leave", "db-1")
+        assert "were not bound" in await remove(consul, "force-leave", "db-1")
         assert living(consul) == {old}
 
 

@@ -144,7 +144,7 @@ FINDINGS = [
     (
         "members_unknown",
         {n: {"written_schema": 1, **members(c=CUT_OFF)} for n in IDS},
-        "there is no upgrade to finalize",
+        "The rest happens by itself",
     ),
     ("partly_reachable", {"a": {"partly_reachable": (PARTLY,)}}, "network of the one"),
     ("open_http", {n: {"open": True} for n in IDS}, "docs/operations/security.md"),

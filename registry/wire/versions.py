@@ -1,0 +1,24 @@
+"""Decides whether a message may speak of older versions, or of finalizing.
+
+It may only if the cluster has such a replica, or waits for `upgrade finalize`.
+"""
+
+from registry.errors import MembersUnknown, NotReplicated, UpgradePending
+
+# The schema that a new cluster writes until its members have agreed on one.
+NONE_YET = 1
+_SCHEMA_OF_0_5 = 13
+
+
+def is_before_0_5(understood: int | None) -> bool:
+    """Judge a replica by the schema that it understands. False if that is unknown."""
+    return understood is not None and understood < _SCHEMA_OF_0_5
+
+
+def feature_is_off(written: int, advice_to_finalize: str) -> NotReplicated:
+    """Return the error for a feature that the written schema lacks."""
+    if written > NONE_YET:
+        return UpgradePending(advice_to_finalize)
+    return MembersUnknown(
+        "this works once all members of this new cluster have started"
+    )
