@@ -130,7 +130,7 @@ def edit(key: str, url: str, output: str, *, force: bool) -> None:
 
 @keys.command()
 @key_argument
-@click.option("--recurse", is_flag=True, help="Delete a folder, with its locked keys.")
+@click.option("--recurse", is_flag=True, help="Delete a whole folder.")
 @click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
 @force_option
 @target_options
@@ -153,6 +153,8 @@ def delete(
     if not recurse or not (yes or sys.stdin.isatty()):
         option = "--yes" if recurse else "--recurse"
         raise WrongSetting(f"the folder {key} has {what}; to delete it, add {option}")
+    for one in found:
+        one.refuse_if_locked(force=force)
     if not yes:
         click.confirm(visible(f"Delete {key}, with {what}?"), abort=True, err=True)
     # Only the counted keys are deleted, and only if they have not changed since.

@@ -132,10 +132,11 @@ async def test_deleting_a_folder_asks_and_spares_similar_names():
         await session(api, "app/b/c")
         await keys("delete app --yes", code=2)
         await keys("delete app --recurse", "y\n", code=2)
+        assert "--force" in (await keys("delete app --recurse --yes", code=1)).stderr
         with terminal():
-            asked = await keys("delete app --recurse", "n\n", code=1)
+            asked = await keys("delete app --recurse --force", "n\n", code=1)
         assert "2 keys (1 locked)?" in asked.stderr
-        await keys("delete app --recurse --yes")
+        await keys("delete app --recurse --yes --force")
         left = json.loads((await keys("export")).stdout)
         assert [one["key"] for one in left] == ["apple"]
 
