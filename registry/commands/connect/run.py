@@ -43,7 +43,11 @@ from registry.commands.asking.replicas import (
 from registry.commands.connect.supervising import election
 from registry.commands.connect.supervising.election import Election, Terms
 from registry.commands.connect.supervising.guarded import LOST, GuardedProgram
-from registry.commands.connect.supervising.own_proxy import PROXY_SETTING, own_proxy
+from registry.commands.connect.supervising.own_proxy import (
+    PROXY_SETTING,
+    no_proxy_settings,
+    own_proxy,
+)
 from registry.commands.connect.supervising.program import (
     STOP_SIGNALS,
     TERMINAL_SIGNALS,
@@ -178,6 +182,7 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
             if has_proxy:
                 proxy = own_proxy(urls, fields["zone"], environ)
                 environ[PROXY_SETTING] = await at_end.enter_async_context(proxy)
+                environ.update(no_proxy_settings(environ))
             return await _supervise(command, environ, urls, terms, fields)
 
     with ExitStack() as stack:

@@ -27,6 +27,25 @@ START_AGAIN_S = 0.5
 GRACE_S, END_S = 1.0, 5.0
 
 
+def no_proxy_settings(environ: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables that keep calls to our proxy away from an ``http_proxy``.
+
+    Programs differ in which spelling they prefer, so each spelling keeps its hosts.
+
+    >>> no_proxy_settings({"http_proxy": "x", "NO_PROXY": "db"})
+    {'no_proxy': 'db,127.0.0.1', 'NO_PROXY': 'db,127.0.0.1'}
+    >>> no_proxy_settings({"ALL_PROXY": "x", "no_proxy": "*"}), no_proxy_settings({})
+    ({'no_proxy': '*', 'NO_PROXY': '*'}, {})
+    """
+    settings = {}
+    if any(name.lower() in ("http_proxy", "all_proxy") for name in environ):
+        for name in ("no_proxy", "NO_PROXY"):
+            hosts = environ.get(name) or environ.get(name.swapcase(), "")
+            # A star means all hosts only if it stands alone.
+            settings[name] = "*" if hosts == "*" else f"{hosts},127.0.0.1".lstrip(",")
+    return settings
+
+
 @asynccontextmanager
 async def own_proxy(
     urls: Sequence[str], zone: str, environ: Mapping[str, str]

@@ -27,7 +27,7 @@ signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGINT])
 url = os.environ["SERVICE_REGISTRY_PROXY"]
 os.write(1, f"> {url}\\n".encode())
 signal.sigwait([signal.SIGINT])
-urllib.request.build_opener(urllib.request.ProxyHandler({})).open(url + "/shop/last")
+urllib.request.urlopen(url + "/shop/last")
 """
 WITH_PIPED_TOKEN = ("bash", "-c", 'exec "$@" < <(echo piped)', "bash")
 
@@ -38,6 +38,9 @@ async def checkout(*options, **settings):
     with heard(), closing(ReservedPorts()) as ports:
         async with scripted_registry() as registry, service() as far, service() as near:
             publish(registry, "shop", far, near)
+            # The program's calls must not go to a company's proxy.
+            company = f"http://{LOOPBACK}:{ports.take()}"
+            settings |= {"http_proxy": company, "no_proxy": "", "NO_PROXY": ""}
             async with program(
                 *WITH_PIPED_TOKEN, sys.executable, "-m", "registry", "run", "--proxy",
                 "--url", registry.url, "--token-file", "/dev/stdin", "--zone", "2",
