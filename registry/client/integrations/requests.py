@@ -16,6 +16,7 @@ import time
 import weakref
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack
+from http.cookiejar import DefaultCookiePolicy
 from traceback import walk_tb
 from typing import Any, Unpack
 from urllib.parse import urljoin, urlsplit
@@ -58,10 +59,17 @@ class ServiceSession(requests.Session):
         self,
         registry: Registry,
         adapter: BaseAdapter | None = None,
+        *,
+        keep_cookies: bool = True,
         **options: Unpack[Options],
     ) -> None:
-        """The arguments are those of RegistryAdapter."""
+        """Turn ``keep_cookies`` off if the session makes calls for several users.
+
+        The other arguments are those of RegistryAdapter.
+        """
         super().__init__()
+        if not keep_cookies:
+            self.cookies.set_policy(DefaultCookiePolicy(allowed_domains=[]))
         self._pid = os.getpid()
         self.mount(f"{SCHEME}://", RegistryAdapter(registry, adapter, **options))
 

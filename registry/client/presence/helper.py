@@ -16,12 +16,12 @@ import logging
 import os
 import socket
 from contextlib import closing, suppress
-from typing import Any
+from typing import Any, cast
 
 from registry.client.aio import AsyncRegistry
 from registry.client.asking.caller import NO_CALLER
 from registry.client.errors import RegistryError
-from registry.client.presence.keeper import Kept
+from registry.client.presence.keeper import Keeper, Kept
 from registry.names.addresses import is_wildcard
 
 LOOK_EVERY_S = 0.25
@@ -99,7 +99,9 @@ async def _register(
         level = logging.ERROR if kept else logging.CRITICAL
         _log.log(level, "The registration of %s is refused: %s", options["name"], error)
     if len(kept) > 1:
-        await kept.pop(0).close()
+        former = cast("Keeper", kept.pop(0))
+        former.is_replaced = former.service_id == kept[-1].service_id
+        await former.close()
 
 
 async def _is_accepting(bind: str | list[Any]) -> bool:

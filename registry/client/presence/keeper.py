@@ -230,6 +230,8 @@ class Keeper:
         self._keeper: asyncio.Task[None] | None = None
         self._leaving: asyncio.Task[None] | None = None
         self._crash = ""
+        # True if another Keeper has taken over the id, so leaving must not deregister.
+        self.is_replaced = False
         # A loop that was started in an ``except`` block sees that exception all along.
         self._earlier_error: BaseException | None = None
         self._loop = asyncio.get_running_loop()
@@ -511,7 +513,7 @@ class Keeper:
             self._crash = self._crash or crash_of(error)
         if stopping := self._candidates.end("its registration has ended"):
             await asyncio.wait(stopping, timeout=HAND_OVER_S)
-        may_be_listed = await self._end_tasks()
+        may_be_listed = await self._end_tasks() and not self.is_replaced
         was_listed = may_be_listed and await self._deregister(until_s)
         self._status = RegistrationStatus.LEFT
         if was_listed:

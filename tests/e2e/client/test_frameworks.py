@@ -107,6 +107,9 @@ class Site:
         [one] = wait_for(lambda: self.listed() or None, "the listing")
         return one
 
+    def wait_registered(self, times: int) -> None:
+        wait_until(lambda: self.log().count("is registered") >= times, "a registration")
+
     def causes(self) -> list[object]:
         return [one["cause"] for one in reversed(self.read("/history", "history"))]
 
@@ -223,6 +226,23 @@ def test_hup_brings_new_options_and_a_killed_master_is_a_crash(site: Site) -> No
         wait_until(lambda: not site.listed(), "the end of the listing")
 
         assert site.causes()[-1] == "crashed: the master process was killed"
+
+
+def test_hup_keeps_an_instance_with_its_own_id_listed(site: Site) -> None:
+    site.add_option(f"service_id={site.name!r}")
+    with site.running(gunicorn(FLASK, "--workers 1")) as master:
+        for count, option in enumerate(("version='2'", "zone='b'"), 1):
+            site.workers(count)
+            site.wait_registered(count)
+            site.add_option(option)
+            master.send_signal(signal.SIGHUP)
+        site.workers(3)
+        site.wait_registered(3)
+        assert "deregistered" not in site.causes()
+
+        master.terminate()
+        master.wait(MAX_WAIT_S)
+        assert not site.listed()
 
 
 def test_a_killed_helper_is_replaced_and_leaves_no_registration(site: Site) -> None:

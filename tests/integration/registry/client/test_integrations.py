@@ -15,6 +15,7 @@ from yarl import URL
 
 from bench.launchers.ports import LOOPBACK, refusing_port
 from registry.client import AsyncRegistry, NoInstance, Registry
+from registry.client.integrations import requests
 from registry.client.integrations.aiohttp import ServiceSession
 from registry.client.integrations.httpx import (
     AsyncRegistryTransport,
@@ -304,3 +305,22 @@ async def test_client_of_the_wrong_kind_gets_a_helpful_error() -> None:
     own: Any = AsyncRegistry("http://localhost")
     with pytest.raises(TypeError, match="use AsyncRegistryTransport"):
         RegistryTransport(own)
+
+
+async def test_requests_session_can_keep_the_cookies_of_its_users_apart() -> None:
+    def call(url: str) -> None:
+        with (
+            Registry(url) as registry,
+            requests.ServiceSession(registry, keep_cookies=False) as services,
+        ):
+            for cookies in ({}, {"sid": "bob"}, {}):
+                services.get("registry://shop/", cookies=cookies, timeout=10)
+
+    async with (
+        service(lambda _: web.Response(headers={"Set-Cookie": "sid=ann"})) as shop,
+        scripted_registry() as replica,
+    ):
+        lists(replica, {"shop": [shop.listed()]})
+        await asyncio.to_thread(call, replica.url)
+
+    assert [one.headers.get("Cookie") for one in shop.seen] == [None, "sid=bob", None]
