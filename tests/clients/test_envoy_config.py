@@ -36,12 +36,13 @@ pytestmark = pytest.mark.clients
 
 ECHO = Path(__file__).parent / "programs" / "xds" / "echo.py"
 HOST = "shop.example.com"
-NAMED = ["shop", "admin", "late", "rpc", "split", "mortal", "secure"]
+NAMED = ["shop", "admin", "late", "rpc", "split", "mortal", "secure", "beta"]
 HTTPS = {"scheme": "https"}
 ROUTES = (
     f"{HOST}/api=shop",
     f"{HOST}/api/admin=admin/",
     f"{HOST}/late=late",
+    f"{HOST}/beta=beta",
     f"{HOST}/split=split",
     f"{HOST}/mortal=mortal",
     f"{HOST}/secure=secure",
@@ -68,7 +69,8 @@ class Site:
         routes = " ".join(f"--route {route}" for route in ROUTES)
         tls = "--certificate edge.pem edge.key --sds-file sds.json"
         self.gateway = self.envoy(
-            "gateway", f"{routes} {tls} --instance-ca-file ca.pem"
+            "gateway",
+            f"{routes} {tls} --instance-ca-file ca.pem --remove-header X-Staff",
         )
         self.url = self.gateway.url.replace("http:", "https:")
         self.reach("/api", "one")
@@ -228,6 +230,21 @@ def test_clients_cannot_forge_headers(site: Site) -> None:
     assert (got["x-forwarded-for"], got["x-forwarded-proto"]) == (LOOPBACK, "https")
     hurried = site.get("/api?pause=0.05", {"x-envoy-upstream-rq-timeout-ms": "1"})
     assert "last" in hurried.text
+
+
+def test_removed_header_chooses_no_route(site: Site) -> None:
+    routes = [
+        {"match": {f"header.{name}": "1"}, "subset": {"version": "v2"}}
+        for name in ("x-staff", "x-beta")
+    ]
+    policy = {"routes": [*routes, {"subset": {"version": "v1"}}]}
+    site.ask("PUT", "/services/beta/policy", policy)
+    site.add("beta", site.two, version="v2")
+    site.add("beta", site.one, version="v1")
+    site.reach("/beta", "one")
+    wait_until(lambda: '"two"' in site.get("/beta", {"X-Beta": "1"}).text, "the route")
+
+    assert site.get("/beta", {"X-Staff": "1"}).json()["name"] == "one"
 
 
 @pytest.mark.gate

@@ -173,7 +173,7 @@ def _edge(settings: Settings) -> Document:
         by_host.setdefault(route.host, [_REFUSE_DOTS]).extend(_edge_routes(route))
     routes = {
         "ignore_port_in_host_matching": True,
-        "request_headers_to_remove": _FORGEABLE,
+        "request_headers_to_remove": [*_FORGEABLE, *settings.removed_headers],
         "request_headers_to_add": [_CLIENT_ADDRESS],
         "virtual_hosts": [
             {"name": host, "domains": [host], "routes": its}

@@ -59,6 +59,12 @@ _CERTIFICATE = re.compile("-+BEGIN CERTIFICATE-+[^-]+-+END CERTIFICATE-+")
     help="How many proxies before the gateway add to X-Forwarded-For.",
 )
 @click.option(
+    "--remove-header",
+    multiple=True,
+    metavar="NAME",
+    help="A gateway removes this header before a policy sees it; may be repeated.",
+)
+@click.option(
     "--admin-port",
     type=click.IntRange(1, 65535),
     help="Open Envoy's admin page on loopback. It shows the token.",
@@ -92,7 +98,8 @@ def envoy_config(
     *, route: tuple[str, ...], listen: str | None, caller: str | None, zone: str,
     certificate: tuple[str, str] | None, sds_file: str | None, trusted_proxies: int,
     admin_port: int | None, xds: str | None, client_certificate: tuple[str, str] | None,
-    instance_ca_file: str, max_memory_mb: int, url: str, output: str,
+    instance_ca_file: str, max_memory_mb: int, remove_header: tuple[str, ...],
+    url: str, output: str,
 ) -> None:  # fmt: skip
     """Print a bootstrap file for Envoy, as JSON.
 
@@ -111,6 +118,11 @@ def envoy_config(
     routes, urls = parse_routes(route), parse_urls(url)
     if sds_file and not (certificate and sds_file.endswith(".json")):
         raise WrongSetting("--sds-file needs --certificate, and must end with .json")
+    for name in remove_header:
+        if not (routes and re.fullmatch(r"(?ai)(?!host$)[\w.-]+", name)):
+            raise WrongSetting(
+                "--remove-header needs --route, and one header's name, except Host"
+            )
     address = _listen(listen or ("0.0.0.0:8080" if routes else "127.0.0.1:8080"))
     try:
         authorization = _authorization()
@@ -136,6 +148,7 @@ def envoy_config(
         admin_port=admin_port,
         routes=routes,
         trusted_proxies=trusted_proxies,
+        removed_headers=remove_header,
         max_memory_mb=max_memory_mb,
         certificate=_key_pair("--certificate", certificate),
         sds_file=sds_file and _absolute(sds_file),

@@ -49,6 +49,7 @@ class Settings:
     # Empty: all services, by their names as the Host.
     routes: list[Route]
     trusted_proxies: int
+    removed_headers: tuple[str, ...]
     max_memory_mb: int
     certificate: KeyPair | None
     sds_file: str | None

@@ -45,6 +45,9 @@ def test_only_a_gateway_listens_beyond_loopback(options: str, host: str) -> None
         "--listen 0",
         "--listen localhost:8080",
         "--xds host",
+        "--remove-header x-canary",
+        "--remove-header a,b --route /=shop",
+        "--remove-header Host --route /=shop",
         "--sds-file sds.json",
     ],
 )
