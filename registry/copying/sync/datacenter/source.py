@@ -28,6 +28,7 @@ from registry.copying.sync.source_listing import (
 )
 from registry.model import HELD_BACK_MARK
 from registry.names.leader_tag import without_leader_tag
+from registry.names.prefix_patterns import matches
 from registry.names.remote_names import LINK_KIND, link_name, plain_name, remote_name
 from registry.wire.syncs import Copy, Export, ExportedInstance
 from registry.wording.visible import visible
@@ -44,6 +45,8 @@ MAX_LOGGED = 100
 _MARK_CHARS = 6
 # The digest of a copy ends with this if its tag ``leader`` was set by hand.
 _OWN_TAG = "-own"
+# Databases mark the instance that takes writes with these tags.
+_PRIMARY_TAGS = ("primary", "master")
 
 Key = tuple[str, str, int]
 
@@ -161,6 +164,7 @@ class DatacenterSource(Source):
                 self._ids.setdefault(key, []).append(wanted.service_id)
                 self._wanted[wanted.service_id] = (key, wanted)
                 touched.add(wanted.service_id)
+                self._warn_of_primary(key[0], wanted.body.get("tags"))
         if self._touched is not None:
             self._touched |= touched
             if len(self._touched) > len(self._wanted) + limits.MAX_COPIES_AT_ONCE:
@@ -189,6 +193,17 @@ class DatacenterSource(Source):
                 f" {self._datacenter}: check --from, or set SERVICE_REGISTRY_DATACENTER"
                 " there"
             )
+
+    def _warn_of_primary(self, name: str, tags: object) -> None:
+        is_primary = isinstance(tags, list) and any(t in tags for t in _PRIMARY_TAGS)
+        if is_primary and matches(self._failover, name):
+            text = (
+                f"a failover of {stored(name)} would send writes to the primary in"
+                f" {self._datacenter}: to avoid that, name only other services in"
+                " --failover-for"
+            )
+            if len(self._warnings) < MAX_LOGGED and text not in self._warnings:
+                self._warnings.append(text)
 
     def _copy_of(self, one: ExportedInstance) -> Wanted:
         digest = self._mark + digest_of(one) + (HELD_BACK_MARK if one.held_back else "")

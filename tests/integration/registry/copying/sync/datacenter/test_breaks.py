@@ -18,6 +18,7 @@ from registry.copying.sync.datacenter.replicas import Replicas, Unreadable
 from registry.copying.sync.following import Follower
 from registry.copying.sync.target_registry import TargetRegistry
 from tests.integration.registry.copying.sync.datacenter.sites import copies, datacenters
+from tests.support.api.crowds import run
 from tests.support.api.syncs import Bed
 from tests.support.until import until
 
@@ -231,3 +232,16 @@ async def test_the_command_line_tells_the_age_of_a_broken_links_copies():
         result = await asyncio.to_thread(CliRunner().invoke, root, command)
 
         assert result.stderr.count("s ago: its link is not current") == 1
+
+
+async def test_a_link_warns_if_a_primary_could_fail_over():
+    async with datacenters() as (_, east, west):
+        await west.add("db", 1, tags=("primary",))
+        await west.add("shop", 2)
+        link = ("sync", "datacenter", "west", "--from", west.url, "--dry-run")
+
+        every = await run(east, *link, "--failover")
+        some = await run(east, *link, "--failover-for", "shop")
+
+    assert "a failover of db would send writes to the primary in west" in every.stderr
+    assert (some.exit_code, "primary" in some.stderr) == (0, False)
