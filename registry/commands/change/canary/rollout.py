@@ -278,6 +278,19 @@ class Rollout:
         return Decision(Action.WAIT, f"waiting for {instances}", pct)
 
 
+def too_little_traffic(schedule: Schedule, pct: float, traffic: ServiceTraffic) -> str:
+    """Warn if a step may time out for lack of calls; empty if not, or if unknown."""
+    rates = (one.traffic.calls_per_second for one in traffic.versions if one.traffic)
+    per_s = sum(rates) * pct / 100
+    if not 0 < (calls := per_s * schedule.timeout_s) < ENOUGH_CALLS:
+        return ""
+    return (
+        f"a good version may be rolled back: at the last minute's rate, {pct:g} % is"
+        f" about {calls:.0f} calls within --timeout. Use larger steps, or --timeout"
+        f" {duration(2 * ENOUGH_CALLS / per_s)}"
+    )
+
+
 def shortage(needed: int, pct: float, own: VersionTraffic) -> str:
     """Such as "5 instances to take 25 % (2 listed, 1 not listed)"."""
     unlisted = own.instances - own.remote - own.listed

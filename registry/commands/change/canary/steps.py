@@ -23,6 +23,7 @@ from registry.commands.change.canary.rollout import (
     End,
     Rollout,
     Schedule,
+    too_little_traffic,
 )
 from registry.commands.failures import CommandFailed, Unavailable
 from registry.commands.printing.output import json_text, print_json, say
@@ -148,6 +149,9 @@ class Steps:
         text = f"registry: instances that {self._subject} needs: {', '.join(needs)}"
         hint = "; --wait-for-instances TIME waits for them"
         self._say(text if self._schedule.wait_s else text + hint, err=True)
+        pct = max(self._rollout.pct, self._schedule.steps[0])
+        if warning := too_little_traffic(self._schedule, pct, self._seen):
+            self._say(f"registry: {warning}", err=True)
 
     def _ask_for_instances(self, pct: float) -> None:
         """A pipeline must act on this, so it is the only progress that JSON shows."""

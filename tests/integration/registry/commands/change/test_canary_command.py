@@ -659,3 +659,11 @@ def test_steps_suggest_unlist_only_if_it_is_missing(shop, capsys, unlists):
 
     shop.steps(shop.called, WithDnsCaller([shop.url], "shop", unlists=unlists))
     assert ("only with --unlist" in capsys.readouterr().err) != unlists
+
+
+@pytest.mark.parametrize(("timeout_s", "warns"), [(1.0, True), (3_600.0, False)])
+def test_steps_warn_at_the_start_of_too_little_traffic(shop, capsys, timeout_s, warns):
+    shop.called()
+
+    assert shop.steps(shop.called, schedule=replace(SCHEDULE, timeout_s=timeout_s)) == 0
+    assert ("a good version may be rolled back" in capsys.readouterr().err) == warns
