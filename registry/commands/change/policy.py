@@ -25,6 +25,7 @@ from registry.commands.change.canary.asking import MAX_TRIES, Service, is_outdat
 from registry.commands.change.policy_lines import (
     author,
     policy_lines,
+    retry_notes,
     share_lines,
     undoable,
 )
@@ -199,6 +200,7 @@ def set_(
     if answer.status == 400:
         detail = "\n  ".join([INVALID, *mistakes_of(answer)])
         raise CommandFailed(detail, answer.document())
+    note(*retry_notes(_name(), document))
     if not dry_run:
         _report_set(urls, answer, output)
         if answer.texts("warnings"):

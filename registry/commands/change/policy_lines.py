@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator, Sequence
 
-from registry.catalog.policies.policy import Policy, Route
+from registry.catalog.policies.policy import DEFAULT, Policy, Retry, Route
 from registry.catalog.policies.policy_texts import routes_of
-from registry.routing.policies import wording
+from registry.routing.policies import rules, wording
 from registry.wire.policies import (
     ChangeOfPolicy,
     PolicyPreview,
@@ -64,3 +64,20 @@ def _share(one: VersionShare, *, is_compared: bool) -> str:
 def _pct(pct: float) -> str:
     """Round a share, but never to 0 % or 100 %."""
     return f"{round(pct, 1) if 1 <= pct <= 99 else pct:g} %"
+
+
+def retry_notes(name: str, document: object) -> list[str]:
+    """Warn of a ``retry`` that is stored as if it were left out.
+
+    One with all fields was probably copied from an answer, and gets no warning.
+    """
+    retry = document.get("retry") if isinstance(document, dict) else None
+    is_partial = isinstance(retry, dict) and 0 < len(retry) < len(
+        Retry.__struct_fields__
+    )
+    if not is_partial or rules.read({"retry": retry}, name) != DEFAULT:
+        return []
+    return [
+        f"registry: the retry of {name} has only default values, so callers keep their"
+        " own rules: docs/guides/http-libraries.md#retries"
+    ]

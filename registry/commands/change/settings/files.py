@@ -11,6 +11,7 @@ import yaml
 
 from registry.catalog.limits import MAX_EXPECTED
 from registry.catalog.policies.policy import Policy
+from registry.commands.change.policy_lines import retry_notes
 from registry.commands.failures import WrongSetting
 from registry.commands.printing.output import note
 from registry.copying.sync.files import scan
@@ -139,6 +140,7 @@ class Reader:
                 self.settings.expectations[name] = number
             elif isinstance(policy := rules.read(value, name), Policy):
                 self.settings.policies[name] = policy
+                note(*retry_notes(name, value))
             else:
                 for text in policy:
                     self._wrong((*at, *place_of(text.split()[0])), f"{name}: {text}")

@@ -343,3 +343,13 @@ def test_random_files_and_patterns_agree_with_a_naive_model(site, seed):
         assert site.state == model
         site.apply(site.run("dump --keys *").stdout, "--check --prune * --prune /*")
     assert "keys" not in site.run("dump").stdout
+
+
+@pytest.mark.parametrize(("attempts", "warns"), [(2, True), (3, False)])
+def test_apply_and_set_warn_of_a_retry_without_effect(site, attempts, warns):
+    applied = site.apply(SHOP.replace("attempts: 3", f"attempts: {attempts}"))
+    file = site.folder / "policy.json"
+    file.write_text(json.dumps({"retry": {"attempts": attempts}}))
+
+    for done in (applied, site.run(f"policy shop set {file}")):
+        assert ("only default values" in done.stderr) == warns
