@@ -258,8 +258,12 @@ def test_authority_without_key_usage_works_and_is_signed_again(
         strict_client = "openssl verify -x509_strict -CAfile ca.pem a.pem 2>&1"
         assert "key usage" in shell.run(f"{strict_client} || true")
 
+        shell.run("mkdir other && (cd other && registry certificate create b=host2)")
+        shell.run("cat other/ca.pem >> ca.pem")
+
         shell.run(*steps("An authority without key usage", PAGE))
 
+        shell.run("openssl verify -CAfile ca.pem other/b.pem")
         shell.run(strict_client)
         assert "shop" in run(url, "services", **named).output
         assert CA_SETTING not in replica.log.read_text()
