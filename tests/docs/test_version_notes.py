@@ -18,8 +18,6 @@ HOMES = {
     # Measurements name the versions that they compare.
     "reference/benchmarks.md",
     "internals/benchmarking.md",
-    "internals/canary.md#simulated-releases",
-    "internals/speed.md#where-the-time-goes",
     "operations/sizing.md#method",
 }
 # The reference's entries for upgrades themselves.
@@ -27,7 +25,6 @@ ENTRIES = (
     "`POST /upgrade/finalize`",
     "| `upgrade_pending` |",
     "| schema |",
-    "| `Spellings of addresses merged`",
     "change the members, or finalize an upgrade",
 )
 

@@ -284,7 +284,7 @@ EQUAL: dict[str, tuple] = {
         where(lambda one: not is_new(one), fails, 0.6),
     ),
     "caller": ("one caller is broken", broken_caller),
-    "released": ("callers report like 0.4.0", released),
+    "released": ("callers report fewer fields", released),
     "reporters": ("callers report in different ways", reporting(*Reporting)),
 }
 disturbances = mixture(
@@ -339,7 +339,7 @@ BAD: dict[str, tuple] = {
     ),
     "fails-spikes": ("fails 10 %; calls come in spikes", rare_spikes, new(fails, 0.1)),
     "fails-released": (
-        "fails 10 %; callers report like 0.4.0",
+        "fails 10 %; callers report fewer fields",
         released,
         new(fails, 0.1),
     ),
