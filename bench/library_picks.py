@@ -22,6 +22,8 @@ from registry.client.calling.picking import BY_POLICY, key_of
 from registry.client.watching.listing import Entry, Routing
 from registry.client.watching.view import Freshness
 
+# The target for each ratio.
+LIMIT = 2.0
 SIZES = (3, 1_000)
 SLICES, PICKS = 100, 500
 
@@ -48,6 +50,7 @@ CASES: dict[str, tuple[Policy, dict[str, Any]]] = {
 
 def main() -> None:
     """Print the ratio for each policy and size."""
+    print(f"target: at most {LIMIT:g} times")
     for name, (policy, options) in CASES.items():
         for size in SIZES:
             plain, routed = _views(policy, size)

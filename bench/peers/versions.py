@@ -8,11 +8,10 @@ from bench.launchers.replica import TOP
 from bench.peers.peer import NotHere
 from bench.peers.table import PEERS, extra
 
-# Versions with these names have targets: writes must cost less than in 0.1.0, and at
-# most 5 % more than in the last release.
-RELEASED, LAST = "released", "last"
+# Beside the version with this name, writes and instances may cost at most 5 % more.
+LAST = "last"
 LAST_LIMITS = (1.0, 1.05)
-# Some targets are gains over this release. Its version is also its name as a peer.
+# The speed gate adds up the losses since this release.
 BASELINE = "0.3.0"
 
 

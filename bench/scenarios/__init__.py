@@ -48,7 +48,7 @@ SCENARIOS = {
     "growth": Scenario("growth"),
     "memory": Scenario("memory", takes_any_peer=True),
     "picking": Scenario("picking", takes_url=True),
-    "reports": Scenario("reports", takes_any_peer=True),
+    "reports": Scenario("reports"),
     "access-logs": Scenario("access_logs"),
     "routing": Scenario("routing"),
     "proxy": Scenario("proxy", peers=("nginx",)),

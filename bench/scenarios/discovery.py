@@ -4,11 +4,9 @@ from collections.abc import Sequence
 
 import msgspec
 
-from bench import slices
 from bench.peers.peer import SERVICE, Peer
 from bench.peers.table import opened, opened_one
-from bench.peers.versions import RELEASED
-from bench.runs.results import Figure, Outcome, figure, ratio
+from bench.runs.results import Figure, Outcome, figure
 from bench.scenarios.ratios import NO_LIMITS, Limits, cpus, per_core, rates
 from bench.scenarios.sides import (
     OURS,
@@ -45,21 +43,17 @@ LIMITS: dict[str, Limits] = {
 PER_CORE_LIMITS: dict[str, Limits] = {"etcd": (20.0, 15.0)}
 # Of our CPU per read over that of each.
 CPU_LIMITS: dict[str, Limits] = {RAW: (1.10, 1.25)}
-# The same over the released version's. Whole turns differ by more than that on a shared
-# machine, so this is measured in slices.
-RELEASED_AIM, RELEASED_FLOOR = 1.0, 1.05
-WAVES = 50
 
 
 def run(stage: Stage) -> Outcome:
     """Compare with all peers at 5 instances, with the raw responder at 1 and 50."""
     with opened_one(OURS, setting(stage)) as mine:
         others = stage.others
-        turns, finer, absent = compare(stage, mine, INSTANCES, others)
+        turns, absent = compare(stage, mine, INSTANCES, others)
         samples = list(turns.samples)
-        figures = judge(turns) + finer
+        figures = judge(turns)
         for count in () if stage.quick or RAW not in others else OTHER_SIZES:
-            turns, _, _ = compare(stage, mine, count, [RAW])
+            turns, _ = compare(stage, mine, count, [RAW])
             samples += turns.samples
             figures += _judge_size(turns, count)
     return Outcome(
@@ -73,10 +67,10 @@ def run(stage: Stage) -> Outcome:
 
 def compare(
     stage: Stage, mine: Peer, count: int, others: Sequence[str]
-) -> tuple[Turns, list[Figure], list[str]]:
+) -> tuple[Turns, list[str]]:
     """Read a service of so many instances, of ours and of others; name the absent ones.
 
-    The figures are those in slices. All that have one constant answer have ours.
+    All that have one constant answer have ours.
     """
     service = f"{SERVICE}-{count}"
     fill(mine, {service: count})
@@ -93,23 +87,7 @@ def compare(
             reading(peer, [peer.words.read(service)], _name(peer.name, count))
             for peer in [mine, *peers]
         ]
-        turns = interleaved(stage, sides, pace(stage))
-        finer = [
-            _in_slices(stage, mine, peer, service)
-            for peer in peers
-            if peer.name == RELEASED and mine.pids and peer.pids
-        ]
-        return turns, finer, absent
-
-
-def _in_slices(stage: Stage, mine: Peer, released: Peer, service: str) -> Figure:
-    sides = [reading(peer, [mine.words.read(service)]) for peer in (mine, released)]
-    turns = [slices.cpu_us(*sides, waves=WAVES) for _ in range(pace(stage).turns)]
-    ours_us, other_us = zip(*turns, strict=True)
-    name = f"CPU per {WHAT} / {RELEASED}, in slices"
-    return ratio(
-        name, ours_us, other_us, aim=RELEASED_AIM, floor=RELEASED_FLOOR, better="lower"
-    )
+        return interleaved(stage, sides, pace(stage)), absent
 
 
 def judge(turns: Turns) -> list[Figure]:

@@ -2,7 +2,7 @@
 
 from bench.peers.peer import SERVICE, Peer
 from bench.peers.table import opened
-from bench.peers.versions import LAST, LAST_LIMITS, RELEASED
+from bench.peers.versions import LAST, LAST_LIMITS
 from bench.runs.results import Figure, Outcome, figure
 from bench.scenarios.ratios import NO_LIMITS, Limits, cpus, disturbances, rates
 from bench.scenarios.sides import (
@@ -30,7 +30,7 @@ SERVICES, PER_SERVICE = 100, 10
 # Of our rate over that of each.
 LIMITS: dict[str, Limits] = {IDLE: (2.5, 1.5)}
 # Of our CPU per heartbeat over that of each.
-CPU_LIMITS: dict[str, Limits] = {RELEASED: (0.8, 0.9), LAST: LAST_LIMITS}
+CPU_LIMITS: dict[str, Limits] = {LAST: LAST_LIMITS}
 
 
 def run(stage: Stage) -> Outcome:

@@ -8,7 +8,6 @@ from contextlib import contextmanager
 import msgspec
 import orjson
 
-from bench.launchers.releases import RELEASES
 from bench.load.answers import body_of
 from bench.load.cores import ALL
 from bench.load.fleet import SPARE_FILES, Fleet, Group, allow_all_files, group
@@ -19,7 +18,7 @@ from bench.load.spec import Result
 from bench.peers.clients import Client, ConsulClient
 from bench.peers.peer import TEAM, Peer
 from bench.peers.table import opened
-from bench.peers.versions import BASELINE
+from bench.peers.versions import LAST
 from bench.runs.results import Figure, Sample, cost, figure
 from bench.scenarios.filling import PER_SERVICE, host
 from bench.scenarios.sides import OURS, setting
@@ -208,17 +207,11 @@ def take(peer: Peer, clients: Fleet, *rates_per_s: float, seconds: float) -> Tur
 
 
 @contextmanager
-def ours_and_baseline(stage: Stage, cores: frozenset[int]) -> Iterator[list[Peer]]:
-    """Open our cluster, and that of 0.3.0 if `--peer` names it."""
-    names = [OURS, BASELINE] if BASELINE in stage.trees else [OURS]
+def ours_and_last(stage: Stage, cores: frozenset[int]) -> Iterator[list[Peer]]:
+    """Open our cluster, and the last release's if `--peer` names it."""
+    names = [OURS, LAST] if LAST in stage.trees else [OURS]
     with opened(names, setting(stage, cores)) as (peers, _):
         yield peers
-
-
-def without_baseline(stage: Stage) -> tuple[str, ...]:
-    """Return a line for the results if there is no release to compare with."""
-    hint = f"{BASELINE}: to compare, add --peer {BASELINE}={RELEASES[BASELINE][:8]}"
-    return () if BASELINE in stage.trees else (hint,)
 
 
 def count_listed(peer: Peer, read: Callable[[str], bytes], services: int) -> int:

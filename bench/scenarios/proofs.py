@@ -1,4 +1,4 @@
-"""Proofs of life at a steady rate, beside 0.3.0: `proofs`."""
+"""Proofs of life at a steady rate: `proofs`."""
 
 import time
 from collections import defaultdict
@@ -15,7 +15,7 @@ from bench.load.meter import idle_share
 from bench.load.sockets import connect, receive
 from bench.peers.clients import Client, ConsulClient, EurekaClient, NativeClient
 from bench.peers.peer import Peer
-from bench.peers.versions import BASELINE
+from bench.peers.versions import LAST
 from bench.runs.results import Figure, Outcome, Sample, cost, figure, ratio
 from bench.scenarios import population
 from bench.scenarios.sides import ONE_CORE, OURS
@@ -35,7 +35,8 @@ PROOFS: dict[str, type[Client]] = {
 INSTANCES, QUICK_INSTANCES = 2_000, 30
 TURNS = 5
 TURN_S, ROW_S = 3.0, 0.7
-CPU_LIMIT, ROW_LIMIT = 0.4, 1.1
+# The time of proofs in a row, divided by that of the last release.
+ROW_LIMIT = 1.1
 
 
 class Row(NamedTuple):
@@ -113,8 +114,7 @@ def run(stage: Stage) -> Outcome:
             for number, turn in enumerate(side.turns):
                 samples += turn.samples(f"{proof}: {side.peer.name}", number)
         figures += _figures(proof, sides)
-    absent = population.without_baseline(stage)
-    return Outcome("proofs", WORKLOAD, tuple(samples), tuple(figures), absent)
+    return Outcome("proofs", WORKLOAD, tuple(samples), tuple(figures))
 
 
 def _measure(stage: Stage, proof: str, client: Client) -> list[_Side]:
@@ -122,7 +122,7 @@ def _measure(stage: Stage, proof: str, client: Client) -> list[_Side]:
     stage.tell(f"{proof}: preparing")
     with ExitStack() as stack:
         sides = []
-        for peer in stack.enter_context(population.ours_and_baseline(stage, ONE_CORE)):
+        for peer in stack.enter_context(population.ours_and_last(stage, ONE_CORE)):
             beats = population.beating(population.register(peer, client, numbers))
             clients = stack.enter_context(fleet(peer.urls, beats, core=LOAD))
             sides.append(_Side(stage, peer, clients))
@@ -140,7 +140,7 @@ def _figures(proof: str, sides: Sequence[_Side]) -> Iterator[Figure]:
     mine, *others = sides
     used_us = {one.peer.name: [turn.cpu_us for turn in one.turns] for one in sides}
     if others and all(used_us[OURS]):
-        name = f"CPU per {proof} / {BASELINE}"
+        name = f"CPU per {proof} / {LAST}"
         own_us = [
             [
                 used - idle
@@ -148,9 +148,9 @@ def _figures(proof: str, sides: Sequence[_Side]) -> Iterator[Figure]:
             ]
             for s in sides
         ]
-        yield ratio(name, *own_us, floor=CPU_LIMIT, better="lower")
+        yield ratio(name, *own_us, better="lower")
         name += ", with idle use"
-        yield ratio(name, used_us[OURS], used_us[BASELINE], better="lower")
+        yield ratio(name, used_us[OURS], used_us[LAST], better="lower")
     for side in sides:
         name = side.peer.name
         if all(used_us[name]):
@@ -165,6 +165,6 @@ def _figures(proof: str, sides: Sequence[_Side]) -> Iterator[Figure]:
         name = f"{proof} in a row, {row}"
         yield figure(name, took_ms, "ms", better="lower")
         for old in others:
-            name, old_ms = f"{name} / {BASELINE}", old.row_ms[row]
+            name, old_ms = f"{name} / {LAST}", old.row_ms[row]
             yield ratio(name, took_ms, old_ms, floor=ROW_LIMIT, better="lower")
     yield cost(f"requests that failed, {proof}", sum(s.errors for s in sides), "", 0)

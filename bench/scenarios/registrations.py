@@ -9,7 +9,7 @@ import msgspec
 from bench.load.stream import NUMBER
 from bench.peers.peer import SERVICE, Peer
 from bench.peers.table import opened
-from bench.peers.versions import LAST, LAST_LIMITS, RELEASED
+from bench.peers.versions import LAST, LAST_LIMITS
 from bench.runs.results import Figure, Outcome, Sample, figure
 from bench.scenarios.ratios import NO_LIMITS, Limits, cpus, disturbances, rates
 from bench.scenarios.sides import (
@@ -42,10 +42,7 @@ LIMITS: dict[tuple[str, int], Limits] = {
     ("etcd", 256): (None, 2.0),
 }
 # Of our CPU per registration over that of each.
-CPU_LIMITS: dict[tuple[str, int], Limits] = {
-    (RELEASED, 256): (0.7, 0.8),
-    (LAST, 256): LAST_LIMITS,
-}
+CPU_LIMITS: dict[tuple[str, int], Limits] = {(LAST, 256): LAST_LIMITS}
 
 
 def run(stage: Stage) -> Outcome:

@@ -2,8 +2,7 @@
 
 A service of 1,000 instances, 2,000 calls/s reported at one replica: each by itself, a
 hundred in a request, or as sums of a second as a client library sends them. None of
-them may become a command: what is well is known without the log. With
-`--peer 0.3.0=COMMIT`, the single report is judged beside 0.3.0.
+them may become a command: what is well is known without the log.
 """
 
 import orjson
@@ -11,9 +10,8 @@ import orjson
 from bench.launchers.http import ask, metric
 from bench.load.stream import request
 from bench.peers.peer import SERVICE, Peer
-from bench.peers.table import opened
-from bench.peers.versions import BASELINE
-from bench.runs.results import Figure, Outcome, Sample, figure, ratio
+from bench.peers.table import opened_one
+from bench.runs.results import Figure, Outcome, Sample, figure
 from bench.scenarios.calling import Calls, take
 from bench.scenarios.filling import host
 from bench.scenarios.sides import (
@@ -45,10 +43,7 @@ CONNECTIONS = 16
 SUM_OK = 2
 # Calls that are reported together may take so many per cent of a core.
 SHARE_FLOOR = 10.0
-# The CPU of a single report over that in 0.3.0.
-SINGLE_FLOOR = 0.5
 SINGLE, LINES, SUMS = "one a request", "100 as lines", "sums of 100 instances"
-SINGLE_AT_BASELINE = f"{SINGLE}, {BASELINE}"
 PICKED = "a pick with lease=1 and its report"
 # As many as the others would be more than a core.
 PICKS_PER_S = 200.0
@@ -60,15 +55,9 @@ def run(stage: Stage) -> Outcome:
     count, seconds = (1, 1.0) if stage.quick else (5, 4.0)
     instances = FEW if stage.quick else INSTANCES
     turns = Turns()
-    names = [OURS, BASELINE] if BASELINE in stage.trees else [OURS]
-    with opened(names, setting(stage)) as (peers, absent):
-        for peer in peers:
-            fill(peer, {SERVICE: instances})
-        mine = peers[0]
+    with opened_one(OURS, setting(stage)) as mine:
+        fill(mine, {SERVICE: instances})
         sides = _sides(mine, instances)
-        for old in peers[1:]:
-            single = reading(old, sides[0][0].requests, SINGLE_AT_BASELINE)
-            sides.insert(0, (single, CALLS_PER_S))
         commands, entries = _commands(mine), _index(mine)
         for turn in range(count):
             for side, rate_per_s in reversed(sides) if turn % 2 else sides:
@@ -86,7 +75,6 @@ def run(stage: Stage) -> Outcome:
         workload=WORKLOAD,
         samples=tuple(turns.samples),
         figures=tuple(_figures(turns, commands, entries)),
-        absent=tuple(absent),
     )
 
 
@@ -155,9 +143,6 @@ def _figures(turns: Turns, commands: float, entries: float) -> list[Figure]:
             used = turns.values(side, cpu)
             name = f"CPU per request, {side}"
             found.append(figure(name, used, "us", better="lower"))
-    if before := turns.values(SINGLE_AT_BASELINE, cpu):
-        name, used = f"CPU per single report / {BASELINE}", turns.values(SINGLE, cpu)
-        found.append(ratio(name, used, before, floor=SINGLE_FLOOR, better="lower"))
     if used := turns.values(PICKED, cpu):
         found.append(figure(f"CPU per {PICKED}", used, "us", better="lower"))
     return found

@@ -8,20 +8,16 @@ import msgspec
 import orjson
 
 from bench.fakes.instances import FakeInstances, Seen, host
-from bench.launchers.releases import RELEASES
 from bench.load.answers import body_of
 from bench.load.meter import children_cpu_s, cpu_s, main_thread_cpu_s
 from bench.load.sockets import ask
-from bench.peers import versions
 from bench.peers.clients import NativeClient
 from bench.peers.ours import as_peer, starting
 from bench.peers.peer import Peer
 from bench.scenarios import population
-from bench.scenarios.sides import ALL_CORES, OURS
+from bench.scenarios.sides import ALL_CORES
 from bench.scenarios.stage import Stage
 
-# The targets are gains over this release.
-FORMER = "0.4.0"
 INTERVAL_S, QUICK_INTERVAL_S = 10.0, 0.5
 QUICK_INSTANCES = 30
 TIMEOUT_S = 2.0
@@ -46,17 +42,10 @@ def settings(every_s: float) -> dict[str, str]:
     }
 
 
-def both_versions(stage: Stage) -> dict[str, Path | None]:
-    """Return the code of the former release and ours by name. Raises NotHere."""
-    return {OURS: None, **versions.prepare({FORMER: RELEASES[FORMER]}, stage.folder)}
-
-
 @contextmanager
-def cluster(
-    stage: Stage, name: str, given: Mapping[str, str], tree: Path | None = None
-) -> Iterator[Peer]:
+def cluster(stage: Stage, name: str, given: Mapping[str, str]) -> Iterator[Peer]:
     """Run three durable replicas on all cores."""
-    with starting(stage.folder / name, tree, settings=given) as replicas:
+    with starting(stage.folder / name, settings=given) as replicas:
         yield as_peer(name, replicas, ALL_CORES)
 
 

@@ -10,7 +10,6 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import ExitStack
 from dataclasses import dataclass, field
 from functools import partial
-from pathlib import Path
 from statistics import fmean
 
 from msgspec.structs import replace
@@ -20,6 +19,7 @@ from bench.peers.peer import Peer
 from bench.runs.results import Figure, cost, figure, ratio
 from bench.scenarios.health import checking
 from bench.scenarios.health.checking import Meter, Period, Use
+from bench.scenarios.sides import OURS
 from bench.scenarios.stage import Stage
 from cluster.transport.settings import Tls
 
@@ -49,27 +49,23 @@ class Side:
         ]
 
 
-def our_sides(
+def our_side(
     stage: Stage,
     stack: ExitStack,
-    trees: Mapping[str, Path | None],
     count: int,
     *,
     tls: Tls | None = None,
     own_settings: Mapping[str, str] | None = None,
-) -> Iterator[Side]:
-    """Start a cluster of each version. Only instances with TLS keep connections."""
+) -> Side:
+    """Start our cluster. Only instances with TLS keep connections."""
     every_s = checking.interval_s(stage)
-    for name, tree in trees.items():
-        given = checking.settings(every_s)
-        if tree is None:
-            given.update(own_settings or {})
-        peer = stack.enter_context(checking.cluster(stage, name, given, tree))
-        fakes = stack.enter_context(
-            fake_instances(keeps_connections=tls is not None, tls=tls)
-        )
-        begin = partial(checking.register, peer, fakes, range(count), every_s)
-        yield Side(peer, fakes, begin, checking.leader_pid)
+    given = checking.settings(every_s) | dict(own_settings or {})
+    peer = stack.enter_context(checking.cluster(stage, OURS, given))
+    fakes = stack.enter_context(
+        fake_instances(keeps_connections=tls is not None, tls=tls)
+    )
+    begin = partial(checking.register, peer, fakes, range(count), every_s)
+    return Side(peer, fakes, begin, checking.leader_pid)
 
 
 def measure(

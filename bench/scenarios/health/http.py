@@ -17,7 +17,7 @@ from bench.runs.results import Outcome
 from bench.scenarios import beside, population
 from bench.scenarios.filling import PER_SERVICE
 from bench.scenarios.health import checking, costs
-from bench.scenarios.sides import ALL_CORES, OURS, setting
+from bench.scenarios.sides import ALL_CORES, setting
 from bench.scenarios.stage import Stage
 
 NAME = "check-http"
@@ -48,7 +48,7 @@ def run(stage: Stage) -> Outcome:
         except NotHere as error:
             absent = (str(error),)
         others += [_bare(stage, stack, name, count) for name in GROUPS]
-        (mine,) = costs.our_sides(stage, stack, {OURS: None}, count)
+        mine = costs.our_side(stage, stack, count)
         details = costs.measure(stage, [*others, mine], count)
     figures = []
     for other in others:

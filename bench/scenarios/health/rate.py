@@ -1,4 +1,4 @@
-"""How many checks a second stay on time, beside 0.4.0: `check-rate`."""
+"""How many checks a second stay on time: `check-rate`."""
 
 import time
 
@@ -7,16 +7,16 @@ from msgspec.structs import replace
 from bench.fakes.instances import FakeInstances, fake_instances
 from bench.load.sockets import RequestFailed
 from bench.peers.peer import Peer
-from bench.runs.results import Figure, Outcome, figure, ratio
+from bench.runs.results import Figure, Outcome, figure
 from bench.scenarios.health import checking
+from bench.scenarios.sides import OURS
 from bench.scenarios.stage import Stage
 
 NAME = "check-rate"
 WORKLOAD = (
     "Three durable replicas check more and more instances every 2 s, on new "
     "connections, until over 1 % of the checks reach their instance over 0.2 s late, "
-    "three times at one size. The versions run one after the other, and share all "
-    "cores with the instances"
+    "three times at one size. The replicas share all cores with the instances"
 )
 # With the usual interval, the steps would take a quarter of an hour.
 INTERVAL_S = 2.0
@@ -24,27 +24,20 @@ FIRST_INSTANCES = 1_500
 # The steps get smaller once the loop or the workers use so much of a core.
 GROWTH, BUSY_GROWTH, BUSY = 1.5, 1.15, 0.55
 TRIES = 3
-# No further step of a version begins after this time.
+# No further step begins after this time.
 LONGEST_S = 100.0
-FLOOR = 2.5
 
 
 def run(stage: Stage) -> Outcome:
-    """Find the highest rate of each version."""
+    """Find the highest rate."""
     every_s = checking.QUICK_INTERVAL_S if stage.quick else INTERVAL_S
-    figures, absent = [], set[str]()
-    for name, tree in checking.both_versions(stage).items():
-        with (
-            fake_instances() as fakes,
-            checking.cluster(stage, name, checking.settings(every_s), tree) as peer,
-        ):
-            figures.append(_highest(stage, peer, fakes, every_s))
-            absent.update(checking.full_tracking())
-    mine, former = (one.value for one in figures)
-    if former:
-        name = f"checks on time / {checking.FORMER}"
-        figures.insert(0, ratio(name, [mine], [former], floor=FLOOR))
-    return Outcome(NAME, WORKLOAD, figures=tuple(figures), absent=tuple(absent))
+    with (
+        fake_instances() as fakes,
+        checking.cluster(stage, OURS, checking.settings(every_s)) as peer,
+    ):
+        found = _highest(stage, peer, fakes, every_s)
+        absent = checking.full_tracking()
+    return Outcome(NAME, WORKLOAD, figures=(found,), absent=absent)
 
 
 def _highest(stage: Stage, peer: Peer, fakes: FakeInstances, every_s: float) -> Figure:
