@@ -3,6 +3,7 @@
 .venv/bin/python -m bench                the usual scenarios, about five minutes
 .venv/bin/python -m bench NAME …         some scenarios
 .venv/bin/python -m bench --all          all of them, about 85 minutes
+.venv/bin/python -m bench --published    those of the manual, about 25 minutes
 .venv/bin/python -m bench compare A.json B.json    what changed beyond noise
 .venv/bin/python -m bench report A.json  the HTML report of a run
 .venv/bin/python -m bench page A.json    write its figures into the manual
@@ -27,7 +28,8 @@ from bench import running, stopping
 from bench.launchers.releases import RELEASES
 from bench.peers.peer import NotHere
 from bench.peers.versions import BASELINE
-from bench.runs import compare, page, report, results
+from bench.runs import compare, origin, page, report, results
+from bench.runs.page_rows import PUBLISHED
 from bench.runs.plots import PlotsMissing
 from bench.scenarios import ALIASES, SCENARIOS, USUAL
 
@@ -72,7 +74,7 @@ def _command(given: list[str]) -> int:
         "--html", type=Path, metavar="FILE", help="instead of beside RUN.json"
     )
     writing = commands.add_parser("page", description=page.__doc__)
-    writing.add_argument("runs", nargs="+", type=Path, metavar="RUN.json")
+    writing.add_argument("run", type=Path, metavar="RUN.json")
     gating = commands.add_parser(
         "gate",
         description="Compare CPU per request with the last release; 1 if too slow.",
@@ -88,7 +90,7 @@ def _command(given: list[str]) -> int:
     if chosen.command == "report":
         return _report(chosen.run, chosen.html or chosen.run.with_suffix(".html"))
     if chosen.command == "page":
-        return page.main(chosen.runs)
+        return page.main(chosen.run)
     from bench import gate  # starts servers, which nothing else here needs
 
     return gate.main(chosen.release)
@@ -113,6 +115,7 @@ def _choice(given: list[str]) -> running.Choice:
     add = parser.add_argument
     add("names", nargs="*", metavar="NAME", help=f"of {', '.join(SCENARIOS)}")
     add("--all", action="store_true", help="every scenario")
+    add("--published", action="store_true", help="the scenarios that `page` needs")
     add("--quick", action="store_true", help="tiny numbers, to see that it runs")
     add(
         "--folder",
@@ -157,8 +160,8 @@ def _choice(given: list[str]) -> running.Choice:
     for path in (chosen.json, chosen.html):
         if path is not None and (reason := _unwritable(path)):
             parser.error(reason)
-    if chosen.all and chosen.names:
-        parser.error("--all and names exclude each other")
+    if chosen.all + chosen.published + bool(chosen.names) > 1:
+        parser.error("--all, --published and names exclude each other")
     if chosen.turns is not None and chosen.turns < 1:
         parser.error("--turns must be at least 1")
     if chosen.turns is not None and chosen.quick:
@@ -166,6 +169,12 @@ def _choice(given: list[str]) -> running.Choice:
     peers = dict(chosen.peer)
     if chosen.consul:
         peers["consul"] = chosen.consul
+    if chosen.published:
+        chosen.names = PUBLISHED
+        made = origin.made((), is_quick=chosen.quick, named=peers)
+        if missing := page.missing_programs(made):
+            where = "docs/internals/benchmarking.md#peers"
+            parser.exit(2, f"{'; '.join(missing)}; see {where}\n")
     return running.Choice(
         names=tuple(chosen.names or (SCENARIOS if chosen.all else USUAL)),
         quick=chosen.quick,

@@ -7,9 +7,10 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from bench.load import cores, wrk
-from bench.peers import consul, eureka
+from bench.peers import consul, eureka, proxies
 from bench.peers.versions import among
 from bench.runs.results import Made
+from registry.version import VERSION
 
 TOP = Path(__file__).parents[2]
 # How each is asked for its version.
@@ -26,6 +27,8 @@ def made(
     }
     versions[consul.NAME] = version(named.get(consul.NAME, consul.PROGRAM), "version")
     versions[eureka.NAME] = eureka.version()
+    versions["envoy"] = version(str(proxies.ENVOY), "--version").rpartition(" ")[2]
+    versions["registry"] = VERSION
     for name, given in among(named).items():
         versions[name] = given if Path(given).expanduser().is_dir() else commit(given)
     return Made(
@@ -60,7 +63,7 @@ def version(program: str, ask: str) -> str:
     if ended is None:
         return ""
     # Some write it to the one, some to the other, and wrk ends with 1.
-    return next(iter((ended.stdout + ended.stderr).splitlines()), "").strip()
+    return (ended.stdout + ended.stderr).strip().partition("\n")[0].strip()
 
 
 def commit(which: str = "--dirty") -> str:

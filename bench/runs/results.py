@@ -41,6 +41,8 @@ class Figure(msgspec.Struct, frozen=True):
     floor: float | None
     better: Literal["higher", "lower"]
     note: str = ""
+    # The value of each turn, in order.
+    turns: tuple[float, ...] = ()
 
     @property
     def verdict(self) -> Literal["aim", "floor", "missed", ""]:
@@ -157,6 +159,7 @@ def figure(
         aim=aim,
         floor=floor,
         better=better,
+        turns=tuple(values),
     )
 
 

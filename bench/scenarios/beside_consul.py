@@ -79,7 +79,7 @@ def _compare(found: beside.Comparison) -> None:
         new = [register(one, workload.NEW_HOST) for one in workload.NEW_SERVICES]
         return at_consuls_leader(peer, new)
 
-    measure = partial(found.measure, pace=pace(stage, seconds=1.0))
+    measure = partial(found.measure, pace=pace(stage))
     cached = partial(local_reads, "&cached=")
     measure("reads", reads, floor=READ_FLOOR)
     measure("stale reads", partial(local_reads, "&stale="), floor=READ_FLOOR)

@@ -208,6 +208,11 @@ def _figures(turns: Turns, kind: str, has_peer: bool) -> list[Figure]:
     if per_cpu_s := [1e6 / cpu_us for cpu_us in turns.values(mine, cpu)]:
         name = f"{kind}: answers per second of CPU time"
         figures.append(figure(name, per_cpu_s, "/s", floor=floor))
+    figures += [
+        figure(f"{side}: CPU", used_us, "us", better="lower")
+        for side in (mine, other)
+        if (used_us := turns.values(side, cpu))
+    ]
     if has_peer:
         limits = NEW_NAMES_LIMITS if kind == NEW_NAMES else NO_LIMITS
         figures.append(rates(turns, kind, mine, other, limits))

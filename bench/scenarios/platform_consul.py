@@ -2,6 +2,7 @@
 
 from contextlib import ExitStack
 from functools import partial
+from statistics import fmean
 
 import msgspec
 
@@ -15,6 +16,7 @@ from bench.peers.peer import NotHere, Peer
 from bench.runs.results import Outcome, cost, figure, ratio
 from bench.scenarios import beside, population
 from bench.scenarios.filling import PER_SERVICE
+from bench.scenarios.growth import rss_bytes
 from bench.scenarios.sides import ALL_CORES, setting
 from bench.scenarios.stage import Stage
 
@@ -35,7 +37,7 @@ LISTED_S = 180.0
 
 
 def run(stage: Stage) -> Outcome:
-    """Compare the CPU time of all servers."""
+    """Compare the CPU time and the resident memory of all servers."""
     if reason := beside.too_slow_for_quick(stage, consul.NAME):
         return Outcome(NAME, WORKLOAD, absent=reason)
     allow_all_files()
@@ -57,6 +59,7 @@ def run(stage: Stage) -> Outcome:
             sides.append((peer, stack.enter_context(opening)))
         population.introduce(stage, *(clients for _, clients in sides))
         turns: dict[str, list[population.Turn]] = {mine.name: [], theirs.name: []}
+        memory_mb: dict[str, list[float]] = {side: [] for side in turns}
         for number in range(1 + (1 if stage.quick else stage.turns or TURNS)):
             for peer, clients in sides:
                 stage.tell(
@@ -65,6 +68,8 @@ def run(stage: Stage) -> Outcome:
                 turn = population.day(stage, peer, clients, population.READS_PER_BEAT)
                 if number:
                     turns[peer.name].append(turn)
+                if number and turn.cores:  # Only Linux reports CPU time and memory.
+                    memory_mb[peer.name].append(fmean(map(rss_bytes, peer.pids)) / 1e6)
         missing = sum(count - _listed(peer, count) for peer in (mine, theirs))
     figures = []
     if turns[mine.name][0].cores:
@@ -73,6 +78,10 @@ def run(stage: Stage) -> Outcome:
         found = ratio(name, *used, floor=CPU_LIMIT, better="lower")
         note = population.kept_up(consul.NAME, turns[theirs.name])
         figures.append(msgspec.structs.replace(found, note=note))
+        figures += [
+            figure(f"{side}: memory per server", used_mb, "MB", better="lower")
+            for side, used_mb in memory_mb.items()
+        ]
     samples = []
     for side, taken in turns.items():
         figures.append(figure(side, [turn.rate_per_s for turn in taken], "requests/s"))
