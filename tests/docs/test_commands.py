@@ -24,10 +24,9 @@ def test_make_knows_the_targets() -> None:
 
 
 def test_the_simulation_takes_the_arguments(capsys: pytest.CaptureFixture[str]) -> None:
-    """Those of the long runs; with no seed to run it only reads them."""
-    page = (TOP / "docs/reference/benchmarks.md").read_text()
-    shown = [code for code in CODE.findall(page) if code.startswith("--")]
-    shown = [code for code in shown if "--seeds" in code]
+    """With no seed to run, it only reads them."""
+    page = (TOP / "docs/internals/development.md").read_text()
+    shown = [code for code in CODE.findall(page) if code.startswith("--workload")]
 
     assert shown
     for arguments in shown:
