@@ -55,7 +55,7 @@ export class Question {
     const heard = await this.read(this.path).then(({ body, headers }) => ({ body, headers, refused: null, heardAt: Date.now() }), (refused) => ({ refused }));
     this.isBusy = false;
     if (this.isOver) return;
-    this.awaitsUpgrade = heard.refused?.code === "upgrade_pending";
+    this.awaitsUpgrade = ["upgrade_pending", "members_unknown"].includes(heard.refused?.code);
     this.tookMs = [...this.tookMs.slice(1), performance.now() - this.askedAt];
     const validMs = Math.max(this.everyMs, this.restMs) + OVERDUE_MS + Math.min(...this.tookMs);
     this.dueAt = Date.now() + validMs;
