@@ -29,7 +29,8 @@ receivers:
             {{ printf "%s: %s %s" (title .Status) .GroupLabels.alertname (or .GroupLabels.service_name .GroupLabels.job)
             | reReplaceAll "&" "&amp;" | reReplaceAll "<" "&lt;" | reReplaceAll ">" "&gt;" }}
           fallback: *title
-          # Resolved alerts are left out, as their annotations still describe the problem.
+          # Resolved alerts are left out, as their annotations still describe the problem. "Resolved" does not prove a
+          # recovery: an alert also ends when its service is dismissed, or when Prometheus is down for some minutes.
           text: |-
             {{ range .Alerts.Firing }}
               {{- $text := .Annotations.summary }}
@@ -39,7 +40,10 @@ receivers:
               {{- with .Annotations.runbook }}{{ $text = print $text "\nManual: `registry docs " . "`" }}{{ end }}
               {{- with .Labels.job }}{{ $text = print $text "\nPrometheus job: " . }}{{ end }}
               {{- $text | reReplaceAll "&" "&amp;" | reReplaceAll "<" "&lt;" | reReplaceAll ">" "&gt;" }}
-            {{ end }}
+            {{ else -}}
+              Prometheus no longer reports this alert.
+              {{- if .GroupLabels.service_name }} `registry services` shows whether the service is back.{{ end }}
+            {{- end }}
   - name: payments
     slack_configs:
       - api_url_file: /etc/alertmanager/payments.url
