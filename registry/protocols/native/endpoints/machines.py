@@ -32,7 +32,7 @@ from registry.machines.records import (
     machines_known_as,
 )
 from registry.machines.writer import MachineWriter
-from registry.model import Registration
+from registry.model import Registration, Status
 from registry.names.addresses import split_host_port
 from registry.names.hidden_names import Sees
 from registry.protocols.native.endpoints import Endpoints, handles
@@ -41,7 +41,9 @@ from registry.protocols.writes import Rights
 from registry.syncs.coordinator import sync_findings
 from registry.wire.machines import ListedMachine, Machines, MachineWritten
 from registry.wire.versions import feature_is_off
+from registry.wording.enumerations import listed
 
+MAX_NAMED = 5
 _WIDER = "was written with a token for more services, and only such a token"
 
 
@@ -95,7 +97,7 @@ class MachinesApi(Endpoints):
         word = parameters.MACHINE.read(request)
         records = writer.maintenance_of(word)
         index = await writer.begin_maintenance(records, reason, deadline_s=deadline_s)
-        count = len(writer.instances_under(records))
+        covered = writer.instances_under(records)
         names = [name for r in records for name in (r.host, *r.machine)]
         known = {host_value(each) for each in (machine.name, *machine.addresses)}
         if left_out := sorted(known - set(map(host_value, names))):
@@ -105,10 +107,28 @@ class MachinesApi(Endpoints):
                 " token for fewer services has given: begin one for that, too",
             )
         name = records[0].machine[0] if len(records) == 1 else word
-        if not count:
+        if not covered:
             text = f"no instance that you may register is on {name} now"
             warn(request, f"{text}; the maintenance holds for those that come later")
-        return _written(name, index, instances=count)
+        self._tell_of_services(request, word, {i.registration.name for i in covered})
+        return _written(name, index, instances=len(covered))
+
+    def _tell_of_services(
+        self, request: web.Request, word: str, covered: set[str]
+    ) -> None:
+        """Warn of services that a maintenance has emptied, or could not reach."""
+        sees, rights = seen_by(request), Rights(request)
+        if empty := self._context.discovery.none_healthy(filter(sees, covered)):
+            names = listed(empty, MAX_NAMED)
+            warn(request, f"this datacenter now has no healthy instance of {names}")
+        there = self._find(word, sees, is_bounded=False).instances
+        healthy = {i.registration.name for i in there if i.status == Status.HEALTHY}
+        if others := sorted(name for name in healthy if not rights.covers(name)):
+            warn(
+                request,
+                f"calls to {listed(others, MAX_NAMED)} can still reach this machine: a"
+                " maintenance covers only the services that your token may register",
+            )
 
     @handles("DELETE /machines/{machine}/maintenance")
     async def end_maintenance(self, request: web.Request) -> web.Response:

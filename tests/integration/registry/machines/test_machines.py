@@ -304,7 +304,7 @@ async def test_an_address_with_two_names_reaches_everything_there() -> None:
 
         for _ in range(2):
             began = await harness.request("PUT", f"{at}/maintenance", headers=ops)
-            assert began.json == {"name": "10.0.0.5", "instances": 3}
+            assert (began.json["name"], began.json["instances"]) == ("10.0.0.5", 3)
         assert (await read(harness, at, ops))["taken_off"] == 3
         for path in (f"{at}/maintenance", "/machines/n1/maintenance"):
             answer = await harness.request("DELETE", path, headers=by("shop"))
@@ -417,3 +417,20 @@ async def test_a_registration_that_lands_in_a_maintenance_is_warned(way: str) ->
         assert "maintenance" not in await said()
         await harness.request("PUT", f"/machines/{host}/maintenance")
         assert f"`registry machine maintenance {host} --end`" in await said()
+
+
+async def test_a_maintenance_names_emptied_and_uncovered_services() -> None:
+    token, digest = token_file.mint()
+    rights = {Right.REGISTER: ["shop*"], Right.DISCOVER: ["shop*", "billing"]}
+    entry = token_file.entry("team", rights, admin=False) % digest
+    async with serving(gate=Gate(token_file.read(entry))) as harness:
+        await describe(harness)
+        for name in ("shop", "shop-web", "billing", "secret"):
+            await separate(harness, f"{name}-1", name=name)
+        await separate(harness, "shop-web-2", name="shop-web", host="10.9.9.9")
+
+        began = await run(harness, "machine", "maintenance", "db-1", token=token)
+
+    assert began.exit_code == 0
+    assert "no healthy instance of shop\n" in began.stderr
+    assert "calls to billing can still reach this machine" in began.stderr
