@@ -60,13 +60,13 @@ def _version(made: Made, program: str) -> str:
 
 
 def _table(by_peer: Mapping[str, Sequence[Measured]]) -> Iterator[str]:
-    yield "| peer | what | ours | the peer's | ratio |"
-    yield "| --- | --- | --- | --- | --- |"
+    yield "| peer | what | ours | the peer's | ratio | spread |"
+    yield "| --- | --- | --- | --- | --- | --- |"
     for peer, rows in by_peer.items():
         for row in rows:
             spread = "\N{EN DASH}".join(map(number, row.spread))
-            ratio = f"**{number(row.ratio)}** ({spread})"
-            cells = peer, row.what, _amount(row.ours), _amount(row.theirs), ratio
+            amounts = _amount(row.ours), _amount(row.theirs)
+            cells = peer, row.what, *amounts, f"**{number(row.ratio)}**", spread
             yield f"| {' | '.join(cells)} |"
 
 

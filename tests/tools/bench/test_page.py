@@ -56,9 +56,9 @@ def test_the_manual_shows_every_row() -> None:
 @pytest.mark.parametrize(
     ("better", "theirs", "cells", "colour"),
     [
-        ("lower", [30, 40, 60], "40.0 µs | **2.00** (1.50-3.00)", WIN),
-        ("higher", [30, 40, 60], "40.0 µs | **0.500** (0.333-0.667)", LOSS),
-        ("lower", [30, 50], "40.0 µs | **2.00** (0.750-5.00)", UNCLEAR),
+        ("lower", [30, 40, 60], "40.0 µs | **2.00** | 1.50-3.00", WIN),
+        ("higher", [30, 40, 60], "40.0 µs | **0.500** | 0.333-0.667", LOSS),
+        ("lower", [30, 50], "40.0 µs | **2.00** | 0.750-5.00", UNCLEAR),
     ],
 )
 def test_table_and_picture_show_the_better_side(better, theirs, cells, colour, copy):
