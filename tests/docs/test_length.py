@@ -20,4 +20,4 @@ def test_getting_started_and_the_guides_are_short() -> None:
 
 
 def test_the_whole_manual_is_short() -> None:
-    assert words(PAGES) < 95_000
+    assert words(PAGES) <= 92_912
