@@ -54,7 +54,13 @@ from registry.commands.printing.waiting import (
 )
 from registry.config.env_values import plain_value
 from registry.config.parsers import NO_LOGIN, items, parse_advertise
-from registry.errors import NoAvailableInstance, NoLeader, TokenRequired, UpgradePending
+from registry.errors import (
+    MembersUnknown,
+    NoAvailableInstance,
+    NoLeader,
+    TokenRequired,
+    UpgradePending,
+)
 from registry.wire.cluster import Cluster
 from registry.wording.enumerations import listed
 from registry.wording.redaction import redact_address
@@ -373,6 +379,9 @@ def ask_upgraded(
     except CommandFailed as error:
         if error.has_code(UpgradePending.code):
             text = f"{subject} are known only after `registry upgrade finalize`"
+            raise CommandFailed(text, error.problem) from None
+        if error.has_code(MembersUnknown.code):
+            text = f"{subject} are known only after all replicas have started"
             raise CommandFailed(text, error.problem) from None
         raise
     if answer.status == missing:

@@ -15,6 +15,7 @@ from cluster.identity import Identity, Standing
 from cluster.storage.files import DirectoryFiles
 from cluster.storage.wal import Wal
 from tests.e2e.disks import lose_disk
+from tests.support import command_line
 from tests.support.processes.duties import try_register
 
 pytestmark = pytest.mark.e2e
@@ -61,6 +62,8 @@ def test_it_waits_for_that_replica_and_not_for_an_operator(tmp_path: Path) -> No
         for path in ("/outages", "/policies", "/traffic"):
             assert ask(cluster["a"].url, path)["code"] == "members_unknown"
         assert "upgrade_pending" not in advice
+        callers = command_line.run(cluster["a"].url, "callers", "web")
+        assert (callers.exit_code, "have started" in callers.stderr) == (1, True)
         assert ask(cluster["a"].url, "/upgrade")["waits_for"] == ["c"]
 
         cluster["c"].start()
