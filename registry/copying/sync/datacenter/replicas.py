@@ -7,6 +7,7 @@ import ssl
 from collections.abc import Sequence
 from contextlib import suppress
 from http import HTTPStatus
+from typing import TypeVar
 
 import aiohttp
 import msgspec
@@ -20,7 +21,9 @@ from registry.client.credentials import file_name, header_from, shown_name
 from registry.client.errors import problem_of
 from registry.copying.errors import UnusableSetting
 from registry.errors import NotFound, TokenRequired, UnknownToken
+from registry.names.prefix_patterns import matches
 from registry.outbound import client_tls
+from registry.wire.cluster import Access
 from registry.wire.reading import decode
 from registry.wire.syncs import Export
 from registry.wording.visible import visible
@@ -38,6 +41,8 @@ _HINTS = {
 }
 _REFUSALS = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND)
 _MAX_REASON_CHARS = 300
+
+T = TypeVar("T")
 
 
 class Unreadable(Exception):
@@ -76,6 +81,13 @@ class Replicas:
         self._session: aiohttp.ClientSession | None = None
         # Why each replica has failed, since the last page.
         self._reasons: dict[str, str] = {}
+        # What the token could discover when the last list began; empty: unknown.
+        self._permitted: Sequence[str] = ()
+
+    def denies(self, name: str) -> bool:
+        """True if the link asks for this service, and its token may not discover it."""
+        is_wanted = matches(self._services or ("*",), name)
+        return is_wanted and not matches(self._permitted or ("*",), name)
 
     def why_unreadable(self) -> str:
         """Say why there has been no page lately."""
@@ -92,7 +104,9 @@ class Replicas:
             url, wait = self._urls[0], "true" if waits and not self._reasons else None
             path = path_of("export", service=self._services, cursor=cursor, wait=wait)
             try:
-                page = await self._ask(url, path)
+                page = await self._ask(url, path, Export)
+                if page.first and self._token_file:  # New rights begin a new list.
+                    self._permitted = await self._ask_permitted(url)
             except Unreadable as error:
                 self._reasons[url] = visible(str(error))[:_MAX_REASON_CHARS]
                 is_final &= error.is_final
@@ -108,7 +122,15 @@ class Replicas:
             session, self._session = self._session, None
             await session.close()
 
-    async def _ask(self, url: str, path: str) -> Export:
+    async def _ask_permitted(self, url: str) -> Sequence[str]:
+        try:
+            return (await self._ask(url, path_of("access"), Access)).discover
+        except Unreadable as error:
+            if error.is_final:  # A gateway may let only /export through.
+                return ()
+            raise
+
+    async def _ask(self, url: str, path: str, kind: type[T]) -> T:
         if self._token_file:
             with suppress(ValueError):  # While the file is being replaced.
                 self._token = header_from(self._token_file, TOKEN_OPTION)
@@ -129,7 +151,7 @@ class Replicas:
         if status != HTTPStatus.OK:
             raise _refusal(status, body)
         try:
-            return decode(body, Export)
+            return decode(body, kind)
         except (msgspec.DecodeError, UnicodeError, RecursionError):
             raise Unreadable(NOT_A_REGISTRY, is_final=True) from None
 

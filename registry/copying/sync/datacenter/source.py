@@ -10,6 +10,8 @@
    copies may as well be dead, so meanwhile the link reports the last order.
 5. A copy loses the tag of an election unless the source has its leader at that address,
    even if the copy stays. A tag that was set by hand gives way to an elected leader.
+6. If the token loses a service that has copies, they end. That is a problem until the
+   right returns or the process ends, since callers here may still need the service.
 """
 
 import asyncio
@@ -84,6 +86,9 @@ class DatacenterSource(Source):
         # The ids that have changed since the last listing; None: any may have.
         self._touched: set[str] | None = None
         self._mark = self._source_name = ""
+        # The patterns of --service that the token lacks, and the services of rule 6.
+        self._denied: list[str] = []
+        self._revoked: set[str] = set()
         self._problems: list[str] = []
         self._warnings: list[str] = []
         # When the copies from a former cluster end; None: there are none.
@@ -175,16 +180,13 @@ class DatacenterSource(Source):
             self.changed()
 
     def _begin_list(self, page: Export) -> None:
+        self._note_revoked(name for name, _, _ in self._ids)
         self._wanted, self._ids, self._touched = {}, {}, None
         self.identity = visible(page.cluster_id)[: limits.MAX_LABEL_LENGTH]
         mark = digest_of(page.cluster_id, self._rewinds)[:_MARK_CHARS]
         if mark != self._mark:
             self._mark, self._grace_ends_s = mark, None
-        self._problems = [
-            f"the token of --from-token-file may not discover {visible(pattern)} in"
-            f" {self._datacenter}, so nothing of it is copied"
-            for pattern in page.denied[: limits.MAX_LINK_PATTERNS]
-        ]
+        self._denied = page.denied[: limits.MAX_LINK_PATTERNS]
         self._source_name = visible(page.datacenter)[: limits.MAX_LABEL_LENGTH]
         self._warnings = []
         if page.datacenter != self._datacenter:
@@ -193,6 +195,19 @@ class DatacenterSource(Source):
                 f" {self._datacenter}: check --from, or set SERVICE_REGISTRY_DATACENTER"
                 " there"
             )
+
+    def _note_revoked(self, copied: Iterable[str]) -> None:
+        self._revoked = set(filter(self._replicas.denies, {*self._revoked, *copied}))
+
+    def _token_problems(self) -> list[str]:
+        advice = ". Give the right back, or restart the link's processes to accept that"
+        revoked = sorted(one for one in self._revoked if not matches(self._denied, one))
+        return [
+            f"the token of --from-token-file may not discover {visible(name)} in"
+            f" {self._datacenter}, so nothing of it is copied{ending}"
+            for names, ending in ((self._denied, ""), (revoked, advice))
+            for name in names
+        ]
 
     def _warn_of_primary(self, name: str, tags: object) -> None:
         is_primary = isinstance(tags, list) and any(t in tags for t in _PRIMARY_TAGS)
@@ -217,6 +232,9 @@ class DatacenterSource(Source):
         )
 
     def listing(self) -> SourceListing:
+        # An earlier process may have written copies with a wider token.
+        self._note_revoked(plain_name(one.service_name) for one in self.reserved.copies)
+        self._problems = self._token_problems()
         kept = self._kept()
         problems = [*self._problems]
         if kept:

@@ -208,7 +208,9 @@ async def test_a_link_follows_its_rights_but_a_refusal_removes_nothing(tmp_path)
 
         permit(west, guest={Right.DISCOVER: ["cafe", "salon"]})
         await link.round()
-        assert (list(copies(east)), link.reconciler.problems()) == (["cafe-2@west"], [])
+        assert list(copies(east)) == ["cafe-2@west"]
+        (problem,) = link.reconciler.problems()
+        assert "may not discover shop in west" in problem
 
         for rights in ({"guest": {Right.REGISTER: ["x"]}}, {}):
             permit(west, **rights)
@@ -218,6 +220,50 @@ async def test_a_link_follows_its_rights_but_a_refusal_removes_nothing(tmp_path)
         token_file(tmp_path, "ops")
         await link.round()
         assert (link.source.error, len(copies(east))) == ("", 2)
+        assert link.reconciler.problems() == []
+
+
+@pytest.mark.parametrize("process", ["same", "standby", "new"])
+async def test_a_revoked_service_is_a_problem_until_a_restart(tmp_path, process):
+    async with datacenters() as (sites, east, west):
+        await west.add("shop")
+        await west.add("cafe", 2)
+        permit(west, guest={Right.DISCOVER: ["*"]})
+        file = token_file(tmp_path, "guest")
+        link, other, restarted = (
+            sites.link(east, "west", west, token_file=file) for _ in range(3)
+        )
+        await link.round()
+        if process == "standby":
+            await other.read()
+
+        permit(west, guest={Right.DISCOVER: ["cafe"]})
+        if process != "new":
+            await link.round()
+        if process != "same":
+            await link.stop()
+            link = await other.round()
+        await link.round()
+        assert list(copies(east)) == ["cafe-2@west"]
+        (problem,) = link.reconciler.problems()
+        assert "may not discover shop in west" in problem
+
+        await link.stop()
+        assert (await restarted.round()).reconciler.problems() == []
+
+
+async def test_a_service_that_ends_or_is_left_out_is_no_problem(tmp_path):
+    async with datacenters() as (sites, east, west):
+        await west.add("shop")
+        await west.add("cafe", 2)
+        await (await sites.link(east, "west", west).round()).stop()
+        await west.request("DELETE", "/deregister/cafe-2")
+        permit(west, guest={Right.DISCOVER: ["cafe"]})
+
+        file = token_file(tmp_path, "guest")
+        link = sites.link(east, "west", west, services=["c*"], token_file=file)
+        await link.round()
+        assert (copies(east), link.reconciler.problems()) == ({}, [])
 
 
 async def test_each_side_gets_only_its_own_token(tmp_path, monkeypatch):
