@@ -19,6 +19,8 @@ import sys
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import cache
+from tempfile import TemporaryFile
 from typing import Any, Unpack
 
 import msgspec
@@ -36,9 +38,10 @@ RESTART_EVERY_S = 5.0
 HANDOVER_S = 3.0
 
 _HELPER = (
-    "import sys; sys.path += sys.argv[2:];"
-    " from registry.client.presence.helper import main; main(int(sys.argv[1]))"
+    "import sys; sys.path += sys.argv[3:];"
+    " from registry.client.presence.helper import main; main(*map(int, sys.argv[1:3]))"
 )
+_LOCKS_FD = "_REGISTRY_GUNICORN_LOCKS_FD"
 # By the service's name. On HUP, gunicorn runs its file again, but not ``when_ready``.
 _options: dict[str, dict[str, Any]] = {}
 
@@ -92,6 +95,7 @@ class _Helper:
         self._unread = b""
         self._is_refused = False
         self._service_id = ""
+        self._had_successor = False
         # After TERM: when the instance leaves, and when gunicorn stops at the latest.
         self._leave_at_s = self._stop_at_s = math.inf
         # gunicorn has no hook in its main loop, and none before it stops its workers.
@@ -110,10 +114,13 @@ class _Helper:
                 self._start()
             except OSError as error:
                 self._server.log.error("The registry's helper cannot start: %s", error)
+        # After a rollback, a shared id still has the options of the other master.
+        is_rolled_back = self._had_successor and not self._server.reexec_pid
+        self._had_successor = bool(self._server.reexec_pid)
         if self._sent is None and self._service_id:
             # A new helper takes over the registration of the one that has ended.
             self._send(wanted | {"service_id": self._service_id})
-        elif wanted != self._sent:
+        elif wanted != self._sent or (is_rolled_back and wanted.get("service_id")):
             self._send(wanted)
         self._sent = wanted
 
@@ -152,10 +159,13 @@ class _Helper:
     def _start(self) -> None:
         if self._starts:
             self._server.log.warning("The registry's helper ended; starting it again")
+        fd = _locks_fd(self._server)
+        arguments = [str(self._pid), str(fd), *sys.path]
         ours, theirs = socket.socketpair()
         with theirs:
             self._process = subprocess.Popen(
-                [sys.executable, "-P", "-c", _HELPER, str(self._pid), *sys.path],
+                [sys.executable, "-P", "-c", _HELPER, *arguments],
+                pass_fds=[fd],
                 stdin=theirs.fileno(),
                 start_new_session=True,  # Signals of the terminal are for the master.
             )
@@ -189,6 +199,17 @@ class _Helper:
                 else:
                     self._server.log.log(level, "%s", text)
                 self._is_refused |= level == logging.CRITICAL
+
+
+@cache
+def _locks_fd(server: Any) -> int:
+    """Return the file for the helpers' locks, which a new master inherits on USR2."""
+    if not (server.master_pid and _LOCKS_FD in os.environ):
+        with TemporaryFile(dir=server.cfg.worker_tmp_dir) as file:
+            fd = os.dup(file.fileno())
+        os.set_inheritable(fd, True)
+        os.environ[_LOCKS_FD] = server.cfg.env_orig[_LOCKS_FD] = str(fd)
+    return int(os.environ[_LOCKS_FD])
 
 
 def _wanted(server: Any, options: dict[str, Any]) -> dict[str, Any]:

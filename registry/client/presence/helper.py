@@ -8,15 +8,21 @@ Its standard input is a socket to the parent, with one JSON value in each line:
                       ["id", text]      the id of the registration
 
 If the parent disappears, the helper reports a crash.
+
+After USR2, the helpers of two masters may keep the same id, and only the last one may
+deregister it. So each holds a shared lock on the id's byte of the file ``locks_fd``.
+The other master's pid would not do: if both stop together, neither would deregister.
 """
 
 import asyncio
+import fcntl
 import json
 import logging
 import os
 import socket
 from contextlib import closing, suppress
 from typing import Any, cast
+from zlib import crc32
 
 from registry.client.aio import AsyncRegistry
 from registry.client.asking.caller import NO_CALLER
@@ -32,12 +38,15 @@ _KILLED = {"crash": "the master process was killed", "drain_s": 0.0}
 _log = logging.getLogger("registry.client")
 
 
-def main(parent_pid: int) -> None:
-    """Follow the parent's orders until it ends."""
-    asyncio.run(_follow(parent_pid))
+def main(parent_pid: int, locks_fd: int = 0) -> None:
+    """Follow the parent's orders until it ends.
+
+    A master that still runs an older release passes no file, and shares no locks.
+    """
+    asyncio.run(_follow(parent_pid, locks_fd))
 
 
-async def _follow(parent_pid: int) -> None:
+async def _follow(parent_pid: int, locks_fd: int) -> None:
     reader, writer = await asyncio.open_connection(
         sock=socket.socket(fileno=0), limit=MAX_LINE_BYTES
     )
@@ -55,10 +64,12 @@ async def _follow(parent_pid: int) -> None:
     async with registry:
         while "crash" not in order:
             registering = asyncio.create_task(
-                _register(registry, writer, kept, sent, **order)
+                _register(registry, writer, kept, sent, locks_fd, **order)
             )
             order = await _next_order(reader, parent_pid)
             registering.cancel()
+        for keeper in registry.registrations:
+            keeper.is_replaced |= not _release(locks_fd, keeper.service_id)
         registry.registrations.crashed(order["crash"])
     # The parent serves until this process ends. The wait is over if it is killed.
     with suppress(TimeoutError):
@@ -83,6 +94,7 @@ async def _register(
     writer: asyncio.StreamWriter,
     kept: list[Kept[Any]],
     sent: asyncio.Event,
+    locks_fd: int,
     *,
     bind: str | list[Any],
     urls: object,
@@ -92,6 +104,8 @@ async def _register(
     while not await _is_accepting(bind):
         await asyncio.sleep(LOOK_EVERY_S)
     sent.set()
+    if service_id := options.get("service_id"):
+        _lock(locks_fd, str(service_id), fcntl.LOCK_SH)
     try:
         kept.append(await registry.keep_registered(**options | {"drain_s": 0.0}))
         _send(writer, "id", kept[-1].service_id)
@@ -100,8 +114,24 @@ async def _register(
         _log.log(level, "The registration of %s is refused: %s", options["name"], error)
     if len(kept) > 1:
         former = cast("Keeper", kept.pop(0))
-        former.is_replaced = former.service_id == kept[-1].service_id
+        is_same = former.service_id == kept[-1].service_id
+        former.is_replaced = is_same or not _release(locks_fd, former.service_id)
         await former.close()
+
+
+def _lock(locks_fd: int, service_id: str, how: int) -> bool:
+    """Return False only if another helper's lock is in the way."""
+    try:
+        fcntl.lockf(locks_fd, how, 1, crc32(service_id.encode()))
+    except OSError as error:  # Some file systems have no locks.
+        return not isinstance(error, BlockingIOError | PermissionError)
+    return True
+
+
+def _release(locks_fd: int, service_id: str) -> bool:
+    """Release the id's lock; return True if no other helper holds it."""
+    steps = (fcntl.LOCK_UN, fcntl.LOCK_EX | fcntl.LOCK_NB, fcntl.LOCK_UN)
+    return all(_lock(locks_fd, service_id, how) for how in steps)
 
 
 async def _is_accepting(bind: str | list[Any]) -> bool:

@@ -3,6 +3,7 @@
 import asyncio
 import random
 import uuid
+from collections.abc import Iterator
 
 import msgspec
 
@@ -35,6 +36,9 @@ class Registrations:
         self._own_host = OwnHost(asker)
         self._kept: set[Keeper] = set()
         self._is_closed = False
+
+    def __iter__(self) -> Iterator[Keeper]:
+        return iter(self._kept)
 
     async def prepare(
         self,

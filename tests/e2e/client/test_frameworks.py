@@ -245,6 +245,51 @@ def test_hup_keeps_an_instance_with_its_own_id_listed(site: Site) -> None:
         assert not site.listed()
 
 
+@pytest.mark.parametrize(
+    ("stopped", "how"),
+    [("1", signal.SIGTERM), ("2", signal.SIGTERM), ("2", signal.SIGKILL)],
+)
+def test_after_usr2_only_the_last_master_deregisters_a_shared_id(
+    site: Site, stopped: str, how: int
+) -> None:
+    with two_masters(site) as masters:
+        os.kill(masters.pop(stopped), how)
+        [(version, last)] = masters.items()
+        if stopped == "1":
+            wait_until(lambda: "promoted" in site.log(), "the old master's end")
+        else:
+            site.wait_registered(3)
+        assert set(site.causes()) == {"registered"}
+        assert [one["version"] for one in site.listed()] == [version]
+
+        os.kill(last, signal.SIGTERM)
+        wait_until(lambda: "deregistered" in site.causes(), "the deregistration")
+
+
+def test_two_masters_that_stop_together_deregister(site: Site) -> None:
+    with two_masters(site) as masters:
+        for pid in masters.values():
+            os.kill(pid, signal.SIGQUIT)
+        wait_until(lambda: "deregistered" in site.causes(), "the deregistration")
+
+
+@contextmanager
+def two_masters(site: Site) -> Iterator[dict[str, int]]:
+    """Yield the pids of the old and the new master, by their versions."""
+    site.add_option(f"service_id={site.name!r}, version=open('version').read()")
+    (site.folder / "version").write_text("1")
+    # USR2 runs gunicorn/__main__.py, whose folder would hide the standard `http`.
+    site.settings["PYTHONSAFEPATH"] = "1"
+    with site.running(gunicorn(FLASK, "--workers 1")) as old:
+        site.wait_registered(1)
+        (site.folder / "version").write_text("2")
+        old.send_signal(signal.SIGUSR2)
+        site.wait_registered(2)
+        site.workers(2)
+        new = re.findall(r"Listening at: .* \((\d+)\)", site.log())[-1]
+        yield {"1": old.pid, "2": int(new)}
+
+
 def test_a_killed_helper_is_replaced_and_leaves_no_registration(site: Site) -> None:
     with site.running(gunicorn(FLASK, "--workers 1")) as master:
         wait_until(lambda: "is registered" in site.log(), "the registration")
