@@ -1,54 +1,13 @@
 """Runs tests of rights twice: with the tokens in the file, and in the cluster."""
 
-from contextlib import nullcontext
-from dataclasses import replace
-
 import pytest
-
-from registry.catalog.commands import SetToken
-from registry.catalog.outcomes import Code
-from registry.catalog.tokens.entries import StoredToken
-from registry.http.access import token_file
-from registry.http.access.gate import Gate
 
 
 @pytest.fixture(params=["file", pytest.param("cluster", marks=pytest.mark.slow)])
 def token_kind(request, monkeypatch):
-    """With "cluster", the entries of each file that a server's gate gets move there."""
     if request.param == "cluster":
-        follow = Gate.follow
+        # `make test-lowest` loads the plugins without the server's packages.
+        from tests.support.api.moved_tokens import move_tokens
 
-        def follow_and_move(gate, context):
-            follow(gate, context)
-            gate._renewing = nullcontext()  # Moving the entries renews the gate again.
-            gate.tokens = vars(gate)["file"]
-
-        tokens = property(lambda gate: vars(gate)["rest"], _set_tokens)
-        monkeypatch.setattr(Gate, "tokens", tokens, raising=False)
-        monkeypatch.setattr(Gate, "follow", follow_and_move)
+        move_tokens(monkeypatch)
     return request.param
-
-
-def _set_tokens(gate, tokens):
-    vars(gate)["rest"] = tokens
-    if tokens is not None and tokens.digest == "moved":
-        return
-    vars(gate)["file"] = tokens
-    if tokens is None or getattr(gate, "cluster", None) is None:
-        return
-    vars(gate)["rest"] = replace(
-        token_file.read(""),
-        digest="moved",
-        declared=tokens.declared,
-        has_backup_entry=tokens.has_backup_entry,
-    )
-    store = gate.cluster.store
-    for name in list(store.holders):
-        store.set(1, SetToken(name=name, expected=1, tokens=(), at_ms=1))
-    store.removed.clear()  # Tests use a secret again.
-    for name in dict.fromkeys(entry.name for entry in tokens.entries):
-        own = tuple(StoredToken(e, 1) for e in tokens.entries if e.name == name)
-        command = SetToken(name=name, expected=0, tokens=own, at_ms=1)
-        assert store.set(1, command).code is Code.OK
-    changed, store.changed = store.changed, []
-    gate.cluster.tokens_changed(changed)
