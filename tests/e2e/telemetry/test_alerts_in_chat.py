@@ -94,17 +94,19 @@ def test_only_the_owner_hears_once_of_an_outage_and_of_its_end(chat, watched):
     cluster, found = watched
     request = partial(ask, cluster.urls[0], headers={"Authorization": "Bearer apps"})
 
-    def register(name, ttl_s, **metadata):
+    def add_service(name, ttl_s, **metadata):
         body = {"name": name, "host": f"{name}.invalid", "port": 80}
         body |= {"ttl_seconds": ttl_s, "metadata": metadata}
         assert request("/register", method="POST", body=body).status < 300
 
     # Each lease of a second expires, and takes the instance's metadata with it.
-    register("checkout", 1, owner="payments", runbook="https://wiki.invalid/?a=1&b=2")
-    register("refunds", 1, owner="payments")
-    register("orphan", 1)
-    register("stray", 1, owner="<!channel>", runbook="Ask <@U1> {{ .Status }}")
-    register("index", 3600, owner="search")
+    add_service(
+        "checkout", 1, owner="payments", runbook="https://wiki.invalid/?a=1&b=2"
+    )
+    add_service("refunds", 1, owner="payments")
+    add_service("orphan", 1)
+    add_service("stray", 1, owner="<!channel>", runbook="Ask <@U1> {{ .Status }}")
+    add_service("index", 3600, owner="search")
 
     assert chat.text("payments", f"{DOWN} checkout").splitlines() == [
         "The service checkout is down: callers get no instance",
@@ -133,7 +135,7 @@ def test_only_the_owner_hears_once_of_an_outage_and_of_its_end(chat, watched):
 
     # The new instance names no owner, but the channel that heard of the outage is told.
     began_s = time.monotonic()
-    register("checkout", 3600)
+    add_service("checkout", 3600)
     assert chat.text("payments", f"{BACK} checkout", deadline_s=240) == (
         "Prometheus no longer reports this alert."
         " `registry services` shows whether the service is back."
