@@ -76,7 +76,7 @@ help:
 	@echo "make docs-serve       build that site, and serve it at http://localhost:$(DOCS_PORT)"
 	@echo "make metrics          write docs/reference/metrics.md"
 	@echo "make settings         write the manual's tables of settings and of the library's defaults"
-	@echo "make pictures         write the pictures of the console in docs/images (needs Chromium)"
+	@echo "make pictures         write the pictures of the console and the demo in docs/images (needs Chromium)"
 	@echo "make page-libraries   renew the JavaScript libraries of the console (needs npm)"
 	@echo "make lock             pin the dependencies again"
 	@echo "make audit            look for known vulnerabilities in the pinned dependencies"
@@ -361,8 +361,8 @@ settings: $(VENV)/.installed
 	$(PY) -m docs.generators.settings_page
 	$(PY) -m docs.generators.library_table
 
-pictures: $(VENV)/.installed-dev
-	$(PY) -m docs.generators.pictures docs/images
+pictures: $(VENV)/.installed-dev demo
+	$(PY) -m docs.generators.pictures docs/images $(PAGE)
 
 page-libraries:
 	deploy/page-libraries.sh
@@ -401,7 +401,7 @@ $(VENV)/lowest-%/.installed: $(VENV)/.created pyproject.toml
 	rm -rf $(@D) && $(PYTHON) -m venv --without-pip $(@D)
 	$(LOWEST) $(if $(filter server,$*),server grpc) > $(@D)/lowest.txt
 	$(PIP) --python $(@D)/bin/python install --no-compile --requirement $(@D)/lowest.txt \
-	  httpx hypothesis pytest pytest-xdist pyyaml requests starlette
+	  greenlet httpx hypothesis pytest pytest-xdist pyyaml requests starlette
 	@touch $@
 
 # Run this with the oldest supported Python; markers make the files valid for newer ones.

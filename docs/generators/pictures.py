@@ -1,4 +1,4 @@
-"""`make pictures`: takes the pictures of the console from `registry dev --demo`.
+"""`make pictures`: takes pictures of `registry dev --demo`, and of `make demo`'s page.
 
 Most of its time goes by until the canary has had enough calls for a verdict.
 """
@@ -80,6 +80,14 @@ async def pictures(running: RunningDemo) -> dict[str, bytes]:
     return found
 
 
+async def demo_picture(url: str) -> bytes:
+    """Return the top of the page that `make demo` has written."""
+    async with browsing() as page:
+        await page.resize(width=1180, height=664)
+        await page.open(url)
+        return await page.do(page.tab.screenshot())
+
+
 async def _picture(page: Page, *texts: str) -> bytes:
     """Each part of a view has its own request, so name a text of each part."""
     await page.until_has("#live:text-is('live')")
@@ -95,16 +103,17 @@ def _with_palette(png: bytes) -> bytes:
     return small.getvalue()
 
 
-def main(target: str) -> None:
+def main(target: str, report: str) -> None:
     with (
         TemporaryDirectory() as folder,
         demo(Path(folder, "demo")) as running,
         chromium(),
     ):
         found = asyncio.run(pictures(running))
+        found["demo.png"] = asyncio.run(demo_picture(Path(report).resolve().as_uri()))
     for name, picture in found.items():
         Path(target, name).write_bytes(_with_palette(picture))
 
 
 if __name__ == "__main__":
-    main(sys.argv[1])
+    main(*sys.argv[1:])
