@@ -121,10 +121,11 @@ coverage: $(VENV)/.installed-dev
 
 # The client needs less than a replica, so each has an environment of its own.
 install-lowest: $(VENV)/lowest-client/.installed $(VENV)/lowest-server/.installed
+NEEDS_SERVER := tests/unit/registry/client/calling/test_first_tries.py
 test-lowest: install-lowest
 	$(VENV)/lowest-client/bin/python -m pytest -q tests/unit/registry/client \
-	  --ignore tests/unit/registry/client/test_cost.py $(ARGS)
-	$(VENV)/lowest-server/bin/python -m pytest -q \
+	  --ignore tests/unit/registry/client/test_cost.py --ignore $(NEEDS_SERVER) $(ARGS)
+	$(VENV)/lowest-server/bin/python -m pytest -q $(NEEDS_SERVER) \
 	  tests/unit/registry/http/connections/test_aiohttp_private.py \
 	  tests/integration/registry/http/fast/test_fast_path.py \
 	  tests/integration/registry/health/probes/test_resolver.py \
