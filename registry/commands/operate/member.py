@@ -42,7 +42,7 @@ def member() -> None:
     \b
     Examples:
       registry member list
-      registry member add d --wait 5m
+      registry member add d --wait 300
     """
 
 
@@ -94,8 +94,8 @@ def list_members(url: str, output: str) -> None:
 def add(node_id: str, wait_s: float, url: str, output: str) -> None:
     """Let the replica NODE_ID join the cluster.
 
-    First start the replica. Its SERVICE_REGISTRY_PEERS must list the 3, 5 or 7 members
-    that the cluster will have in the end. For a replica d that joins a, b and c:
+    The replica must be running. Its SERVICE_REGISTRY_PEERS must list the 3, 5 or 7
+    members that the cluster will have in the end. For d, which joins a, b and c:
 
     \b
       to replace c:
@@ -104,12 +104,12 @@ def add(node_id: str, wait_s: float, url: str, output: str) -> None:
         a=host1:8101,b=host2:8101,c=host3:8101,d=host4:8101,e=host5:8101
 
     It receives the catalog, and votes once it has caught up. Until then, no write waits
-    for it. To replace c, stop it first and remove it afterwards; to grow, add e next.
+    for it. To replace c: stop c, add d, and remove c. To grow: add d, and then e.
     Finally give all replicas the same peers.
 
     \b
     Example:
-      registry member add d --wait 5m
+      registry member add d --wait 300
     """
     urls = parse_urls(url)
     answer = ask(urls, "PUT", _path(node_id), has="members")
