@@ -125,10 +125,8 @@ class Replicas:
     async def _ask_permitted(self, url: str) -> Sequence[str]:
         try:
             return (await self._ask(url, path_of("access"), Access)).discover
-        except Unreadable as error:
-            if error.is_final:  # A gateway may let only /export through.
-                return ()
-            raise
+        except Unreadable:  # A gateway may let only /export through.
+            return ()
 
     async def _ask(self, url: str, path: str, kind: type[T]) -> T:
         if self._token_file:

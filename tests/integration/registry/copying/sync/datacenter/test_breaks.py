@@ -198,6 +198,25 @@ async def test_a_source_that_cannot_export_is_named(status, body, said):
         await replicas.close()
 
 
+@pytest.mark.parametrize("status", [404, 503])
+async def test_a_gateway_may_pass_only_the_export(tmp_path, status):
+    async with datacenters() as (_, _, west):
+        export = (await west.get("/export")).body
+
+    async def gateway(request):
+        is_export = request.path == "/export"
+        return web.Response(body=export) if is_export else web.Response(status=status)
+
+    (file := tmp_path / "token").write_text("secret")
+    app = web.Application()
+    app.router.add_get("/{path}", gateway)
+    async with TestServer(app) as server:
+        replicas = Replicas([f"http://127.0.0.1:{server.port}"], token_file=str(file))
+        assert (await replicas.page(None, waits=False)).first
+        assert not replicas.denies("shop")
+        await replicas.close()
+
+
 async def test_options_that_look_like_typing_errors_are_named_without_an_alert():
     async with datacenters() as (sites, east, _):
         config = Config(consul=ConsulConfig(datacenter="west"))
