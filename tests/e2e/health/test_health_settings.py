@@ -5,6 +5,7 @@ import statistics
 import time
 from collections.abc import Iterator
 from itertools import pairwise
+from pathlib import Path
 
 import pytest
 
@@ -112,10 +113,16 @@ def test_a_lease_lasts_for_the_ttl(url: str) -> None:
     assert listed(url, "own") == {own}
 
 
-def test_the_five_metrics_of_the_seed_count_what_they_say(url: str) -> None:
-    for known in ("steady", "late", "ill", "own"):
-        for instance in ask(url, f"/services/{known}?status=all").json["instances"]:  # type: ignore[attr-defined]
-            ask(url, f"/deregister/{instance['service_id']}", method="DELETE")
+@pytest.fixture
+def own_url(tmp_path: Path) -> Iterator[str]:
+    """On the shared replica, a check of an earlier test may still be running."""
+    settings = {"HEALTH_CHECK_INTERVAL": f"{INTERVAL_S:g}"}
+    with process_cluster(tmp_path, size=1, settings=lambda _: settings) as alone:
+        yield alone[ALONE].url
+
+
+def test_the_five_metrics_of_the_seed_count_what_they_say(own_url: str) -> None:
+    url = own_url
     checks = metric(url, "registry_health_checks_total")
     failures = metric(url, "registry_health_check_failures_total")
     with SmallServices(LOOPBACK, LOOPBACK) as services:
