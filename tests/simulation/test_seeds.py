@@ -45,6 +45,9 @@ FAILED_ONCE = {
     "an unsent ack or a repeated offer does not stall a snapshot": (
         "--start 631700515 --workload checks --nodes 7"
     ),
+    "a passed check does not lengthen the time of an open breaker": (
+        "--start 100111 --workload calls --seconds 10"
+    ),
 }
 
 

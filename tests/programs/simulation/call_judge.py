@@ -224,7 +224,7 @@ class CallJudge(LeaseJudge):
         if before is OPEN and is_judged:
             least_ms = mirror.open_ms
             if mirror.passed_check and any(s.half_open_on_check for s in known):
-                least_ms = min(s.open_ms for s in known)
+                least_ms = min(least_ms, *(s.open_ms for s in known))
         elif before is HALF_OPEN and after is HALF_OPEN:
             least_ms = min(s.half_open_timeout_ms for s in known)
         elif before is BreakerState.MONITOR and is_judged:
