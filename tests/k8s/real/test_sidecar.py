@@ -47,6 +47,8 @@ class Checkout:
 
     def delete(self):
         """Return the application's whole log."""
+        # The application may answer before the kubelet knows that it has started.
+        _wait(lambda: self.status("phase") == "Running", "a running pod")
         follow = "logs --follow checkout -c checkout"
         delete = "kubectl -n shop delete pod checkout > /dev/null"
         return self.kubectl(f'{follow} | (read line; echo "$line"; {delete}; cat)')
