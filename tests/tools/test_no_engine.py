@@ -19,7 +19,8 @@ def run_tests(folder: Path, *, ci: str) -> tuple[int, str]:
         "DOCKER_HOST": f"unix://{folder}/no.sock",
         "CI": ci,
     }
-    command = (sys.executable, "-m", "pytest", "-p", "no:cacheprovider", FILE)
+    options = ("-p", "no:cacheprovider", f"--basetemp={folder}/temporary")
+    command = (sys.executable, "-m", "pytest", *options, FILE)
     done = subprocess.run(
         command,
         cwd=TOP,

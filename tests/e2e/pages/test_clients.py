@@ -34,8 +34,10 @@ def test_a_unit_test_starts_a_replica_of_its_own(shell: Shell) -> None:
     example = block_with("python", "@pytest.fixture", CLIENT)
     file = shell.folder / "test_shop.py"
     file.write_text(replaced(example, {"8200": str(ports.take())}))
+    # Without --basetemp, pytest deletes what earlier runs left, which can take minutes.
+    command = f"{sys.executable} -m pytest -q --basetemp temporary {file}"
     try:
-        said = shell.run(f"{sys.executable} -m pytest -q {file}", PYTHONPATH=str(TOP))
+        said = shell.run(command, PYTHONPATH=str(TOP))
     finally:
         ports.close()
 

@@ -157,13 +157,14 @@ async def test_dead_name_server_delays_no_check_that_needs_no_look_up(
 
 
 @pytest.mark.slow
-def test_hosts_file_is_read_whatever_becomes_of_freed_memory() -> None:
+def test_hosts_file_is_read_whatever_becomes_of_freed_memory(tmp_path) -> None:
     # glibc then overwrites all memory that is freed.
     malloc = ("tcache_count=0", "mxfast=0", "perturb=1")
     tunables = ":".join(f"glibc.malloc.{one}" for one in malloc)
     test = f"{__file__}::{test_answer_of_the_hosts_file_is_used_after_a_pause.__name__}"
+    options = ("-q", "-p", "no:cacheprovider", f"--basetemp={tmp_path}")
     run = subprocess.run(
-        [sys.executable, "-m", "pytest", "-q", "-p", "no:cacheprovider", test],
+        [sys.executable, "-m", "pytest", *options, test],
         env=os.environ | {"GLIBC_TUNABLES": tunables},
         capture_output=True,
         text=True,
