@@ -254,9 +254,10 @@ def _why_lenient(field: str) -> str:
             "check.ttl is no check: send heartbeats, and ttl_seconds beside the check"
         )
     return (
-        f"check.{field[:MAX_KIND_LENGTH]} is not possible, so send heartbeats. The"
-        " check is lenient: a pass at the instance's own port, or at one"
-        f" that it names, proves life. A full check is of the own port alone: {EXAMPLE}"
+        f"check.{field[:MAX_KIND_LENGTH]} is not possible, so send heartbeats. If the"
+        " cluster allows it, the check is lenient: a pass at the instance's own port,"
+        " or at one that it names, proves life. A full check is of the own port alone:"
+        f" {EXAMPLE}"
     )
 
 

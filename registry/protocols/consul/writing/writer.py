@@ -56,7 +56,7 @@ class Writer(BaseWriter):
         )
 
     def need_machines(self, what: str) -> None:
-        """Raise UpgradePending if the cluster cannot store machines yet."""
+        """Raise NotReplicated if the cluster cannot store machines yet."""
         if not self.catalog.rules.machines:
             raise feature_is_off(
                 self.catalog.rules.schema,
