@@ -215,6 +215,7 @@ def test_the_image_has_the_manual(lone: Lone) -> None:
 
 
 @pytest.mark.before_release
+@pytest.mark.realtime  # A worker starts only above 200 checks a second.
 @pytest.mark.parametrize("cores", [1, 2])
 def test_many_checks_start_a_worker_if_there_is_a_second_core(cores: int) -> None:
     with running(nano_cpus=cores * 10**9, memory="512m") as one:

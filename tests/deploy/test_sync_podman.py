@@ -23,11 +23,12 @@ DEAF = "sleep 600"
 def exits(code):
     """Return a program that ends with this code at SIGTERM, and crashes by `CRASH`."""
     return (
-        f"""bash -c 'trap "exit {code}" TERM; trap "exit 3" USR1; sleep 600 & wait'"""
+        f"""bash -c 'trap "exit {code}" TERM; trap "exit 3" USR2; sleep 600 & wait'"""
     )
 
 
-CRASH = "exec {} bash -c '(sleep 0.5; kill -USR1 1) &>/dev/null &'"
+# Not SIGUSR1: it is blocked in a container that the policy has restarted.
+CRASH = "exec {} bash -c '(sleep 0.5; kill -USR2 1) &>/dev/null &'"
 HOG = 'python -c \'import os, time\nwhile not os.path.exists("/go"): time.sleep(.1)'
 # The options, the program, the commands, and the crash.
 ENDS = {
@@ -126,7 +127,10 @@ def test_only_a_restart_by_the_policy_is_a_crash(bed):
     bed.expect("again", "healthy")
     assert "crashed" not in str(bed.causes("again"))
 
+    start = "inspect --format {{.State.StartedAt}} again"
+    before = bed.podman(start)
     bed.podman(CRASH.format("again"))
+    wait_until(lambda: bed.podman(start) != before, "the restart")
     wait_until(lambda: "crashed: exit code 3" in bed.causes("again"), "the crash")
     bed.expect("again", "healthy")
 
