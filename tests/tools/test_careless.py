@@ -13,7 +13,7 @@ DEADLINE_S = 300
 FIRST = {
     "bars-nobody": 14,
     "holds-late-heartbeats": 4,
-    "merges-nothing": 3,
+    "merges-nothing": 5,
     "counts-former-misses": 44,
     "pages-for-one-look": 3,
     "counts-no-looks": 3,
