@@ -122,11 +122,14 @@ def document() -> Schema:
 
 def refused(operation: Operation, method: str, path: str) -> Problems:
     """Return all errors that an operation can answer, each once."""
-    access, overload = (
-        problems.of_access(method, path),
-        problems.of_overload(method, path),
+    kinds = (
+        *operation.refused,
+        *problems.of_path(path),
+        *problems.of_access(method, path),
+        *problems.of_overload(method, path),
+        *problems.ANY,
     )
-    return tuple(dict.fromkeys((*operation.refused, *access, *overload, *problems.ANY)))
+    return tuple(dict.fromkeys(kinds))
 
 
 def _operation(method: str, path: str, operation: Operation) -> Schema:

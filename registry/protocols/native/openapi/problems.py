@@ -99,6 +99,11 @@ REGISTER: Problems = (
 )
 
 
+def of_path(path: str) -> Problems:
+    """Return the errors for a name that fits no path: it is blank, or has braces."""
+    return (NotFound,) if "{" in path else ()
+
+
 def of_access(method: str, path: str) -> Problems:
     """Return the errors for clients without the needed permission."""
     rule = RULES[f"{method} {path}"]

@@ -63,6 +63,19 @@ async def test_every_answer_matches_its_description(tag: str) -> None:
         await asyncio.to_thread(_ask, harness.url, tag)
 
 
+async def test_the_answer_to_a_blank_name_is_described() -> None:
+    schema = schemathesis.openapi.from_dict(_closed())
+    operation = schema["/tokens/{token_name}"]["DELETE"]
+    case = operation.Case(path_parameters={"token_name": "%20"})
+    async with running() as harness:
+        with requests.Session() as session:
+            session.trust_env = False
+            answer = await asyncio.to_thread(case.call, harness.url, session)
+
+    assert answer.json()["code"] == "not_found"
+    case.validate_response(answer, checks=CHECKS)
+
+
 def _ask(url: str, tag: str) -> None:
     schema = schemathesis.openapi.from_dict(_closed()).include(tag=tag)
     with requests.Session() as session:
