@@ -33,6 +33,9 @@ async def program(*command: str, **settings: str) -> AsyncIterator[Process]:
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
             await process.wait()
+            # The wait can end before the pipe does, and no public method closes that.
+            process._transport.close()
+            await asyncio.sleep(0)
 
 
 async def line(process: Process) -> str:
