@@ -135,7 +135,8 @@ def test_failing_instance_is_cut_off_tried_and_listed_again(
     [
         (Mood.HANGING, {"consecutive_errors": 3}, "errors in a row"),
         (Mood.SLOW, {"slow_ms": 200, "slow_rate_pct": 50, "min_calls": 8}, "slow;"),
-        (Mood.REFUSING, {}, "connect errors in a row"),
+        # Each caller's open connection breaks first, which is an ordinary error.
+        (Mood.REFUSING, {"consecutive_errors": 20}, "connect errors in a row"),
     ],
 )
 def test_instance_leaves_and_returns_for_each_kind_of_failure(
