@@ -6,12 +6,13 @@ import ssl
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Protocol, cast
 
 import aiohttp
 import msgspec
 
 from registry.client.asking.caller import CALLER_HEADER, Caller, policies_header
+from registry.client.asking.connector import Connector
 from registry.client.credentials import Authorization
 from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import ClientClosed
@@ -157,7 +158,11 @@ class HttpTransport:
         """See Transport."""
         self._is_closed = True
         while self._sessions:
-            await self._sessions.popitem()[1].close()
+            _, session = self._sessions.popitem()
+            connector = cast(Connector, session.connector)
+            await session.close()
+            if self._loop is asyncio.get_running_loop():
+                await connector.abort_rest()
 
     def _headers_to(self, url: str) -> dict[str, str]:
         token = self._authorization.header(url) if self._authorization else {}
@@ -179,7 +184,7 @@ class HttpTransport:
         if session is None:
             resolver = aiohttp.ThreadedResolver() if has_lookups(running) else None
             self._sessions[purpose] = session = aiohttp.ClientSession(
-                connector=aiohttp.TCPConnector(
+                connector=Connector(
                     limit=_MAX_CONNECTIONS_FOR[purpose],
                     limit_per_host=_MAX_CONNECTIONS_TO_ONE_FOR.get(
                         purpose, _ANY_NUMBER

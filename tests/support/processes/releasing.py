@@ -155,15 +155,6 @@ class Hangs(Service):
                 await super().call(clients, number)
 
 
-async def _let_connections_end():
-    """A closed TLS stream keeps its socket until the replica has answered the close."""
-    transports, end_s = asyncio.get_running_loop()._transports, time.monotonic() + 10
-    while time.monotonic() < end_s:
-        if all(one.is_closing() for one in transports.values()):
-            return
-        await asyncio.sleep(0.02)
-
-
 class Platform(Background):
     """Runs all instances, and calls each service while its command runs."""
 
@@ -177,7 +168,6 @@ class Platform(Background):
 
     async def _run(self):
         async with AsyncExitStack() as stack:
-            stack.push_async_callback(_let_connections_end)
             enter = stack.enter_async_context
             self.registry = await enter(AsyncRegistry(self._urls, token="apps"))
             for one in self._services:

@@ -1,0 +1,42 @@
+"""aiohttp's connector, extended to leave no socket open when the client has closed.
+
+A closed TLS connection keeps its socket until the replica answers, for up to 30 s.
+aiohttp has forgotten it by then, if its request was cancelled or timed out.
+"""
+
+import asyncio
+from contextlib import suppress
+from typing import Any
+from weakref import WeakKeyDictionary
+
+import aiohttp
+from aiohttp.connector import Connection
+
+
+class Connector(aiohttp.TCPConnector):
+    """Remembers each TLS connection until the loop has dropped its protocol."""
+
+    def __init__(self, **options: Any) -> None:
+        super().__init__(**options)
+        self._with_tls = WeakKeyDictionary[asyncio.Protocol, asyncio.Transport]()
+
+    async def connect(
+        self, req: aiohttp.ClientRequest, *others: Any, **options: Any
+    ) -> Connection:
+        """Return a new connection, or an idle one."""
+        connection = await super().connect(req, *others, **options)
+        protocol, transport = connection.protocol, connection.transport
+        if protocol is not None and transport is not None and req.is_ssl():
+            self._with_tls[protocol] = transport
+        return connection
+
+    async def abort_rest(self) -> None:
+        """Close the sockets that ``close`` has left. Call it on their own loop."""
+        if not self._with_tls:
+            return
+        for transport in list(self._with_tls.values()):
+            # Some versions of asyncio raise this if the connection has ended already.
+            with suppress(AttributeError):
+                transport.abort()
+        self._with_tls.clear()
+        await asyncio.sleep(0)  # The loop closes them in its next turn.
