@@ -273,8 +273,9 @@ chaos: $(VENV)/.installed-dev
 fuzz: $(VENV)/.installed-dev
 	$(PY) -m tests.programs.fuzz.hunt --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(ARGS)
 
+# Without the option, pytest would print "Timeout" and all stacks after 5 minutes of a test.
 soak: $(VENV)/.installed-dev
-	$(PY) -m pytest tests -m soak $(ARGS)
+	$(PY) -m pytest tests -m soak -o faulthandler_timeout=0 $(ARGS)
 
 # A profile-optimised interpreter, if the machine has one. A quick run judges nothing, so it needs none.
 BENCH_PYTHON ?= $(if $(filter --quick,$(ARGS)),$(PY),$$($(PY) -m bench.choose_python $(VENV)/optimised))
