@@ -7,6 +7,7 @@ import ssl
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from pathlib import Path
+from typing import cast
 
 import structlog
 from aiohttp import web
@@ -28,6 +29,7 @@ from registry.http.connections.open_files import (
     read_limit,
 )
 from registry.http.connections.sockets import detect_dead_peers
+from registry.http.connections.tls_ends import ending_in_turn
 from registry.http.connections.tls_queue import QueuedHandshake
 from registry.http.connections.turn_queue import Share, TurnQueue
 from registry.http.context import ServerContext
@@ -240,7 +242,7 @@ class ApiServer:
 
         def make_tls(tcp: asyncio.Transport) -> asyncio.BufferedProtocol:
             pending.tcp = tcp
-            return tls_protocol(loop)(
+            tls = ending_in_turn(tls_protocol(loop))(
                 loop,
                 pending,
                 self._tls,
@@ -248,6 +250,8 @@ class ApiServer:
                 server_side=True,
                 ssl_handshake_timeout=HANDSHAKE_S,
             )
+            tls.in_turn = self._fast_path.end_in_turn
+            return cast(asyncio.BufferedProtocol, tls)
 
         return QueuedHandshake(self._handshakes, make_tls, within_s=HANDSHAKE_S)
 

@@ -244,6 +244,16 @@ class ApiProtocol(web.RequestHandler):
         super().connection_lost(None)
         return self._next_keepalive_close_time - self.keepalive_timeout
 
+    def drop_transport(self) -> bool:
+        """Drop a lost transport, so that ``connection_lost`` can follow later.
+
+        Return False, and keep it, if a request remains to be carried out.
+        """
+        if self._messages or self._has_work():
+            return False
+        self.transport = self._open_transport = None
+        return True
+
     # -- the end of the input
 
     def end_input(self) -> None:

@@ -50,7 +50,7 @@ from registry.http.warnings import NOTED
 SHARE = Share(512, 1, inf)
 # A read that its handler answers, or a chunk that goes to aiohttp.
 HANDLER_COSTS = 8
-# The end of a connection's input, which closes it and cancels what waits.
+# The end of a connection's input, or its loss, which cancels what waits.
 END_COSTS = 4
 # A read that is answered from the cache after a barrier.
 BARRIER_COSTS = 2
@@ -105,6 +105,20 @@ class FastPath:
         self.cached = CachedAnswers(context, self._encoder, self.queue)
         for route in self._router.routes:
             context.metrics.register_settling(partial(route.settle, context.metrics))
+
+    def end_in_turn(self, end: Callable[[], None]) -> None:
+        """Take a step of a connection's end as soon as there is room.
+
+        Thousands end at once when a proxy or a machine of clients stops.
+        """
+        if self.queue.room > 0 or self.queue.renew():
+            self._end(end)
+        else:
+            self.queue.call(partial(self._end, end))
+
+    def _end(self, end: Callable[[], None]) -> None:
+        self.queue.room -= END_COSTS
+        end()
 
     def takes(self, sent: Sent) -> bool:
         """Find the route of a request. Return False if aiohttp must answer."""

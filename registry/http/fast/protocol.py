@@ -59,7 +59,7 @@ The differential tests check each step against the table and the invariants
 import asyncio
 from collections import deque
 from collections.abc import Callable, Sequence
-from functools import cached_property
+from functools import cached_property, partial
 from math import inf
 from typing import cast
 
@@ -358,14 +358,9 @@ class FastProtocol(Connection):
     def end_input(self) -> None:
         if not self.has_input_ended and not self._settings.has_leader():
             self._left_without_leader_s = self._settings.now_s()
-        # Thousands end at once when a proxy or a machine of clients stops.
-        if self._queue.room > 0 or self._queue.renew():
-            self._take_end()
-        else:
-            self._queue.call(self._take_end)
+        self._fast.end_in_turn(self._take_end)
 
     def _take_end(self) -> None:
-        self._queue.room -= END_COSTS
         self.has_input_ended = True
         if self.is_watching:
             self.close()
@@ -378,7 +373,10 @@ class FastProtocol(Connection):
             while self._held:
                 self._pass_on(self._held.popleft())
             self.is_stopped = self.is_lost = True
-            self._aiohttp.connection_lost(exc)
+            if self._aiohttp.drop_transport():
+                self._fast.end_in_turn(partial(self._take_loss, exc))
+            else:
+                self._aiohttp.connection_lost(exc)
         elif has_work and not (self.is_stopped or self._is_paused):
             self.transport = DiscardingTransport(self.transport, self, (self.remote, 0))
             self.end_input()
@@ -386,6 +384,12 @@ class FastProtocol(Connection):
         else:
             self._give_up()
             self._forget()
+            self._fast.end_in_turn(self._take_loss)
+
+    def _take_loss(self, exc: Exception | None = None) -> None:
+        """Until then the queue also keeps TLS's buffers, which are slow to free."""
+        if self._aiohttp is not None:
+            self._aiohttp.connection_lost(exc)
 
     def _forget(self) -> None:
         if self._timer is not None:
