@@ -126,7 +126,7 @@ def shared_description(instance: InstanceDescription) -> list[Any]:
     values = list(description_of(instance))
     for place, _, shared in _SHARED_FIELDS:
         value = values[place]
-        if value:
+        if value or shared is shared_metadata:  # An empty dict takes memory, too.
             values[place] = shared(value)
     return values
 
@@ -138,7 +138,7 @@ def share(registration: Registration) -> Registration:
     """
     for _, name, shared in _SHARED_FIELDS:
         value = getattr(registration, name)
-        if value:
+        if value or shared is shared_metadata:
             force_setattr(registration, name, shared(value))
     if registration.ttl_seconds:
         ttl_s = shared_seconds(registration.ttl_seconds)

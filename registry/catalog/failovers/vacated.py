@@ -15,6 +15,8 @@ from collections import OrderedDict
 from collections.abc import Callable, Iterator
 
 from registry.catalog.commands import VACATED_ADDRESSES, Key
+from registry.catalog.groups import Groups
+from registry.catalog.interning import intern
 from registry.catalog.store import Section, Store, free
 from registry.model import ServiceName
 
@@ -32,9 +34,9 @@ class VacatedAddresses(Store):
         self.entries: OrderedDict[Key, _Record] = OrderedDict()
         # The addresses that the present log entry has added or freed.
         self.changed: list[Key] = []
-        self._by_service: dict[str, set[Address]] = {}
+        self._by_service: Groups[str, Address] = Groups()
         # The services that have vacated each address.
-        self.services_at: dict[Address, list[ServiceName]] = {}
+        self.services_at: Groups[Address, ServiceName] = Groups()
         self._frozen: dict[str, frozenset[Address]] = {}
 
     def of(self, name: str) -> frozenset[Address]:
@@ -56,12 +58,8 @@ class VacatedAddresses(Store):
         """Remove a record, if there is one."""
         if self.entries.pop(key, None) is not None:
             self._note_change(key)
-            self._by_service[key[0]].remove(key[1:])
-            if not self._by_service[key[0]]:
-                del self._by_service[key[0]]
-            self.services_at[key[1:]].remove(key[0])
-            if not self.services_at[key[1:]]:
-                del self.services_at[key[1:]]
+            self._by_service.remove(key[0], key[1:])
+            self.services_at.remove(key[1:], key[0])
 
     def follow_undrain(self, key: Key) -> None:
         """Free an address whose drain has ended, unless its instance was lost."""
@@ -92,9 +90,10 @@ class VacatedAddresses(Store):
 
     def _load(self, key: Key, record: _Record) -> None:
         if key not in self.entries:
-            name, address = key[0], key[1:]
-            self._by_service.setdefault(name, set()).add(address)
-            self.services_at.setdefault(address, []).append(name)
+            name, address = ServiceName(intern(key[0])), key[1:]
+            key = key if name is key[0] else (name, *address)
+            self._by_service.add(name, address)
+            self.services_at.add(address, name)
         self.entries[key] = record
 
     def sections(self) -> Iterator[Section]:

@@ -31,6 +31,8 @@ from typing import TypeVar
 import msgspec
 
 from registry.catalog.commands import GUARDED_NAMES
+from registry.catalog.groups import Groups
+from registry.catalog.interning import intern
 from registry.catalog.limits import Limits
 from registry.catalog.store import Section, Store, free
 from registry.model import (
@@ -96,7 +98,7 @@ class NameClaims(Store):
         # a new claim learns from these that it is not the first.
         self._contested: Counter[tuple[str, str]] = Counter()
         # The names in ``counts`` that have a capital letter, by their lower case.
-        self._capitalized: dict[str, set[ServiceName]] = {}
+        self._capitalized: Groups[str, ServiceName] = Groups()
         # How many registrations of each service have a bar, if any has.
         self.barred: Counter[str] = Counter()
         # For each of the ``_other_names``, how many copies of each service have it.
@@ -250,7 +252,7 @@ class NameClaims(Store):
 
     def _load_left(self, claim: Claim, position: int) -> None:
         """Add a snapshot's entry of ``left``, after all leases. Raises ValueError."""
-        name, tag = claim
+        name, tag = claim = ServiceName(intern(claim[0])), intern(claim[1])
         counts = self.counts.get(name) or self._open(name)
         if tag in counts:
             raise ValueError(f"a snapshot holds a claim on the name {name} twice")
@@ -273,7 +275,7 @@ class NameClaims(Store):
 
     def _open(self, name: ServiceName) -> dict[str, int]:
         if (lower := name.lower()) != name:
-            self._capitalized.setdefault(lower, set()).add(name)
+            self._capitalized.add(lower, name)
         counts = self.counts[name] = {}
         return counts
 
@@ -303,9 +305,7 @@ class NameClaims(Store):
         if not self.counts[name]:
             del self.counts[name]
             if (lower := name.lower()) != name:
-                self._capitalized[lower].remove(name)
-                if not self._capitalized[lower]:
-                    del self._capitalized[lower]
+                self._capitalized.remove(lower, name)
 
     def _seniority(self, claim: Claim) -> tuple[int, Claim]:
         return self.since.get(claim, 0), claim

@@ -23,7 +23,7 @@ from registry.catalog.commands import (
     SYNCS,
 )
 from registry.catalog.indexes import STANDS_FOR, Substitutes, stands_for
-from registry.catalog.interning import share
+from registry.catalog.interning import intern, share
 from registry.catalog.limits import Limits
 from registry.catalog.records import POSITION_BITS, Lease, When
 from registry.catalog.store import Section, Store, free, getter
@@ -173,9 +173,9 @@ class GoneList:
     def load(self, gone: Gone) -> None:
         """Add a tombstone from a snapshot."""
         share(gone.registration)
-        if not gone.position:  # Schema 1. Every replica must choose the same (I1).
-            gone = replace(gone, position=gone.registration.generation)
-        self.add(gone)
+        # Schema 1 has no position. Every replica must choose the same (I1).
+        position = gone.position or gone.registration.generation
+        self.add(replace(gone, position=position, cause=intern(gone.cause)))
 
 
 class Tombstones(Store):

@@ -14,12 +14,12 @@ When a caller stops, the replica writes its last time, without the mark.
 from collections import OrderedDict
 from collections.abc import Iterator
 from functools import lru_cache
-from typing import TypeVar
 
 import msgspec
 from msgspec.structs import replace
 
 from registry.catalog.commands import OUTAGES, Dependency, DependencyKey
+from registry.catalog.groups import Groups
 from registry.catalog.interning import shared_dependency
 from registry.catalog.limits import Limits
 from registry.catalog.store import Section, Store, free, of_map
@@ -31,8 +31,6 @@ ITSELF, TOKEN, SERVICE, ADDRESS = "itself", "token", "service", "address"
 OTHERS = "others"
 # Since schema 12, a way may have this and a number at its end; see ``all_ways``.
 STAMP = "@"
-
-T = TypeVar("T")
 
 
 class Pulse(
@@ -51,10 +49,10 @@ class Callers(Store):
         self.limits = limits
         self.entries: OrderedDict[DependencyKey, Dependency] = OrderedDict()
         self.pulses: dict[str, Pulse] = {}
-        self.of_service: dict[str, set[DependencyKey]] = {}
-        self.of_caller: dict[str, set[DependencyKey]] = {}
+        self.of_service: Groups[str, DependencyKey] = Groups()
+        self.of_caller: Groups[str, DependencyKey] = Groups()
         # By replica.
-        self.steady: dict[str, set[DependencyKey]] = {}
+        self.steady: Groups[str, DependencyKey] = Groups()
         self.unknown: set[DependencyKey] = set()
 
     def seen_ms(self, dependency: Dependency) -> int:
@@ -96,8 +94,8 @@ class Callers(Store):
         key, replica = dependency.key, dependency.steady_at
         self.entries[key] = dependency
         if former is None:
-            self.of_service.setdefault(key[0], set()).add(key)
-            self.of_caller.setdefault(key[2], set()).add(key)
+            self.of_service.add(key[0], key)
+            self.of_caller.add(key[2], key)
         else:
             self.entries.move_to_end(key)
             if former.is_unknown:
@@ -107,21 +105,21 @@ class Callers(Store):
         if dependency.is_unknown:
             self.unknown.add(key)
         if replica:
-            self.steady.setdefault(replica, set()).add(key)
+            self.steady.add(replica, key)
             self.pulses.setdefault(replica, Pulse(dependency.position, 0))
 
     def drop(self, key: DependencyKey) -> None:
         """Remove a dependency, if it is there."""
         if (former := self.entries.pop(key, None)) is None:
             return
-        _remove(self.of_service, key[0], key)
-        _remove(self.of_caller, key[2], key)
+        self.of_service.remove(key[0], key)
+        self.of_caller.remove(key[2], key)
         self.unknown.discard(key)
         self._unmark(former)
 
     def _unmark(self, former: Dependency) -> None:
         if replica := former.steady_at:
-            _remove(self.steady, replica, former.key)
+            self.steady.remove(replica, former.key)
             if replica not in self.steady:
                 del self.pulses[replica]
 
@@ -164,9 +162,3 @@ def all_ways(some: tuple[str, ...], others: tuple[str, ...]) -> tuple[str, ...]:
     """Return the ways of both, sorted. A higher stamp replaces a lower one."""
     by_age = sorted({*some, *others}, key=lambda way: (len(way), way))
     return tuple(sorted({way.partition(STAMP)[:2]: way for way in by_age}.values()))
-
-
-def _remove(index: dict[str, set[T]], name: str, key: T) -> None:
-    index[name].remove(key)
-    if not index[name]:
-        del index[name]

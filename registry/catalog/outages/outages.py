@@ -29,6 +29,7 @@ from registry.catalog.causes.cause_kinds import (
     kind_of,
 )
 from registry.catalog.commands import OUTAGES, SERVICE_STATES
+from registry.catalog.groups import Groups
 from registry.catalog.instances.elections import Election
 from registry.catalog.outages.declarations import NO_CONTACT, Contact
 from registry.catalog.outages.outage_kinds import Reason, ServiceState
@@ -77,7 +78,7 @@ class Outages(Store):
         self._all: dict[str, Outage] = {}
         self.get = self._all.get
         # Only the names with a capital letter are in this index.
-        self._by_lower: dict[str, set[ServiceName]] = {}
+        self._by_lower: Groups[str, ServiceName] = Groups()
         # Schema 12: from the last instance of a service. It ends with the record.
         self.contacts: dict[ServiceName, Contact] = {}
         # Schema 12: the elections of services that are down and have no instance. Each
@@ -104,7 +105,7 @@ class Outages(Store):
         records = self._by_state[outage.state]
         records[name] = self._all[name] = outage
         if (lower := name.lower()) != name:
-            self._by_lower.setdefault(lower, set()).add(name)
+            self._by_lower.add(lower, name)
         if len(records) > self._max_each:
             self.drop(next(iter(records)))
 
@@ -115,9 +116,7 @@ class Outages(Store):
             self.contacts.pop(name, None)
             self.elections.pop(name, None)
             if (lower := name.lower()) != name:
-                self._by_lower[lower].remove(name)
-                if not self._by_lower[lower]:
-                    del self._by_lower[lower]
+                self._by_lower.remove(lower, name)
 
     def follow(self, service: Service, line: Transition) -> None:
         """Update the record of a service after a transition of one of its instances."""

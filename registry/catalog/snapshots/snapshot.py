@@ -13,8 +13,9 @@ before that the lowest schema that can hold it.
 """
 
 from collections import Counter
-from collections.abc import Iterable, Iterator
+from collections.abc import ItemsView, Iterable, Iterator
 from functools import reduce
+from itertools import chain, islice
 from operator import or_
 from types import GenericAlias
 from typing import Any
@@ -90,8 +91,23 @@ _ALWAYS_COUNTED = {
     "notices": "events",
 }
 
+
+class _Pairs:
+    """A copy of a map's items. A list of tuples would take four times the memory."""
+
+    def __init__(self, items: ItemsView[Any, Any]) -> None:
+        self._flat = list(chain.from_iterable(items))
+
+    def __len__(self) -> int:
+        return len(self._flat) // 2
+
+    def __iter__(self) -> Iterator[tuple[Any, Any]]:
+        flat = iter(self._flat)
+        return zip(flat, flat, strict=True)
+
+
 # Each section with a copy of its items.
-_Copies = list[tuple[Section, list[Any]]]
+_Copies = list[tuple[Section, list[Any] | _Pairs]]
 
 _encoder = msgspec.msgpack.Encoder()
 
@@ -101,7 +117,7 @@ def write(state: State) -> Iterator[bytes]:
 
     The copies hold immutable values, so another thread may use the iterator.
     """
-    copies = [(section, list(section.items())) for section in sections_of(state)]
+    copies = [(section, _copy(section)) for section in sections_of(state)]
     counts = {section.tag: len(items) for section, items in copies if items}
     header = Header(
         FORMAT,
@@ -113,6 +129,11 @@ def write(state: State) -> Iterator[bytes]:
         **{field: counts.get(tag, 0) for tag, field in _ALWAYS_COUNTED.items()},
     )
     return _chunks(header, counts, copies)
+
+
+def _copy(section: Section) -> list[Any] | _Pairs:
+    items = section.items()
+    return _Pairs(items) if isinstance(items, ItemsView) else list(items)
 
 
 def _schema_beside_items(state: State) -> int:
@@ -134,10 +155,9 @@ def _chunks(header: Header, counts: dict[str, int], copies: _Copies) -> Iterator
         header = CountingHeader(**asdict(header), counts=counts)
     yield _encoder.encode(header)
     for section, items in copies:
-        if section.is_sorted:
-            items.sort()
-        for start in range(0, len(items), ITEMS_PER_CHUNK):
-            yield from _split(section.tag, items[start : start + ITEMS_PER_CHUNK])
+        rest = iter(sorted(items) if section.is_sorted else items)
+        while some := list(islice(rest, ITEMS_PER_CHUNK)):
+            yield from _split(section.tag, some)
 
 
 def _split(tag: str, items: list[Any]) -> Iterator[bytes]:

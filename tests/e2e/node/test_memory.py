@@ -123,6 +123,9 @@ def test_every_kind_of_name_reaches_a_plateau(replicas):
         play(replica, churn.expiring_service, range(MAX_GONE))
         assert_plateau(replica, churn.every_name, 40_000, max_mib=TIGHT_MIB)
 
+        assert metric(replica.url, "registry_registrations_gone") == MAX_GONE
+        show(f"peak with a scrape: {memory_mib(replica.pid, 'VmHWM'):.0f} MiB")
+
 
 @pytest.mark.soak
 @pytest.mark.parametrize("sessions", [0, 100_000])

@@ -268,7 +268,8 @@ def _check_callers(state: State) -> None:
         steady.setdefault(one.steady_at, set()).add(key)
     steady.pop("", None)
     unknown = {key for key, one in callers.entries.items() if one.is_unknown}
-    indexes = (callers.of_service, callers.of_caller, callers.steady, callers.unknown)
+    groups = (callers.of_service, callers.of_caller, callers.steady)
+    indexes = (*({k: set(one[k]) for k in one} for one in groups), callers.unknown)
     _demand(indexes == (services, names, steady, unknown), "indexes of callers differ")
     _demand(steady.keys() == callers.pulses.keys(), "a pulse without a steady caller")
     positions = [one.position for one in callers.entries.values()]

@@ -63,6 +63,12 @@ def test_two_registrations_share_what_is_equal() -> None:
         assert getattr(one, field) is getattr(other, field), field
 
 
+def test_empty_metadata_is_shared() -> None:
+    one, other = (msgspec.structs.replace(registration(), metadata={}) for _ in "ab")
+
+    assert share(one).metadata is share(other).metadata
+
+
 def test_a_shared_registration_is_encoded_the_same() -> None:
     assert _encode(share(registration())) == _encode(registration())
 

@@ -1,0 +1,39 @@
+"""A map of sets that is small in memory when most sets have one member. Pure.
+
+A set takes 216 bytes, and a tuple with one member 48. The records of the past have
+about 200,000 such groups when names keep changing.
+"""
+
+from typing import TypeVar
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+# A group that grows beyond this becomes a set, so that a change takes constant time.
+MAX_IN_TUPLE = 8
+
+
+class Groups(dict[K, tuple[V, ...] | set[V]]):
+    """No group is empty, and its members are in no certain order."""
+
+    __slots__ = ()
+
+    def add(self, key: K, member: V) -> None:
+        """Add a member, unless the group has it."""
+        group = self.get(key, ())
+        if isinstance(group, set):
+            group.add(member)
+        elif member not in group:
+            is_small = len(group) < MAX_IN_TUPLE
+            self[key] = (*group, member) if is_small else {*group, member}
+
+    def remove(self, key: K, member: V) -> None:
+        """Remove a member that is there."""
+        group = self[key]
+        if isinstance(group, set):
+            group.remove(member)
+        else:
+            place = group.index(member)
+            group = self[key] = group[:place] + group[place + 1 :]
+        if not group:
+            del self[key]
