@@ -17,7 +17,7 @@ from tests.support.api.harness import LOOPBACK
 from tests.support.api.surface import context_of, server_of
 from tests.support.api.tls import files_of
 from tests.support.api.use_cases import UseCases
-from tests.support.until import STEP_DEADLINE_S
+from tests.support.until import STEP_DEADLINE_S, until
 
 CROWD, ENDS_PER_TURN = 24, 3
 
@@ -46,8 +46,7 @@ def test_only_some_connections_are_freed_in_a_turn(path, end, tmp_path, monkeypa
         await server.start()
         async with asyncio.timeout(STEP_DEADLINE_S):
             writers = [await connect(server.port) for _ in range(CROWD)]
-            while server._connections._young:
-                await asyncio.sleep(0.01)
+            await until(lambda: not server._connections._young)
             alive = WeakSet(server._connections._open)
             counts, unclosed = [len(alive)], [len(alive)]
             for writer in writers:
