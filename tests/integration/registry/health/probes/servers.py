@@ -17,6 +17,7 @@ Writer = asyncio.StreamWriter
 Handler = Callable[[Reader, Writer], Awaitable[None]]
 
 OK = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"
+TURNS_FROM_ACCEPT_TO_HANDLER = 3
 
 
 def target(port: int, kind: str = "http", **changes: object) -> ProbeTarget:
@@ -94,6 +95,11 @@ async def serving(handler: Handler, **options: object) -> AsyncIterator[Serving]
     try:
         yield running
     finally:
+        # asyncio leaks a socket that it has just accepted if the listener closes.
+        for listening in server.sockets:
+            asyncio.get_running_loop().remove_reader(listening.fileno())
+        for _ in range(TURNS_FROM_ACCEPT_TO_HANDLER):
+            await asyncio.sleep(0)
         server.close()
         ports.close()
         for task in list(tasks):
