@@ -22,6 +22,8 @@ MAX_ANSWER_BYTES = 64 * 1024 * 1024
 
 # How a request ends that gets no answer.
 FAILURES = (OSError, http.client.HTTPException)
+# Other forms of a reset. Which one we get depends on timing, Python and OpenSSL.
+_CLOSED = (BrokenPipeError, ssl.SSLEOFError, ssl.SSLZeroReturnError)
 
 Reading = Callable[[http.client.HTTPResponse], bytes]
 
@@ -78,9 +80,13 @@ def request(
         elif body is not None:
             content = json.dumps(body).encode()
             headers["Content-Type"] = "application/json"
-        connection.request(method, parts.path + path, content, headers)
+        try:
+            connection.request(method, parts.path + path, content, headers)
+            response = connection.getresponse()
+        except _CLOSED as error:
+            raise ConnectionResetError("it closed the connection") from error
         # A last answer takes over the socket, so it must be closed, too.
-        with connection.getresponse() as response:
+        with response:
             return response.status, read(response)
     finally:
         connection.close()

@@ -2,7 +2,11 @@
 
 import asyncio
 import json
+import os
+import select
 import socket
+from contextlib import suppress
+from http.client import HTTPSConnection
 from pathlib import Path
 
 import pytest
@@ -16,6 +20,7 @@ from tests.support.api.harness import running
 from tests.support.api.tls import files_of, serving
 from tests.support.api.tokens import gate_of
 from tests.support.fakes.canned_server import canned_server
+from tests.support.until import STEP_DEADLINE_S
 
 CLIENTS = "SERVICE_REGISTRY_TLS_CLIENT_CA_FILE"
 BIND, DATA_DIR = "SERVICE_REGISTRY_BIND", "SERVICE_REGISTRY_DATA_DIR"
@@ -59,6 +64,32 @@ async def test_replicas_that_know_clients_by_certificates_are_shown_one(
 
     assert beside.exit_code == 0, beside.output
     assert "perhaps it requires a client certificate" in elsewhere.output
+
+
+@pytest.mark.parametrize("command", ["services", "status", "keys put a b"])
+async def test_refusal_that_arrives_before_the_request_is_sent_names_the_certificate(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, command: str
+) -> None:
+    connect = HTTPSConnection.connect
+
+    def connect_until_reset(connection: HTTPSConnection) -> None:
+        connect(connection)
+        # The replica has closed, so it answers any byte with a reset.
+        select.select([connection.sock], [], [], STEP_DEADLINE_S)
+        with suppress(OSError):
+            os.write(connection.sock.fileno(), b" ")
+        hang_ups = select.poll()
+        hang_ups.register(connection.sock, select.POLLHUP)
+        assert hang_ups.poll(STEP_DEADLINE_S * 1000)
+
+    monkeypatch.setattr(HTTPSConnection, "connect", connect_until_reset)
+    files = files_of(Authority(tmp_path))
+    own = {CERTIFICATE: files.cert_file}
+    async with serving(Certificates(files, are_clients_known_otherwise=False)) as port:
+        url = f"https://localhost:{port}"
+        result = await asyncio.to_thread(run, url, *command.split(), **own)
+
+    assert "perhaps it requires a client certificate" in result.output
 
 
 async def test_socket_is_found_by_the_file_of_settings_and_for_another_port(
