@@ -48,6 +48,9 @@ FAILED_ONCE = {
     "a passed check does not lengthen the time of an open breaker": (
         "--start 100111 --workload calls --seconds 10"
     ),
+    "no second disk is lost before the first one's replica votes again": (
+        "--start 104300 --profile power --seconds 15"
+    ),
 }
 
 

@@ -100,7 +100,8 @@ class Means:
         if life != node.lives:
             since_s = now_s
             self._recovered[node.node_id] = node.lives, now_s
-        return now_s - since_s >= SURELY_SYNCED_S
+        # A replica answers reads one round trip before it votes again.
+        return now_s - since_s >= SURELY_SYNCED_S and "joining" not in view.degraded
 
     def _wipe(self, node: SimNode, away_s: float) -> None:
         """Replace a disk by an empty one, or, in a run with images, mostly by an old
