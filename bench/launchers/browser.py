@@ -76,9 +76,7 @@ async def browsing(
 
     A narrow tab behaves like a phone. ``options`` go to Playwright's ``new_page``.
     """
-    assert _browser is not None, (
-        "enter chromium(), or import the fixture shared_chromium"
-    )
+    assert _browser is not None, "enter chromium(), or mark the test with `browser`"
 
     async def new_page() -> Page:
         size = {"width": width, "height": height}

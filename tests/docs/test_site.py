@@ -20,7 +20,6 @@ from tests.docs.questions import (
     everyday_misses,
     unanswered,
 )
-from tests.support.machine.chromium import shared_chromium  # noqa: F401
 from tests.support.pages import TOP
 
 # They share the site. `make test-browser` installs the generator.

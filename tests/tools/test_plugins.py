@@ -246,3 +246,23 @@ def test_seed_follows_from_the_commit(tmp_path, monkeypatch):
 
     assert seeds[0] == seeds[1] != seeds[2] == seeds[3]
     assert run_seed() == 7
+
+
+WITHOUT_CHROMIUM = """
+from bench.launchers import browser
+
+browser.NAMES = ("no-such-browser",)
+
+def test_before(): pass
+
+@pytest.mark.browser
+def test_marked(): pass
+
+def test_after(): pass
+"""
+
+
+def test_only_a_marked_test_needs_a_browser(tmp_path):
+    output, failed = run_in_ci(WITHOUT_CHROMIUM, tmp_path)
+    assert failed == {"test_marked"}
+    assert "none of no-such-browser is on PATH" in output

@@ -9,7 +9,6 @@ from bench.launchers.dev import dev
 from bench.launchers.dev_ports import free_base
 from bench.launchers.http import ask
 from bench.launchers.sync import sync_process
-from tests.support.machine.chromium import shared_chromium  # noqa: F401
 
 pytestmark = pytest.mark.browser
 

@@ -10,7 +10,6 @@ import pytest
 from bench.launchers.browser import browsing
 from bench.launchers.cluster import ProcessCluster
 from bench.launchers.replica import TOP
-from tests.support.machine.chromium import shared_chromium  # noqa: F401
 
 pytestmark = [pytest.mark.browser, pytest.mark.before_release]
 

@@ -10,7 +10,6 @@ from bench.launchers.browser import browsing
 from registry.proxy.addressing import target_of
 from registry.proxy.errors import ProxyError
 from tests.integration.registry.proxy.bed import proxying
-from tests.support.machine.chromium import shared_chromium  # noqa: F401
 from tests.support.services.calling import service
 
 BROWSER = {"User-Agent": "Mozilla/5.0", "Accept-Language": "en"}
