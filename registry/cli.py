@@ -36,9 +36,11 @@ def main() -> None:
             raise
         if (error.name or "").partition(".")[0] in ("registry", "cluster"):
             raise
+        from registry.wording.extras import install_advice
+
         sys.stderr.write(
-            f"registry: {error.name} is missing; the command line comes with:"
-            " pip install 'raft-service-registry[server]'\n"
+            f"registry: {error.name} is missing; for the command line,"
+            f" {install_advice('server')}\n"
         )
         raise SystemExit(EXIT_USAGE) from None
     if "_REGISTRY_LINE" in os.environ:

@@ -3,10 +3,12 @@
 from importlib.metadata import PackageNotFoundError
 from importlib.metadata import version as installed
 
+DISTRIBUTION = "raft-service-registry"
+
 
 def _version() -> str:
     try:
-        return installed("raft-service-registry")
+        return installed(DISTRIBUTION)
     except PackageNotFoundError:
         return "unknown (not installed)"
 

@@ -14,6 +14,7 @@ from registry.protocols.frontend import CannotListen, Context, Frontend
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.rest import RestDiscovery
+from registry.wording.extras import install_advice
 
 if TYPE_CHECKING:
     from registry.protocols.xds.grpc.discovery import GrpcDiscovery
@@ -105,8 +106,8 @@ def _import_grpc() -> "type[GrpcDiscovery]":
         from registry.protocols.xds.grpc.discovery import GrpcDiscovery
     except ImportError as error:
         raise CannotListen(
-            f"SERVICE_REGISTRY_XDS_BIND needs the package extra grpc ({error}): pip"
-            " install 'raft-service-registry[server,grpc]'; xDS over REST works without"
-            " this setting"
+            f"SERVICE_REGISTRY_XDS_BIND needs the package extra grpc ({error}); xDS"
+            " over REST works without this setting. To add the extra,"
+            f" {install_advice('server,grpc')}"
         ) from error
     return GrpcDiscovery

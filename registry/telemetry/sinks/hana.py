@@ -35,6 +35,7 @@ from registry.telemetry.sinks.sink import (
     Rejected,
     Unavailable,
 )
+from registry.wording.extras import install_advice
 
 # The port of SAP HANA Cloud, which requires TLS.
 TLS_PORT = 443
@@ -237,7 +238,7 @@ def _driver() -> Any:
         return importlib.import_module("hdbcli.dbapi")
     except ImportError:
         raise NotSupported(
-            "SAP's driver is missing: pip install 'raft-service-registry[hana]'"
+            f"SAP's driver is missing: to add it, {install_advice('hana')}"
         ) from None
 
 
