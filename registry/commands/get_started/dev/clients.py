@@ -3,6 +3,9 @@
 import os
 import re
 import shlex
+import shutil
+import sys
+import sysconfig
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
@@ -50,8 +53,11 @@ class ClientSetup:
         return CA_SETTING in self.settings
 
     def exports(self) -> list[str]:
-        """Return the commands that give a shell these settings."""
+        """Return the commands that give a shell these settings, and `registry`."""
         lines = [f"export {n}={shell_word(v)}" for n, v in self.settings.items()]
+        if folder := _folder_of_command():
+            # At the end, so that the environment's `python` does not hide the user's.
+            lines.append(f'export PATH="$PATH":{shlex.quote(str(folder))}')
         return [*lines, *(f"unset {name}" for name in self.unwanted)]
 
     def curl(self, url: str) -> str:
@@ -70,6 +76,12 @@ class ClientSetup:
             for name in self.settings:
                 del os.environ[name]
             os.environ.update(former)
+
+
+def _folder_of_command() -> Path | None:
+    """Return the folder of `registry`, which another terminal's PATH may lack."""
+    folders = (Path(sys.argv[0]).absolute().parent, Path(sysconfig.get_path("scripts")))
+    return next((one for one in folders if shutil.which("registry", path=one)), None)
 
 
 def shell_word(text: str | Path) -> str:

@@ -86,7 +86,7 @@ class DevDirectory:
             except BlockingIOError:
                 raise CommandFailed(
                     f"another `registry dev` uses {self.path}: a second one needs a"
-                    " --data-dir of its own, and other ports: registry dev"
+                    " --data-dir of its own, and other ports; add the options"
                     " --data-dir DIR --base-port 8200"
                 ) from None
             if fresh:
