@@ -25,7 +25,15 @@ ASYNC_TEST_DEADLINE_S = 120.0
 
 pytest_plugins = [
     f"tests.support.plugins.{name}"
-    for name in ("tiers", "turns", "leaks", "second_try", "token_kinds", "chromium")
+    for name in (
+        "tiers",
+        "turns",
+        "leaks",
+        "second_try",
+        "token_kinds",
+        "chromium",
+        "times",
+    )
 ]
 
 # A slow machine says nothing about an example, so there is no limit of time. The usual

@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.pages import TOP
 from tests.support.plugins.tiers import tier_of
-from tests.support.seeds import commit_seed, run_seed
+from tests.support.seeds import WITHOUT_GIT, commit_seed, run_seed
 
 pytestmark = pytest.mark.gate
 
@@ -31,7 +31,7 @@ def is_first_try(name):
 """
 
 
-def run_in_ci(module, folder, workers=0):
+def run_in_ci(module, folder, workers=0, more=()):
     """Return the output, and the names of the tests that have failed."""
     (folder / "test_module.py").write_text(HEAD + module)
     options = ("-c", TOP / "pyproject.toml", "-p", "tests.conftest", f"-n{workers}")
@@ -41,6 +41,7 @@ def run_in_ci(module, folder, workers=0):
             "-m",
             "pytest",
             *options,
+            *more,
             "--tb=short",
             "--basetemp",
             folder / "t",
@@ -248,6 +249,15 @@ def test_seed_follows_from_the_commit(tmp_path, monkeypatch):
     assert run_seed() == 7
 
 
+def test_seed_needs_neither_a_history_nor_git(tmp_path, monkeypatch):
+    monkeypatch.setenv("CI", "true")
+    assert commit_seed.__wrapped__(tmp_path) == WITHOUT_GIT
+
+    (tmp_path / ".git").mkdir()
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert commit_seed.__wrapped__(tmp_path) == WITHOUT_GIT
+
+
 WITHOUT_CHROMIUM = """
 from bench.launchers import browser
 
@@ -266,3 +276,29 @@ def test_only_a_marked_test_needs_a_browser(tmp_path):
     output, failed = run_in_ci(WITHOUT_CHROMIUM, tmp_path)
     assert failed == {"test_marked"}
     assert "none of no-such-browser is on PATH" in output
+
+
+A_BUSY_CHILD_AND_A_SKIP = """
+import subprocess
+
+def test_child():
+    code = "import time\\nwhile time.process_time() < 0.3: pass"
+    subprocess.run([sys.executable, "-c", code], check=True)
+
+def test_needs_root():
+    pytest.skip("needs root")
+"""
+
+
+def test_options_record_the_times_of_each_file_and_refuse_skips(tmp_path):
+    table = tmp_path / "times" / "all.tsv"
+    options = (f"--times={table}", "--no-skips")
+
+    output, failed = run_in_ci(A_BUSY_CHILD_AND_A_SKIP, tmp_path, more=options)
+
+    _, row = table.read_text().splitlines()
+    wall_s, cpu_s, tests, _ = row.split("\t")
+    assert min(float(wall_s), float(cpu_s)) >= 0.3
+    assert tests == "2"
+    assert row in output
+    assert failed == {"test_needs_root"}

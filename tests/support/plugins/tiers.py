@@ -6,6 +6,8 @@
 from functools import cache
 from pathlib import Path
 
+import pytest
+
 TESTS = Path(__file__).parents[2]
 # Every test in these folders gets that marker, so `make test` need not import them.
 FOLDERS = {
@@ -37,6 +39,20 @@ TIERS = (
 
 def tier_of(markers):
     return next((tier for names, tier in TIERS if names & markers), "quick")
+
+
+def pytest_addoption(parser):
+    parser.addoption("--no-skips", action="store_true", help="fail each skipped test")
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item):
+    """CI runs the quick tier only on a bare machine, so a skipped test never runs."""
+    report = yield
+    if report.skipped and item.config.getoption("no_skips"):
+        report.outcome = "failed"
+        report.longrepr = f"{report.longrepr}\nMark it `slow`, so the gate runs it."
+    return report
 
 
 def pytest_ignore_collect(collection_path, config):

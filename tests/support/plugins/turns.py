@@ -23,7 +23,8 @@ def pytest_itemcollected(item):
     """Keep a file in one worker, so that its shared fixtures start once."""
     if not _has(item, "xdist_group"):
         suffix = "-realtime" if _has(item, "realtime") else ""
-        item.add_marker(pytest.mark.xdist_group(item.path.stem + suffix))
+        file = item.nodeid.partition("::")[0].removesuffix(".py").replace("/", ".")
+        item.add_marker(pytest.mark.xdist_group(file + suffix))
 
 
 @pytest.hookimpl(trylast=True)
