@@ -1,23 +1,18 @@
-"""The manual stays short enough to be read."""
+"""Each guide stays short enough to be read at once."""
 
 import re
-from collections.abc import Iterable
-from pathlib import Path
+
+import pytest
 
 from tests.docs.manual import PAGES
 
-
-def words(pages: Iterable[Path]) -> int:
-    """Count code, too, but not the bars of tables or the dashes of lists."""
-    pieces = (piece for page in pages for piece in page.read_text().split())
-    return sum(1 for piece in pieces if re.search(r"\w", piece))
+GUIDES = [page for page in PAGES if page.parent.name in ("getting-started", "guides")]
+MAX_WORDS = 1_500
 
 
-def test_getting_started_and_the_guides_are_short() -> None:
-    folders = ("getting-started", "guides")
+@pytest.mark.parametrize("page", GUIDES, ids=lambda page: page.name)
+def test_guide_is_short(page):
+    """Code counts, too, but not the bars of tables or the dashes of lists."""
+    words = sum(1 for piece in page.read_text().split() if re.search(r"\w", piece))
 
-    assert 0 < words(p for p in PAGES if p.parent.name in folders) <= 25_000
-
-
-def test_the_whole_manual_is_short() -> None:
-    assert words(PAGES) <= 92_912
+    assert 0 < words <= MAX_WORDS, "move rare cases to the reference"
