@@ -1,10 +1,12 @@
 # `make run` installs everything into .venv and starts a cluster; `make clean` deletes it again.
-# You need Python 3.11 or newer with venv, and a package index for pip.
+# You need Python 3.11 to 3.14 with venv, and a package index for pip.
 # GNU make 3.81 of macOS must understand this file.
 
-# The first one that is new enough: python3 of macOS is not.
+# The first tested one. python3 of macOS is too old, and a very new one lacks wheels of the locked packages.
+# If there is none, the Python of an existing .venv is used.
 PYTHON ?= $(shell for python in python3 python3.14 python3.13 python3.12 python3.11; do \
-  $$python -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && echo $$python && break; done)
+  $$python deploy/install.py is-tested 2>/dev/null && echo $$python && exit; done; \
+  $(PY) -c 'import os, sys; print(os.path.realpath(sys.executable))' 2>/dev/null)
 SEEDS ?= 300
 JOBS ?= 3
 FILES ?= *
@@ -107,7 +109,7 @@ test-tools: $(VENV)/.installed-dev
 
 # All kinds of tests in one run, so that one kind computes while another waits. `make check` runs the two ignored files.
 test-gate: $(VENV)/.installed-dev install-gate-clients install-hana install-docs
-	$(PYTEST) -m gate --durations=20 \
+	$(PYTEST) -m gate --times=build/times/gate.tsv \
 	  --ignore tests/test_architecture.py --ignore tests/test_javascript.py $(ARGS)
 
 # The report comes also if a test fails: measuring slows replicas down, so they may miss deadlines.
@@ -168,7 +170,7 @@ test-clients: $(VENV)/.installed-dev install-clients install-slow-clients
 	$(PYTEST) -m clients $(ARGS)
 
 test-release: $(VENV)/.installed-dev install-docs install-hana install-podman install-release-tools
-	$(PYTEST) -m "full and not (clients or tools or kubernetes or soak)" --durations=20 $(ARGS)
+	$(PYTEST) -m "full and not (clients or tools or kubernetes or soak)" --times=build/times/release.tsv $(ARGS)
 
 # The files install.mk add to these.
 install-slow-clients: $(VENV)/clients/nomad/.installed $(VENV)/clients/dotnet/.installed
@@ -374,9 +376,16 @@ page-libraries:
 IGNORED := $(shell test ! -s $(VENV)/.created || \
   { test -x $(PY) && test "$$(cat $(VENV)/.created)" = "$$(pwd -P)"; } || \
   rm -f $(VENV)/.installed $(VENV)/.installed-dev)
+# A Python that the user names may be newer than the tested ones.
 NEEDS_PYTHON = @$(or $(PYTHON),false) -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null || { \
-  echo "make: $(or $(PYTHON),python3) is missing or older than Python 3.11; name another:" \
-    "make run PYTHON=/path/to/python3" >&2; exit 1; }
+  found=$$($(or $(PYTHON),python3) --version 2>&1) || found=missing; \
+  printf '%s\n' "make: this project needs Python 3.11 to 3.14, and $(or $(PYTHON),python3) is $$found." \
+    "  Install one, and run make again:" \
+    "    with uv:       uv python install 3.14" \
+    "    with Homebrew: brew install python@3.14" \
+    "    on Fedora:     sudo dnf install python3.14" \
+    "    on Debian 12 or 13, or Ubuntu 24.04: sudo apt-get install python3-venv" \
+    "  Or name one, even a newer one that is untested: make run PYTHON=/path/to/python3" >&2; exit 1; }
 
 $(VENV)/.created:
 	$(NEEDS_PYTHON)

@@ -4,6 +4,7 @@
     python3 deploy/install.py build         only what builds the wheel
     python3 deploy/install.py runtime       what a replica and the command line need
     python3 deploy/install.py runtime dev   also what the tests need
+    python3 deploy/install.py is-tested     exits with 0 if this Python is a tested one
 
 Packages come only from the lock files, checked by hash. They are downloaded by several
 pips at a time, as one spends most of its time reading the index. Needs no packages.
@@ -12,11 +13,13 @@ With HDBCLI=0 in the environment, SAP's proprietary driver is left out.
 
 import fcntl
 import os
+import platform
 import queue
 import re
 import shutil
 import subprocess
 import sys
+import sysconfig
 import tempfile
 import threading
 import time
@@ -55,6 +58,17 @@ OPTIONAL = {
 # The versions that the tests pass on, the newest first.
 PYTHONS = ("3.14", "3.13", "3.12", "3.11")
 
+INTEL_MAC = (
+    "cryptography has no wheel for Intel Macs, with any Python",
+    "run the replicas in Linux containers instead:"
+    " docker compose -f deploy/compose.yaml up --build\n"
+    "  If this Mac has Apple silicon, take a native Python, such as Homebrew's:"
+    " make clean && make install PYTHON=/opt/homebrew/bin/python3.14",
+)
+UNTESTED_PYTHON = (
+    "{source} has no wheel for Python {version}, which this project is not tested on",
+    "take another Python: {other_python}",
+)
 NOT_OFFERED = r"No matching distribution found for (\S+)"
 # What pip says, the cause, and what to do. The first that fits counts: pip says that it
 # found no distribution after any trouble with the index.
@@ -224,6 +238,8 @@ class Commands:
 
 def main(groups: Sequence[str]) -> None:
     """Bring .venv up to date."""
+    if "is-tested" in groups:
+        sys.exit(running_version() not in PYTHONS)
     progress = Progress()
     with one_at_a_time(progress):
         if is_of_another_place():
@@ -242,6 +258,8 @@ def main(groups: Sequence[str]) -> None:
             install(progress, {"dev": requirements("dev")})
         if groups:
             progress.say(f"Installed after {progress.took_s} s")
+        if "runtime" in groups:
+            progress.say("To put `registry` on the PATH: source .venv/bin/activate")
 
 
 @contextmanager
@@ -412,14 +430,20 @@ def explained(output: str) -> str:
         last = "\n  ".join(output.splitlines()[-LINES_SHOWN:])
         return f"the installation failed:\n  {last}{rest}"
     index = re.search(r"Looking in indexes: (.*)", output)
-    version = python_version()
+    version, source = python_version(), failed_source(output)
+    if "has no wheel" in cause:
+        # Whichever package failed first, cryptography would fail, too.
+        if (platform.system(), platform.machine()) == ("Darwin", "x86_64"):
+            cause, advice = INTEL_MAC
+        elif version not in PYTHONS:
+            cause, advice = UNTESTED_PYTHON
     facts = {
         "found": found,
         "index": index[1] if index else "pypi.org",
         "venv": VENV,
         "temporary": tempfile.gettempdir(),
         "version": version,
-        "source": failed_source(output),
+        "source": source,
         # .venv keeps its Python until it is deleted.
         "other_python": f"make clean && make install PYTHON={other_python(version)}",
     }
@@ -438,7 +462,13 @@ def python_version() -> str:
     """Return the version in .venv, which another Python may have made."""
     for folder in VENV.glob("lib/python3.*"):
         return folder.name.removeprefix("python")
-    return ".".join(map(str, sys.version_info[:2]))
+    return running_version()
+
+
+def running_version() -> str:
+    """Return a version such as 3.14, or 3.14t for a free-threaded build."""
+    suffix = "t" if sysconfig.get_config_var("Py_GIL_DISABLED") else ""
+    return ".".join(map(str, sys.version_info[:2])) + suffix
 
 
 def other_python(version: str) -> str:

@@ -185,11 +185,80 @@ def test_package_without_a_wheel_leads_to_another_python(project: Path) -> None:
         ("something new", "something new"),
     ],
 )  # fmt: skip
-def test_failure_has_a_cause(output: str, cause: str) -> None:
-    spec = spec_from_file_location("install", TOP / "deploy/install.py")
+def test_failure_has_a_cause(install, output: str, cause: str) -> None:
+    assert cause in install.explained(output)
+
+
+@pytest.fixture
+def install(project: Path):
+    spec = spec_from_file_location("install", project / "deploy/install.py")
     assert spec is not None
     assert spec.loader is not None
     install = module_from_spec(spec)
     spec.loader.exec_module(install)
+    return install
 
-    assert cause in install.explained(output)
+
+@pytest.mark.gate
+def test_an_intel_mac_is_told_what_works(install, monkeypatch) -> None:
+    monkeypatch.setattr("platform.system", lambda: "Darwin")
+    monkeypatch.setattr("platform.machine", lambda: "x86_64")
+    compose = "docker compose -f deploy/compose.yaml up --build"
+
+    said = install.explained("cryptography-50.0.2.tar.gz\nBackendUnavailable: maturin")
+
+    assert said.startswith("cryptography has no wheel for Intel Macs")
+    assert compose in said
+    assert compose in (TOP / "docs/operations/deployment.md").read_text()
+    assert install.explained("No space left on device").startswith("the disk is full")
+
+
+@pytest.mark.gate
+def test_an_untested_python_without_a_wheel_leads_to_a_tested_one(install) -> None:
+    (install.VENV / "lib/python3.15").mkdir(parents=True)
+
+    said = install.explained("ERROR: Failed building wheel for google-re2")
+
+    assert "Python 3.15, which this project is not tested on" in said
+    assert "make clean && make install PYTHON=python3.1" in said
+
+
+def path_with(folder: Path, minors: dict[str, int]) -> str:
+    """Return a PATH with make, and with Pythons that claim these minor versions."""
+    (folder / "make").symlink_to(shutil.which("make"))
+    for name, minor in minors.items():
+        (folder / name).write_text(f"""#!{sys.executable}
+import importlib.metadata, runpy, sys
+sys.version_info, sys.argv = (3, {minor}, 0), sys.argv[1:]
+if sys.argv == ["--version"]:
+    print("Python 3.{minor}.0")
+elif sys.argv[0] == "-c":
+    exec(sys.argv[1])
+elif "runtime" in sys.argv:
+    sys.exit("installing with {name}")
+else:
+    runpy.run_path(sys.argv[0], run_name="__main__")
+""")
+        (folder / name).chmod(0o755)
+    return str(folder)
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize(
+    ("minors", "settings", "first_line"),
+    [
+        ({"python3": 15, "python3.14": 14}, {}, "installing with python3.14"),
+        ({"python3": 9, "python3.12": 12}, {}, "installing with python3.12"),
+        ({"python3": 11, "python3.14": 14}, {}, "installing with python3"),
+        ({"python3": 15}, {"PYTHON": "python3"}, "installing with python3"),
+        ({"python3": 15}, {}, "3.11 to 3.14, and python3 is Python 3.15.0."),
+        ({}, {}, "3.11 to 3.14, and python3 is missing."),
+    ],
+)
+def test_make_takes_a_tested_python(project, monkeypatch, minors, settings, first_line):
+    monkeypatch.delenv("PYTHON", raising=False)
+
+    _, said = make(project, PATH=path_with(project.parent, minors), **settings)
+
+    assert said[0].endswith(first_line), said
+    assert ("uv python install 3.14" in str(said)) == ("installing" not in first_line)
