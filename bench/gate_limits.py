@@ -30,6 +30,19 @@ RATIOS: Rows = {
         "cold read": 0.495,
         "steady heartbeat": 0.513,
     },
+    "0.5.0": {
+        "read": 1.012,
+        "read with a new traceparent": 1.029,
+        "read with a token": 1.004,
+        "read by a ServiceAccount": 1.004,
+        "Consul read": 0.973,
+        "heartbeat": 1.01,
+        "Eureka heartbeat": 1.006,
+        "registration": 1.009,
+        "registration by a ServiceAccount": 1.023,
+        "cold read": 1.039,
+        "steady heartbeat": 1.054,
+    },
 }
 
 # A request is within its limit once so many more turns are below it than above.

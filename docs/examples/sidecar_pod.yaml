@@ -14,7 +14,7 @@ spec:
   serviceAccountName: checkout
   initContainers:
     - name: proxy
-      image: YOUR.REGISTRY/service-registry:0.5.0
+      image: YOUR.REGISTRY/service-registry:0.6.0
       restartPolicy: Always   # makes it a sidecar
       args: [proxy, --caller=checkout, --service=shop, "--status-listen=:8181"]
       ports: [{name: proxy-status, containerPort: 8181}]
