@@ -32,6 +32,20 @@ jobs:
       arguments: ${{ matrix.sections }}
       minutes: 90
 
+  # On Apple silicon. The runner has no docker, so this job does not use .ci/run.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 45
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: "3.14"
+      - run: python3 tests/programs/first_steps.py
+      - run: make test demo
+
   # Several jobs, because GitHub ends a job after six hours. The section `newest` installs its own Python.
   full:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
@@ -43,7 +57,7 @@ jobs:
           - {minutes: 180, sections: release}
           - {minutes: 180, sections: clients}
           - {minutes: 180, sections: tools benchmarks}
-          - {minutes: 120, sections: lowest newest}
+          - {minutes: 120, sections: bare lowest newest}
           - {minutes: 120, sections: simulation canaries}
           - {minutes: 90, sections: kubernetes}
           - {minutes: 360, sections: soak}

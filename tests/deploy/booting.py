@@ -64,6 +64,8 @@ def booted() -> Iterator[Machine]:
             detach=True,
             cap_add=["SYS_ADMIN"],
             security_opt=["seccomp=unconfined", "apparmor=unconfined"],
+            # systemd must find its own group in the host's tree, which is mounted here.
+            cgroupns="host",
             tmpfs={"/run": "", "/run/lock": ""},
             volumes={"/sys/fs/cgroup": {"bind": "/sys/fs/cgroup", "mode": "rw"}},
         )

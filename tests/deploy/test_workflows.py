@@ -44,6 +44,27 @@ def test_each_change_is_tested_on_the_oldest_and_the_newest_python() -> None:
     assert f"\nNEWEST_PYTHON={newest}\n" in SCRIPT
 
 
+def test_a_mac_runs_the_first_steps_the_quick_tests_and_the_demo() -> None:
+    commands = [step["run"] for step in JOBS["macos"]["steps"] if "run" in step]
+
+    assert JOBS["macos"]["runs-on"].startswith("macos-")
+    assert commands == re.findall(r'run "\$bare" (.*)', SCRIPT) != []
+
+
+def test_the_base_image_is_pulled_for_the_tests_that_run_it() -> None:
+    (image,) = re.findall(r"^BASE_IMAGE=(.*)", SCRIPT, re.M)
+
+    assert image in (TOP / "deploy/Dockerfile").read_text()
+    assert '\n  pull "$BASE_IMAGE"\n' in SCRIPT
+
+
+def test_the_newcomer_gets_exactly_the_packages_of_the_readme() -> None:
+    script = (TOP / ".ci/newcomer").read_text()
+    (packages,) = re.findall(r"^PACKAGES=\((.*)\)", script, re.M)
+
+    assert f"apt-get install {packages}`" in (TOP / "README.md").read_text()
+
+
 @pytest.mark.before_release
 def test_actionlint_accepts_the_workflows() -> None:
     programs = installed("actionlint", "install-release-tools") / "bin"
