@@ -25,33 +25,6 @@ SEEDS = {
     "keys": 8,
     "locks": 5,
 }
-# What each seed has taught, and the options of its "again:" line.
-FAILED_ONCE = {
-    "a cluster that shrank to one needs no second opinion": (
-        "--start 4600000 --workload moving --seconds 15"
-    ),
-    "a heartbeat may wait beyond its TTL if a check lengthens the lease": (
-        "--start 104 --workload leases"
-    ),
-    "a removed member does not hear of the first import": (
-        "--start 27 --workload tokens --seconds 7"
-    ),
-    "a check may begin early to join a group": (
-        "--start 3168151275 --workload instances"
-    ),
-    "runs that overlap in the log are not crashes in a row": (
-        "--start 1569394326 --workload outages"
-    ),
-    "an unsent ack or a repeated offer does not stall a snapshot": (
-        "--start 631700515 --workload checks --nodes 7"
-    ),
-    "a passed check does not lengthen the time of an open breaker": (
-        "--start 100111 --workload calls --seconds 10"
-    ),
-    "no second disk is lost before the first one's replica votes again": (
-        "--start 104300 --profile power --seconds 15"
-    ),
-}
 
 
 def run(*arguments: str) -> "subprocess.CompletedProcess[str]":
@@ -79,7 +52,7 @@ def new_seeds(count: int) -> tuple[str, ...]:
 
 @pytest.mark.parametrize("workload", WORKLOADS)
 def test_seeds_without_violations(workload: str) -> None:
-    """If a seed fails here, follow it to its cause, and add it to FAILED_ONCE."""
+    """If a seed fails here, follow it to its cause, and script that in a test."""
     expect_no_violation(*new_seeds(SEEDS.get(workload, 4)), "--workload", workload)
 
 
@@ -91,19 +64,6 @@ def test_seeds_with_seven_replicas(workload: str) -> None:
 
 def test_a_restored_cluster_never_begins_without_its_state() -> None:
     expect_no_violation(*new_seeds(8), "--profile", "restored")
-
-
-@pytest.mark.parametrize(
-    "name",
-    [
-        pytest.param(name, marks=pytest.mark.before_release)
-        if "--nodes 7" in options
-        else name
-        for name, options in FAILED_ONCE.items()
-    ],
-)
-def test_seed_that_has_failed_once(name: str) -> None:
-    expect_no_violation("--seeds", "1", *FAILED_ONCE[name].split())
 
 
 def test_seed_repeats_exactly() -> None:

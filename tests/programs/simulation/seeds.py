@@ -193,16 +193,17 @@ class Seed:
     workload: str = "lists"
 
 
-def run_seed(
-    seed: Seed,
-    *,
-    echo: Callable[[str], None] | None = None,
-    stage: Stage | None = None,
-) -> Result:
+def run_seed(seed: Seed, *, echo: Callable[[str], None] | None = None) -> Result:
     """Run one seed of the real cluster code."""
     logging.disable(logging.CRITICAL)
+    return make_world(seed, WORKLOADS[seed.workload](), echo).run()
+
+
+def make_world(
+    seed: Seed, stage: Stage, echo: Callable[[str], None] | None = None
+) -> World:
+    """Draw the world of a seed, and give its clock to the Raft library."""
     random = Random(f"{seed.number}/conditions")
-    stage = stage or WORKLOADS[seed.workload]()
     conditions = stage.draw(
         seed.profile, random, nodes=seed.nodes, seconds=seed.seconds
     )
@@ -216,7 +217,7 @@ def run_seed(
         echo=echo,
     )
     library.install(world.sim.time_here, Random(f"{seed.number}/library"))
-    return world.run()
+    return world
 
 
 def run_seeds(seeds: list[Seed], *, jobs: int) -> Iterator[Result]:

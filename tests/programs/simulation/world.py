@@ -5,7 +5,7 @@ found - clients and nemesis - heal - converge - check
 
 import asyncio
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, field
 from random import Random
 from typing import Any
@@ -109,10 +109,13 @@ class World:
         self._is_over = False
         self.sim.set_exception_handler(self._on_mistake)
 
-    def run(self) -> Result:
-        """Run to the verdict, or to the first violation."""
+    def run(self, script: Coroutine[Any, Any, None] | None = None) -> Result:
+        """Run to the verdict, or to the first violation.
+
+        A ``script`` runs in place of the random clients and faults.
+        """
         began_s = time.process_time()
-        story = self.sim.create_task(self._story())
+        story = self.sim.create_task(script or self._story())
         story.add_done_callback(self._stop)
         try:
             self.sim.run_forever()
@@ -121,11 +124,12 @@ class World:
         if self._mistake is not None:
             raise self._mistake
         self._is_over = True
-        if story.done():
-            story.result()
-        result = self._result(time.process_time() - began_s)
-        self._close()
-        return result
+        try:
+            if story.done():
+                story.result()
+            return self._result(time.process_time() - began_s)
+        finally:
+            self._close()
 
     async def _story(self) -> None:
         conditions = self.conditions

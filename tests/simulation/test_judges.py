@@ -1,0 +1,129 @@
+"""Scripted histories on both sides of a judge's limit, which few seeds come near."""
+
+from types import SimpleNamespace
+
+import msgspec
+import pytest
+
+from bench.fakes.clock import FakeClock
+from registry.catalog import outcomes
+from registry.catalog.commands import SetBreaker
+from registry.catalog.policies.policy import BreakerSettings, Policy
+from registry.model import BreakerState, Check, NamedCheck
+from tests.programs.simulation.call_judge import BY_HAND, CallJudge
+from tests.programs.simulation.judge import Judge
+from tests.programs.simulation.lease_judge import LeaseJudge
+from tests.programs.simulation.outage_judge import (
+    CRASHES,
+    HOPPER,
+    OutageJudge,
+    health_of,
+)
+from tests.programs.simulation.probe_judge import ProbeJudge
+from tests.programs.simulation.services import Traits
+from tests.programs.simulation.timeline import Timeline
+from tests.support.catalog_driver import KEY, T0_MS, CatalogDriver
+
+
+class JudgedLog(CatalogDriver):
+    """A real catalog, and a judge that hears of each command."""
+
+    def __init__(self, make_judge) -> None:
+        super().__init__()
+        self.clock = FakeClock()
+        self._findings = Judge(Timeline(self.clock.now_s), stop=lambda: None)
+        self.judge = make_judge(self._findings, self.clock.now_s)
+
+    def apply(self, command):
+        outcome = super().apply(command)
+        assert outcome.code is outcomes.Code.OK
+        signed = self.judge.sign("a", 1, msgspec.msgpack.encode(command))
+        encoded = msgspec.msgpack.encode(outcome)
+        self.judge.applied(self.machine, self.position, signed, encoded)
+        return outcome
+
+    def expect(self, violation: str | None) -> None:
+        found = self._findings.violation
+        assert found is None if violation is None else violation in str(found)
+
+
+@pytest.mark.parametrize(("wait_s", "violation"), [(5.9, None), (6.1, "lease ends")])
+def test_a_heartbeat_may_wait_beyond_its_ttl_if_a_check_lengthens_the_lease(
+    wait_s, violation
+):
+    log = JudgedLog(LeaseJudge)
+    check = Check(path="/", interval_seconds=1.0, timeout_seconds=0.5, failures=2)
+    traits = Traits(*KEY, ttl_s=2.0, beats=True, check=check)
+    log.judge.enter(SimpleNamespace(traits=traits))
+    log.register("id", ttl_seconds=traits.ttl_s, check=check)
+
+    log.judge.held("id", wait_s)
+
+    log.expect(violation)
+
+
+@pytest.mark.parametrize(("early_s", "violation"), [(0.016, None), (0.018, "TOO SOON")])
+def test_a_check_may_begin_early_to_join_a_group(early_s, violation):
+    log = JudgedLog(ProbeJudge)
+    check = NamedCheck(id="ready", path="/", interval_seconds=1.5)
+
+    for _ in range(3):
+        log.judge.begins("a", 1, check, life=1)
+        log.clock.advance(check.interval_seconds - early_s)
+
+    log.expect(violation)
+
+
+@pytest.mark.parametrize("overlap", [False, True])
+def test_runs_that_overlap_in_the_log_are_not_crashes_in_a_row(overlap):
+    """A paused replica gives a last heartbeat the time of the next registration."""
+    log = JudgedLog(OutageJudge)
+
+    def after(seconds: float) -> int:
+        log.clock.advance(seconds)
+        return log.clock.wall_ms()
+
+    log.register("run-1", HOPPER, port=1, at_ms=after(0))
+    for run in range(1, CRASHES + 1):
+        log.renew(f"run-{run}", at_ms=after(3))
+        gap_s = 0 if overlap and run == 1 else 1
+        log.register(f"run-{run + 1}", HOPPER, port=run + 1, at_ms=after(gap_s))
+        log.expire(f"run-{run}", at_ms=after(3), after_s=3.0)
+
+    assert (health_of(log.catalog, HOPPER) == "down") != overlap
+    log.expect(None)
+
+
+@pytest.mark.parametrize(
+    ("open_ms", "lasts_s", "violation"),
+    [(0, 0.0, None), (9_000, 2.0, None), (9_000, 1.9, "it was open for")],
+)
+def test_a_passed_check_only_shortens_the_time_of_an_open_breaker(
+    open_ms, lasts_s, violation
+):
+    log = JudgedLog(CallJudge)
+    settings = BreakerSettings(open_ms=2_000, half_open_on_check=True, min_healthy=0)
+    log.set_policy("web", Policy(breaker=settings))
+    log.register("id")
+    log.apply(
+        SetBreaker(
+            key=KEY,
+            generation=log.generation("id"),
+            epoch=0,
+            state=BreakerState.OPEN,
+            cause=BY_HAND,
+            open_ms=open_ms,
+            at_ms=T0_MS,
+        )
+    )
+    log.judge.check_passed(KEY)
+    log.clock.advance(lasts_s)
+
+    log.set_breaker(
+        KEY,
+        BreakerState.HALF_OPEN,
+        permits=(("a", settings.half_open_permits),),
+        limit_ms=settings.half_open_timeout_ms,
+    )
+
+    log.expect(violation)

@@ -1,0 +1,144 @@
+"""Rare situations of a simulated cluster, which the judges and the nemesis must know.
+
+Each script asserts that it has reached its situation, so it works with any seed.
+"""
+
+import asyncio
+from collections.abc import Callable
+from functools import partial
+from itertools import permutations
+
+import pytest
+import structlog
+
+from cluster.raft import library
+from registry.catalog.commands import SCHEMA
+from registry.http.access.entries import TOKEN_PREFIX
+from registry.model import Check
+from tests.programs.simulation.lease_clients import LeaseWorkload
+from tests.programs.simulation.lease_stage import LeaseStage
+from tests.programs.simulation.means import SURELY_SYNCED_S
+from tests.programs.simulation.seeds import WORKLOADS, Seed, Stage, make_world
+from tests.programs.simulation.services import Mood, Traits
+from tests.programs.simulation.token_clients import TokenWorkload
+from tests.programs.simulation.token_replica import TokenReplica
+from tests.programs.simulation.verdict import converge
+from tests.programs.simulation.world import World
+from tests.programs.tokens.clients import Order
+from tests.programs.tokens.judge import Result, Token
+from tests.support.registrations import register_command
+from tests.support.seeds import run_seed
+from tests.support.simulation.node import SimNode
+
+# In virtual time.
+DEADLINE_S = 60.0
+
+
+@pytest.fixture(autouse=True)
+def restore_globals():
+    logs = structlog.get_config()
+    yield
+    structlog.configure(**logs)
+    library.install()
+
+
+def play(script, stage: Stage) -> None:
+    """Found a cluster of three, and run the script with the leader as first node."""
+    world = make_world(Seed(run_seed(), "calm", nodes=3), stage)
+    nodes, judge = world.nodes, world.judge
+
+    async def story() -> None:
+        for node in nodes:
+            node.start()
+        await converge(
+            nodes, world.workload, judge, within_s=DEADLINE_S, schema=world.schema
+        )
+        leader = nodes[0].status().leader
+        async with asyncio.timeout(DEADLINE_S):
+            await script(world, *sorted(nodes, key=lambda n: n.node_id != leader))
+
+    result = world.run(story())
+    assert result.violation is None, "\n".join(result.timeline)
+
+
+def with_duties(**parts) -> Stage:
+    made = LeaseStage(**parts)
+    return Stage(made.machine, made.workload, made.replica, SCHEMA)
+
+
+async def reach(condition: Callable[[], object]) -> None:
+    while not condition():
+        await asyncio.sleep(0.05)
+
+
+def partition(world: World, node: SimNode) -> None:
+    for pair in permutations((one.node_id for one in world.nodes), 2):
+        if node.node_id in pair:
+            world.net.cut(*pair)
+
+
+async def remove(world: World, leader: SimNode, node: SimNode) -> None:
+    world.judge.leaving.add(node.node_id)
+    ends_s = leader.now_s() + DEADLINE_S
+    await leader.call(lambda own: own.remove_member(node.node_id, deadline_s=ends_s))
+
+
+def test_a_cluster_that_shrank_to_one_needs_no_second_opinion():
+    check = Check(path="/", interval_seconds=1.0, timeout_seconds=0.5, failures=2)
+    traits = Traits("web", "web-1", 80, ttl_s=0.0, beats=False, check=check)
+
+    async def script(world, leader, *others):
+        world.workload.services[0].change(Mood.UP)
+        command = register_command("id", *traits.key, check=check)
+        assert await world.workload.register(command)
+        for node in others:
+            await remove(world, leader, node)
+
+        world.net.blind(leader.node_id)
+
+        await reach(lambda: world.judge.counts["checked:unhealthy"])
+
+    workload = partial(LeaseWorkload, draw=lambda *_: traits, count=1)
+    play(script, with_duties(make_workload=workload))
+
+
+def test_only_a_removed_member_is_excused_from_the_first_import():
+    token = Token("imported", TOKEN_PREFIX + "x" * 43)
+
+    async def script(world, leader, member, removed):
+        tokens = world.workload
+        partition(world, removed)
+        await remove(world, leader, removed)
+
+        assert await tokens.manage(leader.node_id, Order("import", token))
+
+        assert await removed.call(lambda own: own.use(token, "read")) is Result.UNKNOWN
+        assert await tokens.use(removed.node_id, token, "read") is None
+        answer = await tokens.use(member.node_id, token, "read")
+        assert answer.result is Result.ADMITTED
+
+    play(script, with_duties(make_workload=TokenWorkload, make_replica=TokenReplica))
+
+
+def test_no_second_disk_is_lost_before_the_first_replica_votes_again():
+    async def script(world, _leader, _other, wiped):
+        observe, is_stalled = wiped.after_turn, asyncio.Event()
+
+        def stall_once_caught_up(node):
+            observe(node)
+            if node.replica.glance().caught_up and not is_stalled.is_set():
+                # It must store that it is a member before it votes.
+                node.stall_disk(SURELY_SYNCED_S + 2)
+                is_stalled.set()
+
+        wiped.after_turn = stall_once_caught_up
+        world.nemesis._wipe(wiped, away_s=0.1)
+        await is_stalled.wait()
+
+        for wait_s in (0, SURELY_SYNCED_S + 1):
+            await asyncio.sleep(wait_s)
+            assert "joining" in wiped.status().degraded
+            assert not world.nemesis.wipe()
+        await reach(world.nemesis.wipe)
+
+    play(script, WORKLOADS["lists"]())
