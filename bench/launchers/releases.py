@@ -8,7 +8,8 @@ RELEASES = {
     "0.2.0": "fcd67fe19038a0db8b42d182fa17a0ae43c2f510",
     "0.3.0": "b6bc832495e01954bb74c94757d6709d82fdb737",
     "0.4.0": "58259c1017cbb3818bdf808a408592708d41f14d",
+    "0.5.0": "8a0068bae01fd57599f1586fd547256df7e48bdc",
 }
 LAST_RELEASE = list(RELEASES)[-1]
 # The newest schema of the catalog that each release understands.
-SCHEMAS = {"0.1.0": 5, "0.2.0": 7, "0.3.0": 11, "0.4.0": 12}
+SCHEMAS = {"0.1.0": 5, "0.2.0": 7, "0.3.0": 11, "0.4.0": 12, "0.5.0": 13}

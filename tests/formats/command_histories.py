@@ -40,7 +40,13 @@ COMMANDS, FORMER_COMMANDS = 300, 30
 # Tight limits cause refusals and evictions. Under the usual ones nothing is evicted, so
 # the last snapshot still shows what the first commands did.
 TIGHT = dataclasses.replace(
-    random_commands.LIMITS, services=6, policies=1, syncs=4, copies_ended=2, events=20
+    random_commands.LIMITS,
+    services=6,
+    policies=1,
+    syncs=4,
+    copies_ended=2,
+    events=20,
+    tokens=2,
 )
 
 

@@ -29,7 +29,7 @@ from bench.launchers.replica import TOP, environment
 from bench.launchers.waiting import wait_until
 from cluster.raft import high_water
 from cluster.storage.files import DirectoryFiles
-from tests.formats import features_of_0_4, later_features
+from tests.formats import features_of_0_4, features_of_0_5, later_features
 from tests.formats.asking import FIRST, call, register, send
 from tests.formats.consul_and_eureka import BUSY, fill_consul, fill_eureka, reads
 from tests.formats.logins import ADMIN, guarded_cluster, new_login, without_token
@@ -86,6 +86,9 @@ PATHS = (
     *features_of_0_4.reads("logged"),
     "/v1/session/list",
     "/expectations",
+    *features_of_0_5.reads("saved"),
+    *features_of_0_5.reads("logged"),
+    "/policies",
 )
 # Nothing is written after the snapshot to a service with one of these in its name.
 ONLY_IN_SNAPSHOT = ("shop", "saved")
@@ -252,6 +255,7 @@ def write_sample(folder: Path) -> None:
         with guarded_cluster(before, login, ONLY_LOOPBACK) as three:
             fill(three.urls, port)
             later_features.fill(three, "saved", port, login.token)
+            features_of_0_5.fill(three.urls, "saved", login.token)
             features_of_0_4.fill(three.urls, "saved", login.token)
             three.wait_caught_up()
             url = without_token(three.urls[0])
@@ -270,6 +274,7 @@ def write_sample(folder: Path) -> None:
             features_of_0_4.wait_for_locks(three.urls[0])
             fill_again(three.urls, port)
             later_features.fill(three, "logged", port, login.token)
+            features_of_0_5.fill(three.urls, "logged", login.token)
             features_of_0_4.fill(three.urls, "logged", login.token)
             cluster_id = str(three["a"].told("cluster_id"))
             wait_until(

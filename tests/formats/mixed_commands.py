@@ -3,7 +3,13 @@
 from random import Random
 from typing import Any
 
-from registry.catalog.commands import KEYS
+from msgspec import UNSET
+from msgspec.structs import replace
+
+from registry.catalog import commands
+from registry.catalog.commands import KEYS, AnyCommand
+from registry.catalog.policies.policy_history import Release, ReleasePhase
+from registry.model import HELD_BACK_MARK
 from registry.replication.state_machine import ReplicatedCatalog
 from tests.formats.every_command import EveryCommand
 from tests.support.random_links import WithLinks
@@ -23,6 +29,7 @@ class MixedCommands(WithLocks, WithLinks, VariedCommands):
         self._before_keys = EveryCommand(machine, random)
         # With their own weights, the links would leave few of our instances.
         self._kinds |= {kind: weight / 3 for kind, weight in self.of_links.items()}
+        self._kinds |= {self._of_tokens: 10, self._expect: 3, self._move_leader: 4}
 
     def draw(self, schema: int) -> Any:
         """Return the next command."""
@@ -40,3 +47,44 @@ class MixedCommands(WithLocks, WithLinks, VariedCommands):
     def _sync(self) -> str:
         """Never return a link, because its commands have other fields."""
         return super()._sync().removeprefix("@")
+
+    # The methods below add the fields and situations of schema 13.
+
+    def _expect(self) -> AnyCommand:
+        return replace(super()._expect(), was=self._pick((UNSET, UNSET, None, 0, 2)))
+
+    def _unlist(self) -> AnyCommand:
+        """Sometimes release the version again."""
+        old_instances = 2 if self._machine.state.rules.release_counts_instances else 0
+        again = Release("v2", ReleasePhase.RUNNING, 3, 3, old_instances=old_instances)
+        return self._sometimes(super()._unlist(), release=again)
+
+    def _move_leader(self) -> AnyCommand:
+        held = self._locks.store.sessions.values()
+        if not (ties := [tie for lock in held for tie in lock.terms.ties]):
+            return self._register_new()
+        tie = self._pick(ties)
+        new = self._register_new()
+        return replace(new, service_id=tie.service_id, name=tie.listed_in)
+
+    def _put_copy(self) -> AnyCommand:
+        command = super()._put_copy()
+        if not isinstance(command, commands.Register) or command.copy is None:
+            return command
+        held_back = replace(command.copy, digest=command.copy.digest + HELD_BACK_MARK)
+        return self._sometimes(command, copy=held_back)
+
+    def _count_calls(self) -> AnyCommand:
+        command = super()._count_calls()
+        if not isinstance(command, commands.NoteTraffic):
+            return command
+        return replace(command, items=(replace(command.items[0], server_errors=1),))
+
+    def _note_versions(self) -> AnyCommand:
+        command: Any = super()._note_versions()
+        tries = commands.TryCounts(4, 1, 1, 1, {3: 4})
+        first = commands.VersionTries("v2", tries, 1, 1, {7: tries}, {2: tries})
+        counts = replace(command.versions[0], first_tries=(first,))
+        if self._machine.state.rules.rounds_without_calls:
+            counts = self._sometimes(counts, versions=())
+        return replace(command, versions=(counts,))

@@ -23,6 +23,8 @@ SECTIONS = {
     *("failures", "crashes", "relapses", "looks", "left_expectations", "expectations"),
     *("contacts", "reservations", "waiting_copies", "policy_history", "remote_history"),
     *("failovers", "locks", "keys", "pairs", "stamps", "sessions", "lock_delays"),
+    *("vacated", "flaps", "tokens", "tokens_removed", "tokens_lost_keys"),
+    *("tokens_used", "token_marks"),
 }
 KINDS = get_args(commands.AnyCommand | AnyKeyCommand | AnyLockCommand)
 decode = commands.decoder_of(KINDS)

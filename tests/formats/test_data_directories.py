@@ -20,8 +20,9 @@ from registry.catalog.indexes import stands_for
 from registry.catalog.outages.outage_kinds import ServiceState
 from registry.catalog.snapshots.sections import sections_of
 from registry.catalog.state import State
+from registry.keys.state.records import NodeSession
 from registry.replication.state_machine import ReplicatedCatalog
-from tests.formats import features_of_0_4, later_features
+from tests.formats import features_of_0_4, features_of_0_5, later_features
 from tests.formats.asking import FIRST, SECOND, call, register, send
 from tests.formats.command_histories import content
 from tests.formats.data_directories import (
@@ -47,6 +48,7 @@ FIRST_RELEASE, *LATER_RELEASES = RELEASES
 # These samples were written with tokens, and hold what ``later_features`` writes.
 SINCE_0_3 = LATER_RELEASES[1:]
 SINCE_0_4 = LATER_RELEASES[2:]
+SINCE_0_5 = LATER_RELEASES[3:]
 # The keys of these objects are a user's data, so another key is no new field.
 MAPS = ("metadata", "Meta", "TaggedAddresses", "Services", "/v1/catalog/services")
 # Up to 0.4.0, Consul's API wrote all durations in seconds.
@@ -134,8 +136,7 @@ def test_snapshot_and_log_give_the_catalog_and_outcomes_of_the_release(
     assert found_crc == crc
 
 
-def features(state: State) -> dict[str, int]:
-    """Count what a catalog holds of the schemas 8 to 11."""
+def features_of_schemas_8_to_11(state: State) -> dict[str, int]:
     living = [lease.registration for lease in state.leases.values()]
     own = [r for r in living if r.name and not r.protocol and r.copy is None]
     causes = [
@@ -168,17 +169,6 @@ def features(state: State) -> dict[str, int]:
     }
 
 
-@pytest.mark.parametrize("release", SINCE_0_3)
-def test_each_feature_is_in_the_snapshot_and_in_the_log(
-    release: str, tmp_path: Path
-) -> None:
-    folder = unpack_disks(release, tmp_path) / "a"
-    saved = features(read_directory(folder, with_log=False)[0].state)
-    both = features(read_directory(folder)[0].state)
-
-    assert [name for name in saved if not 0 < saved[name] < both[name]] == []
-
-
 def features_of_schema_12(machine: ReplicatedCatalog) -> dict[str, int]:
     catalog, keys = machine.catalog, machine.keys.store
     items = {
@@ -195,13 +185,34 @@ def features_of_schema_12(machine: ReplicatedCatalog) -> dict[str, int]:
     }
 
 
-@pytest.mark.parametrize("release", SINCE_0_4)
-def test_each_feature_of_schema_12_is_in_the_snapshot_and_in_the_log(
+def features_of_schema_13(machine: ReplicatedCatalog) -> dict[str, int]:
+    state, sessions = machine.state, machine.keys.store.sessions.values()
+    releases = state.policies.history.releases.values()
+    living = [lease.registration for lease in state.leases.values()]
+    return {s.tag: len(s.items()) for s in sections_of(state) if s.schema == 13} | {
+        "sessions of nodes": sum(isinstance(one, NodeSession) for one in sessions),
+        "unlisted versions": sum(len(one.unlisted) for one in releases),
+        "counted old instances": sum(one.old_instances for one in releases),
+        "held-back copies": sum(one.is_held_back for one in living),
+    }
+
+
+def features(release: str, machine: ReplicatedCatalog) -> dict[str, int]:
+    found = features_of_schemas_8_to_11(machine.state)
+    if release in SINCE_0_4:
+        found |= features_of_schema_12(machine)
+    if release in SINCE_0_5:
+        found |= features_of_schema_13(machine)
+    return found
+
+
+@pytest.mark.parametrize("release", SINCE_0_3)
+def test_each_feature_is_in_the_snapshot_and_in_the_log(
     release: str, tmp_path: Path
 ) -> None:
     folder = unpack_disks(release, tmp_path) / "a"
-    saved = features_of_schema_12(read_directory(folder, with_log=False)[0])
-    both = features_of_schema_12(read_directory(folder)[0])
+    saved = features(release, read_directory(folder, with_log=False)[0])
+    both = features(release, read_directory(folder)[0])
 
     assert [name for name in saved if not 0 < saved[name] < both[name]] == []
 
@@ -313,6 +324,7 @@ def team(opened: str, url: str) -> str:
 
 since_0_3 = pytest.mark.parametrize("opened", SINCE_0_3, indirect=True)
 since_0_4 = pytest.mark.parametrize("opened", SINCE_0_4, indirect=True)
+since_0_5 = pytest.mark.parametrize("opened", SINCE_0_5, indirect=True)
 
 
 def check_of(url: str, service: str, check_id: str) -> tuple[str, str]:
@@ -566,3 +578,88 @@ def test_a_stored_canary_is_promoted(url: str, place: str) -> None:
 
     promoted = send(url, f"GET /services/canary-promote-{place}/policy")["routes"]
     assert send(url, f"GET /services/{name}/policy")["routes"] == promoted
+
+
+@pytest.mark.e2e
+@since_0_5
+@in_snapshot_and_log
+def test_stored_tokens_keep_their_permissions(url: str, place: str) -> None:
+    def status(token: str, path: str) -> int:
+        return call(with_token(url, token), f"GET {path}").status
+
+    assert features_of_0_5.last_use(url, f"imported-{place}")
+    key = f"/v1/kv/{place}/raw"
+    assert status(f"imported-{place}", key) == 200
+    for kind, expected in (
+        ("rotated", (200, 200)),
+        ("successor", (200, 200)),
+        ("narrowed", (200, 403)),
+        ("removed", (401, 403)),
+        ("expired", (401, 403)),
+    ):
+        token = features_of_0_5.secret(f"{kind}-{place}")
+        assert (status(token, "/services"), status(token, key)) == expected, kind
+
+
+@pytest.mark.e2e
+@since_0_5
+@in_snapshot_and_log
+def test_a_removed_secret_cannot_be_added_again(url: str, place: str) -> None:
+    secret = features_of_0_5.secret(f"removed-{place}")
+    reply = call(url, "POST /tokens", name="again", secret=secret, discover=["*"])
+
+    assert reply["code"] == "token_conflict"
+
+
+@pytest.mark.e2e
+@since_0_5
+def test_restored_tokens_still_await_their_review(url: str) -> None:
+    assert send(url, "GET /tokens")["needs_review"]
+    send(url, "POST /tokens/review")
+    assert not send(url, "GET /tokens")["needs_review"]
+
+
+@pytest.mark.e2e
+@since_0_5
+@in_snapshot_and_log
+def test_a_stored_session_ends_with_its_node(url: str, place: str) -> None:
+    read = f"GET /v1/kv/team/{place}/of-node"
+    assert call(url, read).status == 200
+
+    send(url, f"PUT /v1/agent/force-leave/vm-{place}")
+    assert call(url, read).status == 404
+
+
+@pytest.mark.e2e
+@since_0_5
+@in_snapshot_and_log
+def test_a_version_stays_unlisted_until_its_next_release(url: str, place: str) -> None:
+    name = f"unlisted-{place}"
+    register(url, f"{name}-3", "10.0.16.3", version="v2")
+    assert len(instances(url, name)) == 1
+
+    send(url, f"PUT /services/{name}/canary", version="v2", pct=10)
+    assert len(instances(url, name)) == 3
+
+
+@pytest.mark.e2e
+@since_0_5
+@in_snapshot_and_log
+def test_a_failover_avoids_a_stored_address_until_it_is_freed(
+    url: str, place: str
+) -> None:
+    name = f"far-vacated-{place}"
+    assert {one["host"] for one in instances(url, name)} == {"10.0.9.7"}
+
+    register(url, f"{name}-1", "10.0.9.1", port=80)
+    send(url, f"DELETE /deregister/{name}-1")
+    assert {one["host"] for one in instances(url, name)} == {"10.0.9.1", "10.0.9.7"}
+
+
+@pytest.mark.e2e
+@since_0_5
+@in_snapshot_and_log
+def test_stored_flaps_show_as_crashing(url: str, place: str) -> None:
+    state: Any = send(url, f"GET /services/unsteady-{place}/state").json
+
+    assert [problem["code"] for problem in state["problems"]] == ["crashing"]

@@ -5,11 +5,12 @@ import json
 import pytest
 
 from bench.launchers.cluster import process_cluster
-from bench.launchers.other_version import serve_command, unpack
+from bench.launchers.other_version import serve_command
 from bench.launchers.releases import RELEASES
 from tests.formats.asking import send
 from tests.formats.data_directories import NO_CHECKS, unpack_disks
 from tests.support.command_line import run
+from tests.support.released_code import released_code
 
 pytestmark = pytest.mark.e2e
 
@@ -31,18 +32,26 @@ COMMANDS = (
     ("sync list", "0.3.0", "pods-saved"),
     ("canary canary-running-saved", "0.4.0", "10%"),
     ("locks", "0.4.0", "team-held-logged"),
+    ("keys list saved", "0.4.0", "raw"),
+    ("services unlisted-saved --all", "0.5.0", "unlisted-saved-2"),
+    ("dump", "0.5.0", "guarded-logged"),
+    ("token list", "0.5.0", "rotated-saved"),
+    ("audit", "0.5.0", "audited"),
 )
 
 
 @pytest.mark.parametrize("release", RELEASES)
-def test_commands_show_what_a_released_cluster_holds(release, tmp_path):
-    unpack(RELEASES[release], tmp_path / "released")
+def test_commands_show_what_a_released_cluster_holds(
+    release, tmp_path, tmp_path_factory
+):
+    command = serve_command(released_code(release, tmp_path_factory))
     unpack_disks(release, tmp_path)
     with process_cluster(tmp_path, settings=lambda _: NO_CHECKS, start=False) as three:
         for replica in three:
-            replica.command = serve_command(tmp_path / "released")
+            replica.command = command
         three.start()
         urls = ",".join(three.urls)
+        send(three.urls[0], "PUT /services/audited/policy", failover=["shop"])
 
         for line, first_release, word in COMMANDS:
             if release >= first_release:

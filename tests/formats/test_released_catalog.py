@@ -11,11 +11,11 @@ from random import Random
 import msgspec
 import pytest
 
-from bench.launchers.other_version import unpack
 from bench.launchers.releases import RELEASES, SCHEMAS
 from registry.replication.state_machine import ReplicatedCatalog
 from tests.formats.mixed_commands import MixedCommands
 from tests.support.one_by_one import apply_one
+from tests.support.released_code import released_code
 
 LOGS, COMMANDS = 20, 300
 NEW_FIELDS = (b"origin", b"machine", b"is_separate", b"shares_address", b"bodies")
@@ -67,9 +67,8 @@ def rewritten(chunks):
 
 @pytest.mark.e2e
 @pytest.mark.parametrize("release", RELEASES)
-def test_a_release_follows_our_log_and_reads_our_snapshots(release, tmp_path):
-    tree, schema = tmp_path.resolve() / "released", SCHEMAS[release]
-    unpack(RELEASES[release], tree)
+def test_a_release_follows_our_log_and_reads_our_snapshots(release, tmp_path_factory):
+    tree, schema = released_code(release, tmp_path_factory), SCHEMAS[release]
     ours = [history(seed, schema) for seed in range(LOGS)]
     sent = msgspec.msgpack.encode([(log, chunks) for log, _, chunks in ours])
     assert all(field in sent for field in (*NEW_FIELDS, *NEW_KEYS))

@@ -21,7 +21,7 @@ import pytest
 from bench.launchers.cluster import ProcessCluster, process_cluster
 from bench.launchers.http import Reply, ask, instances, metric
 from bench.launchers.load import Load
-from bench.launchers.other_version import compile_packages, serve_command, unpack
+from bench.launchers.other_version import serve_command
 from bench.launchers.releases import LAST_RELEASE, RELEASES, SCHEMAS
 from bench.launchers.replica import COMMAND, TOP, ReplicaProcess, environment
 from bench.launchers.waiting import wait_for, wait_until
@@ -33,8 +33,10 @@ from registry.catalog.commands import (
     OUTAGES,
     SCHEMA,
     SEPARATE_INSTANCES,
+    TOKENS,
 )
 from tests.formats.features_of_0_4 import LINK, remote_copy
+from tests.formats.features_of_0_5 import secret
 from tests.formats.logins import (
     ADMIN,
     demand_tokens,
@@ -48,6 +50,7 @@ from tests.support.figures import Tell
 from tests.support.processes.background import Background
 from tests.support.processes.duties import ANSWER_S, Heartbeats, history, listed
 from tests.support.registrations import registration
+from tests.support.released_code import released_code
 
 pytestmark = pytest.mark.e2e
 
@@ -83,17 +86,19 @@ def crowds() -> Iterator["Crowds"]:
 
 @pytest.mark.parametrize("release", CASES)
 def test_upgrade_from_a_released_version_loses_nothing(
-    release: str, tmp_path: Path, crowds: "Crowds", tell: Tell
+    release: str,
+    tmp_path: Path,
+    tmp_path_factory: pytest.TempPathFactory,
+    crowds: "Crowds",
+    tell: Tell,
 ) -> None:
-    unpack(RELEASES[release], tmp_path / "released")
-    compile_packages(tmp_path / "released")
-    old = serve_command(tmp_path / "released")
+    old = serve_command(released_code(release, tmp_path_factory))
     old_schema, login = SCHEMAS[release], new_login(tmp_path)
     with process_cluster(tmp_path, with_key=True, start=False) as cluster:
         team = None
         if old_schema >= OUTAGES:
             demand_tokens(cluster, tmp_path, login, with_keys=old_schema >= KEYS)
-            kind = TeamWithKeys if old_schema >= KEYS else Team
+            kind = TEAMS[max(schema for schema in TEAMS if schema <= old_schema)]
             team = kind([replica.url for replica in cluster], login.token)
         for replica in cluster:
             replica.command = old
@@ -107,7 +112,7 @@ def test_upgrade_from_a_released_version_loses_nothing(
                 others.add_instances(replica.url)
                 crowds.register_again(replica.url)
                 crowds.wait_as_released(replica.url)
-            if old_schema >= KEYS:
+            if old_schema == KEYS:
                 open_session_of_node(replica.url)
             if team:
                 team.write(replica.url)
@@ -536,6 +541,103 @@ class TeamWithKeys(Team):
         }
         assert shares["v2"] == last
         assert send(url, "GET /services/team-web/state")["expected"] == last
+
+
+class TeamWithTokens(TeamWithKeys):
+    """A team that also uses what 0.5.0 has brought.
+
+    Each round ends the secret, session and lead of the round before, which the other
+    version may have written.
+    """
+
+    LEAD = "leader:team-moving"
+
+    def write(self, admin: str) -> None:
+        super().write(admin)
+        n = self._rounds
+        new = {"secret": secret(f"round-{n}")}
+        if n == 1:
+            rights = {right: ["team-*"] for right in ("register", "policy", "lock")}
+            send(
+                admin, "POST /tokens", {"name": "ci", "discover": ["*"]} | rights | new
+            )
+            self._add_services(admin)
+        else:
+            send(admin, "POST /tokens/ci/rotate", new | {"overlap_seconds": 0})
+        url = with_token(admin, new["secret"])
+
+        send(admin, "PUT /v1/session/create", {"Node": f"node-{n}"})
+        if n > 1:
+            send(admin, f"PUT /v1/agent/force-leave/node-{n - 1}")
+        self._move_the_leader(url, n)
+
+        # The canary is unlisted in one round, and released again in the next.
+        send(url, "PUT /services/team-app/canary", {"version": "v2", "pct": 10})
+        if n % 2:
+            send(url, "POST /services/team-app/canary/abort", {"unlist": True})
+
+        expect = "PUT /services/team-app/expectation"
+        send(url, f"{expect}?was={n - 1 or 'none'}", {"instances": n})
+        assert answer(url, f"{expect}?was=none", {"instances": 0}).status == 412
+
+        # Of two copies, the failover must avoid the one at our lost instance's address.
+        name = f"far-lost{n}"
+        add_instance(admin, name, 1, "10.0.9.101")
+        end(admin, f"{name}-1?crashed=killed")
+        changes = {
+            "term": send(admin, "PUT /syncs/@east", LINK)["term"],
+            "step": n,
+            "put": [remote_copy(name, number, "east") for number in (101, 102)],
+        }
+        assert send(admin, "POST /syncs/@east/copies", changes)["remarks"] == []
+
+        for status in ("unhealthy", "healthy"):
+            send(url, "POST /heartbeat/team-unsteady-1", {"status": status})
+
+    def _add_services(self, url: str) -> None:
+        for number in (1, 2):
+            host = f"10.5.5.{number}"
+            add_instance(url, "team-app", number, host, version=f"v{number}")
+            add_instance(url, "team-unsteady", number, f"10.5.6.{number}")
+
+    def _move_the_leader(self, url: str, n: int) -> None:
+        add_instance(url, "team-moving", 1, f"10.5.7.{n}")
+        if n > 1:
+            former = f"/locks/{self.LEAD}/grant-{n - 1}"
+            assert instances(url, "team-moving", query="?tag=leader") == []
+            assert answer(url, f"POST {former}").status == 404
+            # That ends the lock's delay.
+            assert answer(url, f"DELETE {former}").status in (200, 404)
+        terms = {"ttl_seconds": 60, "service_id": "team-moving-1"}
+        taken = send(url, f"PUT /locks/{self.LEAD}/grant-{n}", terms)
+        self._fences[self.LEAD] = taken["fence"]
+
+    def verify(self, url: str) -> None:
+        super().verify(url)
+        last = self._rounds
+        for n, status in ((last, 200), (last - 1, 401)):
+            holder = with_token(url, secret(f"round-{n}"))
+            assert answer(holder, "GET /services?limit=1").status == status
+        sessions: Any = send(url, "GET /v1/session/list").json
+        nodes = {one["Node"] for one in sessions if one["Node"].startswith("node-")}
+        assert nodes == {f"node-{last}"}
+        assert ("team-app-2" in listed(url, "team-app")) == (last % 2 == 0)
+        policies: Any = send(url, "GET /policies")["policies"]
+        assert [one["service_name"] for one in policies] == ["team-app", "team-web"]
+        assert send(url, "GET /services/team-app/state")["expected"] == last
+        for name in ("far-lost1", f"far-lost{last}"):
+            assert listed(url, name) == {f"{name}-102@east"}
+        problems: Any = send(url, "GET /services/team-unsteady/state")["problems"]
+        assert ("crashing" in [one["code"] for one in problems]) == (last >= 3)
+
+
+# By the schema that each needs.
+TEAMS = {OUTAGES: Team, KEYS: TeamWithKeys, TOKENS: TeamWithTokens}
+
+
+def add_instance(url: str, name: str, number: int, host: str, **fields: object) -> None:
+    fields |= {"service_id": f"{name}-{number}", "ttl_seconds": 0}
+    send(url, "POST /register", registration(name, host, 80, **fields))
 
 
 class Crowds:
