@@ -5,7 +5,6 @@ and the user's data folder, so it is meant for a container or a CI runner. It im
 only the standard library, because `make run` must install everything else.
 """
 
-# ruff: noqa: T201
 import json
 import os
 import re
