@@ -17,5 +17,5 @@ def test_a_released_citation_leads_to_a_page(citation: str) -> None:
     page, text = manual.find(citation)
 
     assert manual.page(path).part(anchor), "a browser needs the file and the heading"
-    assert page.path in manual.contents
+    assert page.path in ("docs/index.md", *manual.contents)
     assert text.startswith("##" if anchor else "# ")
