@@ -8,8 +8,10 @@ import signal
 import socket
 import subprocess
 import sys
+import time
 from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext, suppress
 from functools import partial
 from itertools import cycle, islice
@@ -107,18 +109,25 @@ def test_upgrade_from_a_released_version_loses_nothing(
         assert agreed_schema(cluster) == old_schema
         others = OtherProtocols(urls)
 
-        def write_at(replica: ReplicaProcess) -> None:
+        def write_as_others(url: str) -> None:
             if old_schema >= NAMED_CHECKS:
-                others.add_instances(replica.url)
-                crowds.register_again(replica.url)
-                crowds.wait_as_released(replica.url)
+                others.add_instances(url)
+                crowds.register_again(url)
+                crowds.wait_as_released(url)
             if old_schema == KEYS:
-                open_session_of_node(replica.url)
+                open_session_of_node(url)
+
+        def write_as_team(url: str) -> None:
             if team:
-                team.write(replica.url)
-                for url in urls:
-                    team.verify(url)
-            load.wait_acknowledged(WRITES)
+                team.write(url)
+                together(*(partial(team.verify, each) for each in urls))
+
+        def write_at(replica: ReplicaProcess) -> None:
+            together(
+                partial(write_as_others, replica.url),
+                partial(write_as_team, replica.url),
+                partial(load.wait_acknowledged, WRITES),
+            )
 
         with others, team or nullcontext():
             if old_schema >= NAMED_CHECKS:
@@ -131,6 +140,7 @@ def test_upgrade_from_a_released_version_loses_nothing(
             beating = [f"beating-{port}" for port in (1, 2, 3)]
             for url, service_id in zip(urls, beating, strict=True):
                 send(url, "POST /register", body_of(service_id, ttl_seconds=TTL_S))
+            first_ttl_ends_s = time.monotonic() + TTL_S
             a, b, c = (
                 Heartbeats(urls[n:] + urls[:n], [beating[n]], every_s=0.1)
                 for n in range(3)
@@ -172,15 +182,13 @@ def test_upgrade_from_a_released_version_loses_nothing(
                 others.add_instances(urls[0])
                 if old_schema < NAMED_CHECKS:
                     crowds.add_instances(urls[0])
-                if team:
-                    team.write(urls[0])
+                wait_until(lambda: time.monotonic() > first_ttl_ends_s, "a whole TTL")
                 load.wait_acknowledged(WRITES)
+                write_as_team(urls[0])
 
                 for replica in cluster:
                     others.verify(replica.url)
                     crowds.wait_split(replica.url)
-                    if team:
-                        team.verify(replica.url)
                     assert listed(replica.url, "beating") == set(beating)
 
         wait_until(lambda: have_equal_lists(cluster), "the same lists at all replicas")
@@ -193,6 +201,13 @@ def test_upgrade_from_a_released_version_loses_nothing(
     refused = [reply for one in clients for reply in one.refused]
     assert [reply for reply in refused if not may_be_repeated(reply)] == []
     tell(f"upgrade from {release}: {len(load.acknowledged_s)} writes, none lost")
+
+
+def together(*jobs: Callable[[], object]) -> None:
+    """Run jobs concurrently. The background load costs CPU for as long as they take."""
+    with ThreadPoolExecutor(max_workers=10) as pool:
+        for future in [pool.submit(job) for job in jobs]:
+            future.result()
 
 
 def open_session_of_node(url: str) -> None:
@@ -356,10 +371,16 @@ class Team(Background):
         self._rounds = 0
         # What the background thread sends: requests with their bodies.
         self._renewals: dict[str, object] = {}
+        # The parts of a round, which do not depend on each other.
+        self._parts = [self._write_services]
 
     def write(self, admin: str) -> None:
         """Write one of each kind, at the replica with this URL."""
-        url, n = with_token(admin, self._token), self._rounds + 1
+        together(*(partial(part, admin, self._rounds + 1) for part in self._parts))
+        self._rounds += 1
+
+    def _write_services(self, admin: str, n: int) -> None:
+        url = with_token(admin, self._token)
 
         def add(at: str, service_id: str, name: str, **fields: object) -> None:
             body = {"name": name, "host": f"10.5.0.{n}", "port": 80, "ttl_seconds": 0}
@@ -410,7 +431,6 @@ class Team(Background):
         # The team registers a name that differs from another one only by letter case.
         add(admin, f"case-{n}", f"case-{n}")
         add(url, f"Case-{n}", f"Case-{n}", port=82)
-        self._rounds = n
 
     def run(self) -> None:
         urls = cycle([with_token(url, self._token) for url in self._urls])
@@ -461,10 +481,10 @@ class TeamWithKeys(Team):
         # The fences of the locks that stay held, and of the lock that changes hands.
         self._fences: dict[str, object] = {}
         self._last_fence = 0
+        self._parts.append(self._write_keys)
 
-    def write(self, admin: str) -> None:
-        super().write(admin)
-        url, n = with_token(admin, self._token), self._rounds
+    def _write_keys(self, admin: str, n: int) -> None:
+        url = with_token(admin, self._token)
         if n == 1:
             self._begin(url)
 
@@ -552,9 +572,11 @@ class TeamWithTokens(TeamWithKeys):
 
     LEAD = "leader:team-moving"
 
-    def write(self, admin: str) -> None:
-        super().write(admin)
-        n = self._rounds
+    def __init__(self, urls: list[str], token: str) -> None:
+        super().__init__(urls, token)
+        self._parts += [self._write_with_new_secret, self._fail_over]
+
+    def _write_with_new_secret(self, admin: str, n: int) -> None:
         new = {"secret": secret(f"round-{n}")}
         if n == 1:
             rights = {right: ["team-*"] for right in ("register", "policy", "lock")}
@@ -580,7 +602,11 @@ class TeamWithTokens(TeamWithKeys):
         send(url, f"{expect}?was={n - 1 or 'none'}", {"instances": n})
         assert answer(url, f"{expect}?was=none", {"instances": 0}).status == 412
 
-        # Of two copies, the failover must avoid the one at our lost instance's address.
+        for status in ("unhealthy", "healthy"):
+            send(url, "POST /heartbeat/team-unsteady-1", {"status": status})
+
+    def _fail_over(self, admin: str, n: int) -> None:
+        """The failover must avoid the copy at our lost instance's address."""
         name = f"far-lost{n}"
         add_instance(admin, name, 1, "10.0.9.101")
         end(admin, f"{name}-1?crashed=killed")
@@ -590,9 +616,6 @@ class TeamWithTokens(TeamWithKeys):
             "put": [remote_copy(name, number, "east") for number in (101, 102)],
         }
         assert send(admin, "POST /syncs/@east/copies", changes)["remarks"] == []
-
-        for status in ("unhealthy", "healthy"):
-            send(url, "POST /heartbeat/team-unsteady-1", {"status": status})
 
     def _add_services(self, url: str) -> None:
         for number in (1, 2):
@@ -781,18 +804,17 @@ def fill_until_snapshots(cluster: ProcessCluster) -> None:
     metadata = {f"key{number}": "x" * 1_000 for number in range(7)}
     tags = [f"{number:0128}" for number in range(30)]
     url = cluster.leader().url
+    bodies = [
+        body_of(one, ttl_seconds=0, metadata=metadata, tags=tags) for one in LARGE
+    ]
 
     def have_snapshots() -> bool:
-        for service_id in LARGE:
-            send(
-                url,
-                "POST /register",
-                body_of(service_id, ttl_seconds=0, metadata=metadata, tags=tags),
-            )
+        together(*(partial(send, url, "POST /register", body) for body in bodies))
         made = "registry_raft_snapshots_made_total"
         return all(metric(one, made) for one in cluster.urls)
 
-    wait_until(have_snapshots, "a snapshot at each replica")
+    # About seven rounds fill the log. `wait_until` would sleep between them.
+    assert any(have_snapshots() for _ in range(100)), "a replica has made no snapshot"
 
 
 def agreed_schema(cluster: ProcessCluster) -> int:
