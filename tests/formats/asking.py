@@ -10,11 +10,14 @@ FIRST, SECOND = "10.0.2.1", "10.0.2.2"
 NO_CALLER = {"X-Registry-Caller": "-"}
 
 
+def headers_of(client: str) -> dict[str, str]:
+    return {"X-Forwarded-For": client, "Accept": "application/json"} | NO_CALLER
+
+
 def call(url: str, request: str, client: str = FIRST, **body: object) -> Reply:
     """Send a request such as ``PUT /v1/agent/check/pass/ID`` as one of the clients."""
     method, path = request.split()
-    headers = {"X-Forwarded-For": client, "Accept": "application/json"} | NO_CALLER
-    return ask(url, path, method=method, body=body or None, headers=headers)
+    return ask(url, path, method=method, body=body or None, headers=headers_of(client))
 
 
 def write(url: str, request: str, client: str = FIRST, **body: object) -> None:

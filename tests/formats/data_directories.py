@@ -14,23 +14,26 @@ import argparse
 import json
 import lzma
 import shutil
-import subprocess
 import sys
 import tarfile
 from collections.abc import Iterable
+from contextlib import closing
+from http.client import HTTPConnection
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
 import msgspec
+from click.testing import CliRunner
 
+from bench.launchers.http import TIMEOUT_S, connection_to, login_of
 from bench.launchers.releases import RELEASES
-from bench.launchers.replica import TOP, environment
 from bench.launchers.waiting import wait_until
 from cluster.raft import high_water
 from cluster.storage.files import DirectoryFiles
+from registry.commands.root import root
 from tests.formats import features_of_0_4, features_of_0_5, later_features
-from tests.formats.asking import FIRST, call, register, send
+from tests.formats.asking import FIRST, headers_of, register, send
 from tests.formats.consul_and_eureka import BUSY, fill_consul, fill_eureka, reads
 from tests.formats.logins import ADMIN, guarded_cluster, new_login, without_token
 from tests.formats.replay import read_directory
@@ -110,12 +113,9 @@ def unpack_disks(release: str, folder: Path) -> Path:
 
 def registry(*words: object) -> None:
     """Run a command that must succeed."""
-    subprocess.run(
-        [sys.executable, "-m", "registry", *map(str, words)],
-        cwd=TOP,
-        env=environment({"SERVICE_REGISTRY_TOKEN": ADMIN}),
-        check=True,
-    )
+    settings = {"SERVICE_REGISTRY_TOKEN": ADMIN}
+    done = CliRunner().invoke(root, list(map(str, words)), env=settings)
+    assert done.exit_code == 0, (done.output, done.exception)
 
 
 def fill(urls: list[str], checked_port: int) -> None:
@@ -192,15 +192,18 @@ def fill_again(urls: list[str], checked_port: int) -> None:
 
 def answers(url: str, paths: Iterable[str]) -> dict[str, Any]:
     """Return what a replica answers to each path, if it comes from its disk."""
-    return {path: answer(url, path) for path in paths}
+    with closing(connection_to(url, TIMEOUT_S)) as connection:
+        return {path: answer(connection, path, login_of(url)) for path in paths}
 
 
-def answer(url: str, path: str) -> Any:
+def answer(connection: HTTPConnection, path: str, login: dict[str, str]) -> Any:
     """Return one answer. ``PATH from ADDRESS`` asks as the client at that address."""
     path, _, client = path.partition(" from ")
-    reply = call(url, f"GET {path}", client or FIRST)
-    assert reply.status == 200, (path, reply.status, reply.body)
-    return lasting(path, json.loads(reply.body, object_hook=without_volatile))
+    connection.request("GET", path, headers=login | headers_of(client or FIRST))
+    with connection.getresponse() as reply:
+        body = reply.read()
+    assert reply.status == 200, (path, reply.status, body)
+    return lasting(path, json.loads(body, object_hook=without_volatile))
 
 
 def without_volatile(fields: dict[str, Any]) -> dict[str, Any]:

@@ -3,8 +3,6 @@ acknowledged.
 """
 
 import shutil
-import subprocess
-import sys
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -13,6 +11,7 @@ import pytest
 from bench.launchers.cluster import ProcessCluster, process_cluster
 from bench.launchers.replica import ReplicaProcess
 from bench.launchers.waiting import wait_until
+from tests.support.command_line import run
 from tests.support.machine.on_call import PreparedMachines, recovery_on_host1
 from tests.support.machine.systemd import Machines, addresses, by_machine
 from tests.support.pages import steps
@@ -42,21 +41,10 @@ def copy(source: Path, target: Path) -> None:
     shutil.copytree(source, target, ignore=shutil.ignore_patterns("*.sock"))
 
 
-def registry(*words: object) -> subprocess.CompletedProcess[str]:
-    """Run a command."""
-    return subprocess.run(
-        [sys.executable, "-m", "registry", *map(str, words)],
-        capture_output=True,
-        text=True,
-        check=False,
-        timeout=60,
-    )
-
-
 def doctor(cluster: ProcessCluster, only: str = "") -> dict[str, str]:
     """Return the problems that the doctor finds, given all addresses or only one."""
     urls = cluster[only].url if only else ",".join(cluster.urls)
-    return problems(registry("doctor", "--output", "json", "--url", urls).stdout)
+    return problems(run(urls, "doctor", "--output", "json").stdout)
 
 
 @pytest.fixture
