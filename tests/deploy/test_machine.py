@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from bench.launchers.releases import LAST_RELEASE, RELEASES
+from bench.launchers.releases import RELEASES
 from bench.launchers.waiting import wait_until
 from tests.deploy.booting import CREDENTIALS, SETTINGS, Machine, booted
 from tests.support.pages import TOP, replaced, steps
@@ -161,7 +161,8 @@ def test_the_unit_is_set_to_go_on_if_the_kernel_kills_a_worker(
 def with_worker(machine: Machine, request: pytest.FixtureRequest) -> Iterator[Machine]:
     unit = own = machine.run(f"cat {UNIT}")
     if request.param == "released unit":
-        file = f"{RELEASES[LAST_RELEASE]}:deploy/service-registry.service"
+        # The last unit that was written before replicas had workers.
+        file = f"{RELEASES['0.4.0']}:deploy/service-registry.service"
         unit = subprocess.check_output(["git", "show", file], cwd=TOP, text=True)
 
     def restart(text: str) -> None:
