@@ -1,7 +1,8 @@
 """Picks, the library, xDS, commands and states agree with a naive model.
 
 A seed stands for a world, some kinds of calls, and some changes. All are checked again
-after each change, so a stale cache shows. Each commit tries other seeds.
+after each change, so a stale cache shows. Each commit tries other seeds. If one fails,
+write its world down in a test, or add its situation to `situations.py`.
 """
 
 from itertools import islice
@@ -10,18 +11,29 @@ from random import Random
 
 import pytest
 
+from registry.catalog.outages.setbacks import LOOKS_OF_A_MISS
 from registry.selection.retries import groups_to_try
 from tests.integration.registry.selection import checks, situations
 from tests.integration.registry.selection.stage import staged
 from tests.support.examples import ALL_EXAMPLES
-from tests.support.random_worlds import draw_calls, draw_change, draw_world
+from tests.support.oracles import naive_destinations as model
+from tests.support.random_worlds import (
+    BREAKER,
+    NAMES,
+    Call,
+    Instance,
+    Service,
+    World,
+    draw_calls,
+    draw_change,
+    draw_world,
+)
 from tests.support.seeds import run_seed
 
 pytestmark = pytest.mark.slow
 
 SEEDS_PER_SITUATION = 30 if ALL_EXAMPLES else 2
 CHANGES = 3
-FAILED_ONCE = (1124, 10200278, 11100241, 30608180)
 
 
 async def check_seed(seed: int) -> None:
@@ -29,6 +41,12 @@ async def check_seed(seed: int) -> None:
     worlds, calls = [draw_world(random)], draw_calls(random)
     for _ in range(CHANGES):
         worlds.append(draw_change(random, worlds[-1]))
+    await check_worlds(worlds, calls, seed, random)
+
+
+async def check_worlds(
+    worlds: list[World], calls: list[Call], seed: int, random: Random
+) -> None:
     async with staged(seed) as stage:
         try:
             for changes, world in enumerate(worlds):
@@ -56,9 +74,36 @@ async def test_all_callers_agree_with_the_model(situation):
         await check_seed(seed)
 
 
-@pytest.mark.parametrize("seed", FAILED_ONCE)
-async def test_seed_that_failed_once(seed):
-    await check_seed(seed)
+def failing_over(shop: Service, stand_in: Instance) -> World:
+    services = {"shop": shop, "shop@west": Service((stand_in,))}
+    world = World(dict.fromkeys(NAMES, Service()) | services, fails_over=("shop",))
+    assert model.stand_ins(world, "shop") == [stand_in]
+    return world
+
+
+async def test_an_ejected_instance_does_not_hide_that_no_stand_in_has_its_tag():
+    ours = Instance("shop-0", 0, "v1", tags=("blue",), condition="forced_open")
+    shop = Service((ours,), {"breaker": BREAKER})
+    async with staged(run_seed()) as stage:
+        await stage.become(failing_over(shop, Instance("shop-west-1", 1, "v1")))
+        assert (await stage.callers.state("shop"))["health"] == "degraded"
+
+        for _ in range(LOOKS_OF_A_MISS):
+            await stage.east.get("/services/shop?tag=blue")
+            await stage.callers.report()
+
+        assert (await stage.callers.state("shop"))["health"] == "down"
+
+
+async def test_a_route_to_the_leader_reaches_no_stand_in_by_a_share_of_0_percent():
+    pcts = {"leader": 100, "blue": 0}
+    split = [{"subset": {"tags": [tag]}, "pct": pct} for tag, pct in pcts.items()]
+    ours = Instance("shop-0", 0, "v1", condition="unhealthy")
+    shop = Service((ours,), {"routes": [{"split": split}]}, holds_elections=True)
+    world = failing_over(shop, Instance("shop-west-1", 1, "v1", tags=("blue",)))
+
+    assert not model.shares(world, Call())
+    await check_worlds([world], [Call()], run_seed(), Random(run_seed()))
 
 
 # What is replaced, by what, and where that must show.
