@@ -1,16 +1,25 @@
 """The real cluster code under the seeds of this commit; `make simulate` runs more."""
 
+import faulthandler
+import multiprocessing
 import os
-import subprocess
 import sys
+from collections.abc import Callable, Iterator
+from concurrent.futures import ProcessPoolExecutor
+from contextlib import contextmanager, redirect_stdout
+from io import StringIO
+from unittest.mock import patch
 
 import pytest
 
+from tests.programs.simulation.run import main
 from tests.programs.simulation.seeds import WORKLOADS
 from tests.support.examples import examples
 from tests.support.seeds import run_seed
 
 pytestmark = pytest.mark.slow
+
+Simulate = Callable[..., str]
 
 DEADLINE_S = 900
 # The workloads whose seeds are cheap get more than four.
@@ -27,23 +36,37 @@ SEEDS = {
 }
 
 
-def run(*arguments: str) -> "subprocess.CompletedProcess[str]":
-    """Run the simulation as a process of its own: its loops would meddle with ours."""
-    return subprocess.run(
-        [sys.executable, "-m", "tests.programs.simulation.run", *arguments],
-        env={**os.environ, "PYTHONHASHSEED": "0"},
-        capture_output=True,
-        text=True,
-        check=False,
-        timeout=DEADLINE_S,
-    )
+@contextmanager
+def simulator() -> Iterator[Simulate]:
+    """Simulate in another process, as a seed needs sets to have a fixed order."""
+    with ProcessPoolExecutor(1, multiprocessing.get_context("spawn")) as pool:
+
+        def simulate(*arguments: str) -> str:
+            with patch.dict(os.environ, PYTHONHASHSEED="0"):
+                running = pool.submit(_run, arguments)
+            status, output = running.result()
+            assert status == 0, output[-20_000:]
+            assert " 0 violations" in output
+            return output
+
+        yield simulate
 
 
-def expect_no_violation(*arguments: str) -> None:
-    done = run(*arguments)
+def _run(arguments: tuple[str, ...]) -> tuple[int, str]:
+    assert not sys.flags.hash_randomization
+    faulthandler.dump_traceback_later(DEADLINE_S, exit=True)
+    try:
+        with redirect_stdout(StringIO()) as output:
+            return main(list(arguments)), output.getvalue()
+    finally:
+        faulthandler.cancel_dump_traceback_later()
 
-    assert done.returncode == 0, done.stdout[-20_000:] + done.stderr[-5_000:]
-    assert " 0 violations" in done.stdout
+
+@pytest.fixture(scope="module")
+def expect_no_violation() -> Iterator[Simulate]:
+    """The tests share one process, as its imports cost as much as a cheap seed."""
+    with simulator() as simulate:
+        yield simulate
 
 
 def new_seeds(count: int) -> tuple[str, ...]:
@@ -51,24 +74,31 @@ def new_seeds(count: int) -> tuple[str, ...]:
 
 
 @pytest.mark.parametrize("workload", WORKLOADS)
-def test_seeds_without_violations(workload: str) -> None:
+def test_seeds_without_violations(workload: str, expect_no_violation: Simulate) -> None:
     """If a seed fails here, follow it to its cause, and script that in a test."""
     expect_no_violation(*new_seeds(SEEDS.get(workload, 4)), "--workload", workload)
 
 
 @pytest.mark.before_release
 @pytest.mark.parametrize("workload", WORKLOADS)
-def test_seeds_with_seven_replicas(workload: str) -> None:
+def test_seeds_with_seven_replicas(
+    workload: str, expect_no_violation: Simulate
+) -> None:
     expect_no_violation(*new_seeds(2), "--workload", workload, "--nodes", "7")
 
 
-def test_a_restored_cluster_never_begins_without_its_state() -> None:
+def test_a_restored_cluster_never_begins_without_its_state(
+    expect_no_violation: Simulate,
+) -> None:
     expect_no_violation(*new_seeds(8), "--profile", "restored")
 
 
-def test_seed_repeats_exactly() -> None:
+def test_seed_repeats_exactly(expect_no_violation: Simulate) -> None:
+    """A new process gives the same history as one that has run other seeds."""
     arguments = ("--seeds", "2", "--start", "1000", "--seconds", "15", "--digest")
-    first, second = (run(*arguments).stdout.splitlines()[:2] for _ in range(2))
+    first = expect_no_violation(*arguments).splitlines()[:2]
+    with simulator() as simulate:
+        second = simulate(*arguments).splitlines()[:2]
 
     assert len(first[0].split()) == 3
     assert first == second
