@@ -6,11 +6,17 @@ import argparse
 import gc
 import sys
 from concurrent.futures import ProcessPoolExecutor
-from functools import partial
 
 from tests.programs.canaries.kinds import KINDS, scenario_of
 from tests.programs.canaries.release import release
-from tests.programs.canaries.results import HEAD, ending_of, row, violations
+from tests.programs.canaries.results import (
+    HEAD,
+    joint_violations,
+    row,
+    sample,
+    violations,
+)
+from tests.support.seeds import run_seed
 
 
 def main() -> int:
@@ -18,8 +24,13 @@ def main() -> int:
     add = parser.add_argument
     kinds = f"KIND, or KIND@CALLS_PER_S; by default all: {', '.join(KINDS)}"
     add("kinds", nargs="*", help=kinds)
-    add("--seeds", type=int, default=300, help="the releases of each kind")
-    add("--start", type=int, default=0, help="the first seed")
+    add("--seeds", type=int, default=300, help="the fewest releases of each kind")
+    add(
+        "--start",
+        type=int,
+        default=run_seed(),
+        help="the first seed; by default the commit's",
+    )
     add("--jobs", type=int, default=1, help="the number of processes")
     add("--replay", type=int, metavar="SEED", help="print each verdict of one release")
     options = parser.parse_args()
@@ -31,17 +42,17 @@ def main() -> int:
             print(scenario := scenario_of(name, options.replay))
             print(release(scenario, print))
         return 0
-    seeds, has_failed = range(options.start, options.start + options.seeds), False
-    print(HEAD, flush=True)
+    seeds, samples = range(options.start, options.start + options.seeds), {}
+    print(f"The first seed is {seeds.start}.\n\n{HEAD}", flush=True)
     with ProcessPoolExecutor(options.jobs, initializer=gc.freeze) as pool:
         for name in names:
-            found = pool.map(partial(ending_of, name), seeds)
-            endings = dict(zip(seeds, found, strict=True))
-            print(row(name, endings), flush=True)
-            for line in violations(name, endings):
-                has_failed = True
-                print(line, file=sys.stderr)
-    return int(has_failed)
+            samples[name] = sample(name, seeds, pool.map)
+            print(row(name, samples[name]), flush=True)
+    lines = [line for name in samples for line in violations(name, samples[name])]
+    lines += joint_violations(samples, seeds)
+    for line in lines:
+        print(line, file=sys.stderr)
+    return int(bool(lines))
 
 
 if __name__ == "__main__":

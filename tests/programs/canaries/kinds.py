@@ -237,6 +237,12 @@ def fails_late(scenario: Scenario) -> None:
     where(is_late, fails, 0.2)(scenario)
 
 
+def three_times_slower(scenario: Scenario) -> None:
+    """The verdict ignores a difference below 25 ms, so the service is not that fast."""
+    scenario.median_s = max(0.02, scenario.median_s)
+    new(slower(3))(scenario)
+
+
 def slow_tail(scenario: Scenario) -> None:
     new(slower(plus_s=20 * scenario.median_s), 0.1)(scenario)
 
@@ -304,6 +310,10 @@ BAD: dict[str, tuple] = {
     "404": ("answers only 404", new(answers(404))),
     "429": ("answers half with 429", new(answers(429), 0.5)),
     "slow": ("takes five times as long, plus 50 ms", new(slower(5, 0.05))),
+    "slow-3x": (
+        "takes three times as long, where the median was 20 ms or more",
+        three_times_slower,
+    ),
     "slow-tail": ("takes 20 times the median in 10 %", slow_tail),
     "slow-functions": (
         "takes 500 ms longer; callers use /route and /report",

@@ -50,6 +50,8 @@ class Ending(NamedTuple):
     was_worse: bool
     reason: str
     not_compared: tuple[str, ...]
+    # The number of steps that it has begun.
+    steps: int = 1
 
     @property
     def lacked_calls(self) -> bool:
@@ -158,19 +160,25 @@ class _World:
 
     async def _roll_out(self) -> Ending:
         rollout = await self._begin_step(self._scenario.steps[0])
-        was_worse, said = False, ""
+        was_worse, said, steps = False, "", 1
         while True:
             traffic = await self._replicas.traffic()
             own, decision = traffic.of(NEW), rollout.decide(traffic, self._now_s())
             was_worse |= own.verdict == VersionVerdict.WORSE
             if said != (said := f"{own.verdict}: {own.reason}"):
                 self._say(said)
+            if (old := traffic.of(OLD)).cut_off and own.listed:
+                part = "some" if old.listed else "all"
+                self._say(f"{part} old instances are ejected, but the canary is not")
             if decision.what is Action.SHARE:
                 rollout = await self._begin_step(decision.pct)
+                steps += 1
             elif decision.what is not Action.WAIT:
                 reason = f"at {self._pct:g} %, {decision.reason or said}"
                 is_promoted = decision.what is Action.PROMOTE
-                return Ending(is_promoted, was_worse, reason, (*own.not_compared,))
+                return Ending(
+                    is_promoted, was_worse, reason, (*own.not_compared,), steps
+                )
             await asyncio.sleep(LOOK_S)
 
     async def _share(self, pct: float) -> None:
