@@ -32,6 +32,8 @@ class Relay(socketserver.ThreadingUnixStreamServer):
     """Stands in front of docker's socket, and can be cut."""
 
     is_cut = False
+    # The sync opens more connections at once than the default of 5 lets wait.
+    request_queue_size = socket.SOMAXCONN
 
     def finish_request(self, request, _):
         with suppress(OSError), socket.socket(socket.AF_UNIX) as docker:
