@@ -39,6 +39,8 @@ def secured_cluster(folder, monkeypatch, names, rights=(), settings=lambda _: {}
     ) as cluster:
         for replica in cluster:
             replica.url = replica.url.replace(f"http://{LOOPBACK}", "https://localhost")
+            # Reports go to this address, so it must be the one in the certificate.
+            replica.settings["SERVICE_REGISTRY_ADVERTISE"] = replica.url
             replica.headers = {"Authorization": "Bearer ops"}
         cluster.start()
         yield cluster
