@@ -1,5 +1,6 @@
 """Three replicas that serve xDS, instances, and the callers that must follow them."""
 
+import socket
 import ssl
 import threading
 import time
@@ -60,8 +61,7 @@ class Instance(health_pb2_grpc.HealthServicer):
         self.status = 200
         self._answered = answered
         web = stack.enter_context(_WebServer(self))
-        threading.Thread(target=web.serve_forever, args=(LOOK_EVERY_S,)).start()
-        stack.callback(web.shutdown)
+        stack.callback(web.stop)
         shop = grpc.server(stack.enter_context(ThreadPoolExecutor(2)))
         health_pb2_grpc.add_HealthServicer_to_server(self, shop)
         self.ports = {
@@ -85,9 +85,23 @@ class Instance(health_pb2_grpc.HealthServicer):
 
 
 class _WebServer(ThreadingHTTPServer):
+    """``serve_forever`` would poll, and a shared site has dozens of idle servers."""
+
     def __init__(self, instance: Instance) -> None:
         super().__init__((LOOPBACK, 0), _WebHandler)
         self.instance = instance
+        self._is_stopped = False
+        self._thread = threading.Thread(target=self._serve)
+        self._thread.start()
+
+    def _serve(self) -> None:
+        while not self._is_stopped:
+            self.handle_request()
+
+    def stop(self) -> None:
+        self._is_stopped = True
+        with socket.create_connection(self.server_address, TIMEOUT_S):  # Wakes it.
+            self._thread.join()
 
 
 class _WebHandler(BaseHTTPRequestHandler):
