@@ -2,12 +2,13 @@
 
 import subprocess
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
 from bench.launchers.dev import COMMAND
 from bench.launchers.dev_ports import free_base
+from bench.launchers.processes import pids_with
 from bench.launchers.replica import TOP, environment
 from bench.launchers.waiting import wait_until
 
@@ -50,13 +51,8 @@ def demo_environment(data: Path) -> dict[str, str]:
 
 
 def processes_of(data: Path) -> list[int]:
-    """Return the pids of a demo and of all that it has started (Linux)."""
-    found = []
-    for environ in Path("/proc").glob("[0-9]*/environ"):
-        with suppress(OSError):  # It has exited, or belongs to another user.
-            if f"{MARK}={data}\0".encode() in environ.read_bytes():
-                found.append(int(environ.parent.name))
-    return found
+    """Return the pids of a demo and of all that it has started."""
+    return pids_with(MARK, data)
 
 
 @contextmanager

@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+from bench.launchers.processes import pids_with
 from bench.launchers.replica import TOP, environment
 from bench.launchers.waiting import wait_until
 
@@ -42,13 +43,5 @@ def dev(base: int, data: Path, *options: str) -> Iterator[subprocess.Popen[bytes
 
 
 def family(data: Path) -> list[int]:
-    """Return the pids of the replicas whose data lies in the folder (Linux)."""
-    found = []
-    mark = f"SERVICE_REGISTRY_DATA_DIR={data}/".encode()
-    for environ in Path("/proc").glob("[0-9]*/environ"):
-        try:
-            if mark in environ.read_bytes():
-                found.append(int(environ.parent.name))
-        except OSError:
-            continue  # it has ended, or belongs to another user
-    return found
+    """Return the pids of the replicas whose data lies in the folder."""
+    return pids_with("SERVICE_REGISTRY_DATA_DIR", data)

@@ -1,6 +1,7 @@
 """Ports of loopback that no other process gets while they are reserved."""
 
 import socket
+import sys
 import weakref
 from contextlib import suppress
 from functools import cache
@@ -35,6 +36,7 @@ class ReservedPorts:
         self._held.append(sock)
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         sock.bind((host, 0))
+        self._let_servers_in(sock)
         port: int = sock.getsockname()[1]
         return port
 
@@ -60,7 +62,27 @@ class ReservedPorts:
         # Set after binding, so that a server may share the port but no second claim.
         sock.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         self._held.append(sock)
+        self._let_servers_in(sock)
         return True
+
+    def _let_servers_in(self, holder: socket.socket) -> None:
+        """Connect the socket that holds a port, except on Linux.
+
+        On macOS a socket that is only bound locks servers out, and clients wait instead
+        of being refused. A connected one does neither, and still keeps the number. But
+        it costs a second descriptor, and holds the port at only one address.
+        """
+        if sys.platform == "linux":
+            return
+        host = "::1" if holder.family == socket.AF_INET6 else LOOPBACK
+        with socket.create_server((host, 0), family=holder.family) as listener:
+            holder.connect(listener.getsockname())
+            peer, address = listener.accept()
+            while address != holder.getsockname():  # A client of an earlier server.
+                peer.close()
+                peer, address = listener.accept()
+        # The peer is closed first, so TIME_WAIT does not block the reserved port.
+        self._held.append(ReservedSocket(fileno=peer.detach()))
 
     def close(self) -> None:
         """Give all ports free."""
