@@ -4,7 +4,8 @@ import sys
 import threading
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
-from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from http.server import BaseHTTPRequestHandler
+from socketserver import ThreadingTCPServer
 from types import MappingProxyType
 
 from bench.launchers.ports import LOOPBACK
@@ -16,8 +17,11 @@ HANG_UP = (0, "")
 Answer = Callable[[str, str, bytes], tuple[int, str]]
 
 
-class _Server(ThreadingHTTPServer):
-    """Takes many connections at once, as servers do."""
+class _Server(ThreadingTCPServer):
+    """Takes many connections at once, as servers do.
+
+    HTTPServer would look up its own name, which takes 35 s on some Macs.
+    """
 
     request_queue_size = 128
     daemon_threads = True
@@ -73,7 +77,7 @@ def web_server(
         thread = threading.Thread(target=server.serve_forever, args=(0.02,))
         thread.start()
         try:
-            yield f"http://{LOOPBACK}:{server.server_port}"
+            yield f"http://{LOOPBACK}:{server.server_address[1]}"
         finally:
             server.shutdown()
             thread.join()

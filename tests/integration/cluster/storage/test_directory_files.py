@@ -2,6 +2,7 @@
 
 import errno
 import os
+import sys
 import zlib
 from contextlib import closing
 from pathlib import Path
@@ -23,11 +24,12 @@ class TestDirectoryFiles(FilesContract):
     def test_too_much_cannot_be_reserved(self, files, monkeypatch):
         """On ext4, the real call fills the disk before it fails, for all programs."""
 
-        def run_out(descriptor: int, _offset: int, _length: int) -> None:
+        def run_out(descriptor: int, *_: object) -> None:
             os.write(descriptor, bytes(4_096))
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
 
-        monkeypatch.setattr(os, "posix_fallocate", run_out)
+        monkeypatch.setattr(os, "posix_fallocate", run_out, raising=False)
+        monkeypatch.setattr(os, "pwrite", run_out)  # macOS reserves by writing.
         super().test_too_much_cannot_be_reserved(files)
 
 
@@ -62,7 +64,7 @@ def test_reserved_space_is_real_where_fallocate_makes_holes(
     def make_hole(descriptor: int, offset: int, length: int) -> None:
         os.truncate(descriptor, offset + length)
 
-    monkeypatch.setattr(os, "posix_fallocate", make_hole)
+    monkeypatch.setattr(os, "posix_fallocate", make_hole, raising=False)
     size = 3 * 1024 * 1024 + 5
     DirectoryFiles(tmp_path).reserve("r", size)
     content = (tmp_path / "r").read_bytes()
@@ -97,6 +99,7 @@ def test_closing_twice_closes_no_other_file(tmp_path: Path) -> None:
     assert (tmp_path / "b").read_bytes() == b"x"
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has /dev/full")
 def test_a_full_device_is_an_error() -> None:
     with (
         closing(DirectoryFiles(Path("/dev")).open_append("full")) as file,

@@ -45,6 +45,7 @@ def test_a_file_in_the_way_is_refused(tmp_path: Path) -> None:
         prepare_directory(tmp_path / "file" / "data")
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux has /proc")
 def test_a_directory_that_cannot_be_written_is_refused() -> None:
     with pytest.raises(StartRefused, match="/proc is not writable"):
         DirectoryLock.acquire(Path("/proc"))

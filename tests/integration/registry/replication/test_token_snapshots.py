@@ -60,12 +60,11 @@ async def test_only_backup_and_admin_get_digests():
         assert (await api.get("/snapshot", reader)).status == 403
 
 
-async def test_a_replica_without_a_file_gives_digests_only_by_its_socket(tmp_path):
-    at = tmp_path / "admin.sock"
-    async with with_tokens(None, admin_socket=at) as api:
+async def test_a_replica_without_a_file_gives_digests_only_by_its_socket(socket_path):
+    async with with_tokens(None, admin_socket=socket_path) as api:
         for headers in ({}, OPS, {"Accept-Language": "en"}):
             assert not await revealed(api, headers)
-        async with ClientSession(connector=UnixConnector(str(at))) as session:
+        async with ClientSession(connector=UnixConnector(str(socket_path))) as session:
             answer = await session.get("http://localhost/snapshot")
             assert TEAM.sha256.encode() in await answer.read()
 

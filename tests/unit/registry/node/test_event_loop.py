@@ -1,9 +1,11 @@
 """A replica's loop closes the descriptor of a given socket exactly once."""
 
 import asyncio
+import selectors
 import socket
 import ssl
 import struct
+import sys
 from contextlib import suppress
 
 import pytest
@@ -40,8 +42,12 @@ def test_reset_before_the_handshake_leaves_no_stale_descriptor(loop, ends, optio
     ours, theirs = ends
     theirs.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
     theirs.close()
+    with selectors.DefaultSelector() as selector:  # Wait until the reset has arrived.
+        selector.register(ours, selectors.EVENT_READ)
+        assert selector.select(60)
 
-    with suppress(ConnectionError):
+    # On macOS, uvloop fails with EINVAL when it sets an option.
+    with suppress(OSError if sys.platform == "darwin" else ConnectionError):
         loop.run_until_complete(loop.create_connection(Greeting, sock=ours, **options))
 
     assert ours.detach() == -1

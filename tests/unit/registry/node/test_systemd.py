@@ -41,9 +41,10 @@ def test_state_is_one_line(view: ClusterView, state: str) -> None:
     ],
 )
 async def test_systemd_hears_signs_of_life_and_the_state(
-    own: dict[str, str], first: str, tmp_path: Path
+    own: dict[str, str], first: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    address = str(tmp_path / "notify")
+    monkeypatch.chdir(tmp_path)  # The whole path may be too long for a socket.
+    address = "notify"
     with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as systemd:
         systemd.bind(address)
         environment = {"NOTIFY_SOCKET": address, **own}

@@ -1,5 +1,6 @@
 """The exposition: exact names, exact kinds, counted at the scrape."""
 
+import sys
 from dataclasses import replace
 
 from bench.fakes.consensus import LEADING
@@ -109,7 +110,8 @@ async def test_the_process_reports_its_resources() -> None:
 
     assert "registry_tasks 3.0" in lines
     names = {line.partition(" ")[0] for line in lines}
-    assert {"process_open_fds", "process_resident_memory_bytes"} <= names
+    if sys.platform == "linux":  # prometheus_client reads them from /proc.
+        assert {"process_open_fds", "process_resident_memory_bytes"} <= names
 
 
 async def test_checks_are_counted() -> None:

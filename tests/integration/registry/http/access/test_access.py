@@ -1,6 +1,7 @@
 """Permissions over HTTP: tokens, the rules of all paths, the fast path."""
 
 import asyncio
+import os
 from dataclasses import replace
 from pathlib import Path
 
@@ -75,19 +76,18 @@ LISTS = (
 ANYONE = {"tokens": False, "client": "", "page_writes": ""}
 
 
-async def test_a_client_can_ask_what_it_may_do(tmp_path: Path) -> None:
-    at = tmp_path / "admin.sock"
+async def test_a_client_can_ask_what_it_may_do(socket_path: Path) -> None:
     gate = gate_of("ops", "shop", "policy")
     everything = {right: ["*"] for right in LISTS} | {"admin": True, "backup": True}
     known = {"tokens": True, "page_writes": "", "read_keys": [], "write_keys": []}
     known |= {"lock": [], "link": []}
-    async with running(gate=gate, admin_socket=at) as harness:
+    async with running(gate=gate, admin_socket=socket_path) as harness:
         told = [
             (await harness.get("/access", by(name))).json
             for name in ("ops", "shop", "policy")
         ]
         async with (
-            ClientSession(connector=UnixConnector(str(at))) as session,
+            ClientSession(connector=UnixConnector(str(socket_path))) as session,
             session.get("http://localhost/access") as answer,
         ):
             by_socket = await answer.json()
@@ -283,11 +283,12 @@ async def test_permitted_requests_take_the_fast_path() -> None:
         assert beat.code == "unknown_token"
 
 
-async def test_the_socket_in_the_data_directory_needs_no_token(tmp_path: Path) -> None:
-    at = tmp_path / "admin.sock"
-    async with running(gate=gate_of("guest"), admin_socket=at) as harness:
-        assert at.stat().st_mode & 0o777 == 0o600
-        async with ClientSession(connector=UnixConnector(str(at))) as session:
+async def test_the_socket_in_the_data_directory_needs_no_token(
+    socket_path: Path,
+) -> None:
+    async with running(gate=gate_of("guest"), admin_socket=socket_path) as harness:
+        assert os.stat(socket_path).st_mode & 0o777 == 0o600
+        async with ClientSession(connector=UnixConnector(str(socket_path))) as session:
             async with session.get("http://registry/services") as answer:
                 assert answer.status == 200
             async with session.put(

@@ -152,11 +152,11 @@ async def test_heartbeats_with_a_token_take_the_fast_path() -> None:
 
 
 async def test_only_the_owner_may_use_the_admin_socket(
+    socket_path: Path,
     tmp_path: Path,
 ) -> None:
-    at = tmp_path / "admin.sock"
     with socket.socket(socket.AF_UNIX) as left:
-        left.bind(str(at))
+        left.bind(str(socket_path))
     mask = os.umask(0o022)
     made: list[Path] = []
 
@@ -168,11 +168,11 @@ async def test_only_the_owner_may_use_the_admin_socket(
 
     others = asyncio.create_task(make_others())
     try:
-        async with running(admin_socket=at):
+        async with running(admin_socket=socket_path):
             others.cancel()
-            _, writer = await asyncio.open_unix_connection(str(at))
+            _, writer = await asyncio.open_unix_connection(str(socket_path))
             writer.close()
-            assert at.stat().st_mode & 0o777 == 0o600
+            assert os.stat(socket_path).st_mode & 0o777 == 0o600
     finally:
         os.umask(mask)
 

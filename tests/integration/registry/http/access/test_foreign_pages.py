@@ -162,13 +162,13 @@ async def test_a_page_cannot_write_by_making_its_own_name_point_to_a_replica() -
 
 
 async def test_a_forwarded_admin_socket_takes_writes_of_localhost_only(
-    tmp_path: Path,
+    socket_path: Path,
 ) -> None:
     """``ssh -L`` can forward it to a port, and it needs no token."""
-    at, local = tmp_path / "admin.sock", "localhost:8100"
+    local = "localhost:8100"
     async with (
-        running(gate=gate_of("ops"), admin_socket=at),
-        ClientSession(connector=UnixConnector(str(at))) as session,
+        running(gate=gate_of("ops"), admin_socket=socket_path),
+        ClientSession(connector=UnixConnector(str(socket_path))) as session,
     ):
         statuses = []
         for page in (REBOUND, {"Origin": f"http://{local}", "Host": local}):

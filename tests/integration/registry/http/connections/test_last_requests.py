@@ -92,15 +92,14 @@ def test_each_answer_announces_the_end(run: Run, kind: str, is_plain: bool) -> N
 
 
 async def test_answers_with_tokens_and_at_the_admin_socket_announce_the_end(
-    tmp_path: Path,
+    socket_path: Path,
 ) -> None:
-    at = tmp_path / "admin.sock"
     shown = f"Authorization: {by('ops')['Authorization']}"
     async with (
-        running(gate=gate_of("ops"), admin_socket=at) as harness,
+        running(gate=gate_of("ops"), admin_socket=socket_path) as harness,
         kept(harness.port) as allowed,
         kept(harness.port) as refused,
-        kept(at) as admin,
+        kept(socket_path) as admin,
     ):
         for _ in range(2):
             assert (await allowed.ask(get("/services/web", shown))).status == 200

@@ -18,7 +18,7 @@ from tests.support.until import STEP_DEADLINE_S
 LARGE = "/services/large"
 INSTANCES = 650
 TAGS = [f"{n:02d}".ljust(100, "x") for n in range(30)]
-CROWD = 200
+CROWD = min(200, socket.SOMAXCONN - 1)  # On macOS, a listener queues only 128.
 CUT_OFF = "Requests cut off by the stop"
 GET_HEALTH = b"GET /health HTTP/1.1\r\nHost: x\r\n\r\n"
 
@@ -260,10 +260,10 @@ def test_many_connections_are_accepted_in_a_few_turns() -> None:
 
 async def _crowd_connects() -> None:
     async with running() as harness:
-        crowd = [socket.socket() for _ in range(CROWD)]
-        for client in crowd:
-            client.setblocking(False)
-            client.connect_ex((LOOPBACK, harness.port))
+        address = LOOPBACK, harness.port
+        crowd = [
+            socket.create_connection(address, STEP_DEADLINE_S) for _ in range(CROWD)
+        ]
         turns = 0
         while len(harness.server._connections) < CROWD and turns <= CROWD:
             await asyncio.sleep(0)

@@ -1,6 +1,7 @@
 """Errors of HTTP libraries are recognized without importing these libraries."""
 
 import asyncio
+import errno
 import socket
 import ssl
 import urllib.error
@@ -14,6 +15,7 @@ import requests
 import urllib3
 from urllib3.exceptions import MaxRetryError
 
+from bench.launchers.ports import LOOPBACK, refusing_port
 from registry.client.calling.outcomes import outcome_of
 
 REQUEST = httpx.Request("GET", "http://a/")
@@ -56,7 +58,7 @@ def answered(status: int) -> httpx.HTTPStatusError:
         (aiohttp.ClientOSError(), "reset"),
         (requests.exceptions.ProxyError(), "cancelled"),
         (requests.exceptions.ChunkedEncodingError(), "reset"),
-        (OSError(113, "no route to host"), "connect_error"),
+        (OSError(errno.EHOSTUNREACH, "no route to host"), "connect_error"),
         (asyncio.CancelledError(), "cancelled"),
         (KeyboardInterrupt(), "cancelled"),
         (ssl.SSLCertVerificationError(), "connect_error"),
@@ -73,9 +75,7 @@ def test_exceptions_are_mapped_to_outcomes(error: BaseException, outcome: str) -
 def test_error_of_the_last_try_counts_where_a_library_wraps_it(
     get: Callable[[str], object],
 ) -> None:
-    with socket.socket() as unused:
-        unused.bind(("127.0.0.1", 0))
-        with pytest.raises((requests.ConnectionError, MaxRetryError)) as raised:
-            get(f"http://127.0.0.1:{unused.getsockname()[1]}/")
+    with pytest.raises((requests.ConnectionError, MaxRetryError)) as raised:
+        get(f"http://{LOOPBACK}:{refusing_port()}/")
 
     assert outcome_of(raised.value) == "connect_error"

@@ -9,7 +9,7 @@ import pytest
 from bench.launchers.ports import until_exit
 from registry.client.presence.listeners import is_reached_at, listening_hosts
 
-pytestmark = pytest.mark.skipif("sys.platform != 'linux'")
+pytestmark = pytest.mark.skipif("sys.platform != 'linux'", reason="needs netlink")
 
 
 @contextmanager

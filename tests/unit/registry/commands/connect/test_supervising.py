@@ -96,13 +96,15 @@ async def test_the_exit_code_arrives_although_the_parent_ignored_sigchld():
     class Quick(Program):
         def _spawn(self, environ) -> subprocess.Popen[bytes]:
             process = super()._spawn(environ)
-            os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
+            if hasattr(os, "waitid"):  # On macOS, only from Python 3.13 on.
+                os.waitid(os.P_PID, process.pid, os.WEXITED | os.WNOWAIT)
             return process
 
     signal.signal(signal.SIGCHLD, signal.SIG_IGN)
     program = Quick(["sh", "-c", "exit 7"])
     try:
         program.start(os.environ)
+        await program.ended
     finally:
         asyncio.get_running_loop().remove_signal_handler(signal.SIGCHLD)
 

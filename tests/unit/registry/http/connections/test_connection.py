@@ -2,6 +2,9 @@
 
 import asyncio
 import socket
+import sys
+
+import pytest
 
 from registry.http.connections.connection import (
     ConnectionSettings,
@@ -116,6 +119,7 @@ async def test_a_slow_client_is_not_cut_off() -> None:
     connection.connection_lost(None)
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="needs TCP_INFO of Linux")
 async def test_a_client_that_reads_is_not_cut_off_while_more_is_sent() -> None:
     stage = Stage()
     connection, transport = stage.connect()

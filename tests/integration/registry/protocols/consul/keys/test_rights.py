@@ -221,11 +221,10 @@ async def test_a_session_outlives_the_switch_to_tokens(plain: bool) -> None:
         assert (await put(api, f"kv/shop/a?acquire={own}", SHOP)).body == b"true"
 
 
-async def test_the_admin_socket_has_all_keys(tmp_path: Path) -> None:
-    socket = tmp_path / "s"
+async def test_the_admin_socket_has_all_keys(socket_path: Path) -> None:
     async with (
-        filled(gate_with(), admin_socket=socket),
-        ClientSession(connector=UnixConnector(str(socket))) as own,
+        filled(gate_with(), admin_socket=socket_path),
+        ClientSession(connector=UnixConnector(str(socket_path))) as own,
         own.get("http://localhost/v1/kv/pay/card?raw") as answer,
     ):
         assert await answer.read() == SECRET

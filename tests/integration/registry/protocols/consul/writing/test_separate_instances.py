@@ -8,6 +8,7 @@ from tests.integration.registry.protocols.consul.writing.machines import (
     B,
     C,
     consul_api,
+    needs_addresses,
 )
 
 PROBE = {"HTTP": f"http://{B}:9/health", "Interval": "60s"}
@@ -23,6 +24,7 @@ async def test_the_host_name_of_a_service_is_resolved_for_dns_and_xds():
         assert len(hosts) == 1
 
 
+@needs_addresses
 async def test_a_check_of_another_machine_earns_no_bodies_when_the_service_returns():
     async with consul_api() as consul:
         await consul.register(at=B, ID="web1", Address=B, Check=PROBE)

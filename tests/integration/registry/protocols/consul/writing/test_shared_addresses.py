@@ -8,6 +8,7 @@ from tests.integration.registry.protocols.consul.writing.machines import (
     A,
     B,
     consul_api,
+    needs_addresses,
 )
 from tests.support.api.consul import finalize
 from tests.support.api.tokens import by, gate_of
@@ -48,6 +49,7 @@ async def test_all_targets_without_address_or_port_are_kept() -> None:
         assert node["Services"].keys() == wanted.keys()
 
 
+@needs_addresses
 async def test_a_node_shows_two_services_with_one_id() -> None:
     async with consul_api() as consul:
         await consul.register(ID="x", Name="web", Address="10.0.0.1")
