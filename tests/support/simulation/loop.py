@@ -11,19 +11,19 @@ a rounding error before its time (code that then arms it again would spin).
 """
 
 import asyncio
-import math
 from asyncio import events
 from collections import deque
 from collections.abc import Callable
-from contextvars import Context
+from contextvars import Context, copy_context
 from heapq import heappop, heappush
 from itertools import count
+from math import ceil
 from typing import Any, TypeVar, TypeVarTuple
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
 
-QUANTA_PER_S = 2**30
+QUANTA_PER_S = 2.0**30
 # Turns of the loop without any progress of time before it is called a livelock.
 SPIN_LIMIT = 200_000
 
@@ -32,13 +32,52 @@ class SimStuck(Exception):
     """Nothing will ever happen again, or everything happens at one instant."""
 
 
+class Callback:
+    """Stands in for asyncio's handles, whose support for debugging is slow."""
+
+    __slots__ = ("_args", "_context", "_when", "function", "loop")
+
+    def __init__(
+        self,
+        function: Callable[..., object],
+        args: tuple[object, ...],
+        loop: Any,
+        context: Context | None,
+        when: float = 0.0,
+    ) -> None:
+        # None once it is cancelled.
+        self.function: Any = function
+        self.loop = loop
+        self._args = args
+        self._context = copy_context() if context is None else context
+        self._when = when
+
+    def when(self) -> float:
+        return self._when
+
+    def cancel(self) -> None:
+        self.function, self._args = None, ()
+
+    def cancelled(self) -> bool:
+        return self.function is None
+
+    def run(self) -> None:
+        try:
+            self._context.run(self.function, *self._args)
+        except (SystemExit, KeyboardInterrupt):
+            raise
+        except BaseException as error:
+            message = f"Exception in callback {self.function!r}"
+            self.loop.call_exception_handler(
+                {"message": message, "exception": error, "handle": self}
+            )
+
+
 class SimLoop(asyncio.BaseEventLoop):
     """The loop of the whole simulation; nodes run on ``NodeLoop``s over it.
 
     What is due at the same instant runs in the order in which it was scheduled.
     """
-
-    _ready: deque[asyncio.Handle]
 
     def __init__(self) -> None:
         super().__init__()
@@ -47,7 +86,10 @@ class SimLoop(asyncio.BaseEventLoop):
         # The simulated process that runs just now: asyncio's own answer costs a system
         # call.
         self.running: asyncio.AbstractEventLoop | None = None
-        self._timers: list[tuple[float, int, asyncio.TimerHandle]] = []
+        # For the next turn: callbacks, and the functions that give nodes their turns.
+        self._ready: deque[Callback | Callable[[], None]] = deque()
+        self.give_turn = self._ready.append
+        self._timers: list[tuple[float, int, Callback]] = []
         self._numbers = count()
         self._turns = 0
         self.set_debug(False)
@@ -55,9 +97,6 @@ class SimLoop(asyncio.BaseEventLoop):
     def time(self) -> float:
         """Return the virtual time in seconds since the simulation began."""
         return self.now_s
-
-    def _write_to_self(self) -> None:
-        """Called when an unfinished async generator is freed; no thread must wake."""
 
     def time_here(self) -> float:
         """Return the time as the running loop tells it: a node has its own clock."""
@@ -67,19 +106,24 @@ class SimLoop(asyncio.BaseEventLoop):
 
     def advance(self, seconds: float) -> None:
         """Let time pass without running anything (what a computation costs)."""
-        self.now_s = quantized(self.now_s + seconds)
+        self.now_s = ceil((self.now_s + seconds) * QUANTA_PER_S) / QUANTA_PER_S
+
+    def switch_to(self, loop: asyncio.AbstractEventLoop | None) -> None:
+        """Make ``loop`` the running one. Telling asyncio costs a system call."""
+        if loop is not self.running:
+            self.running = loop
+            events._set_running_loop(loop)
 
     def run_as(
         self, loop: asyncio.AbstractEventLoop | None, action: Callable[[], T]
     ) -> T:
         """Call ``action`` at once, as code of ``loop`` (None: of a thread)."""
-        outer, self.running = self.running, loop
-        events._set_running_loop(loop)
+        outer = self.running
+        self.switch_to(loop)
         try:
             return action()
         finally:
-            self.running = outer
-            events._set_running_loop(outer)
+            self.switch_to(outer)
 
     # -- scheduling
 
@@ -88,11 +132,23 @@ class SimLoop(asyncio.BaseEventLoop):
         callback: Callable[[*Ts], object],
         *args: *Ts,
         context: Context | None = None,
-    ) -> asyncio.Handle:
+    ) -> Callback:
         """Run ``callback`` in the next turn."""
-        handle = asyncio.Handle(callback, args, self, context)
+        handle = Callback(callback, args, self, context)
         self._ready.append(handle)
         return handle
+
+    call_soon_threadsafe = call_soon
+
+    def call_later(
+        self,
+        delay: float,
+        callback: Callable[[*Ts], object],
+        *args: *Ts,
+        context: Context | None = None,
+    ) -> Callback:
+        """Run ``callback`` once ``delay`` seconds have passed."""
+        return self.call_at(self.time() + delay, callback, *args, context=context)
 
     def call_at(
         self,
@@ -100,22 +156,16 @@ class SimLoop(asyncio.BaseEventLoop):
         callback: Callable[[*Ts], object],
         *args: *Ts,
         context: Context | None = None,
-    ) -> asyncio.TimerHandle:
+    ) -> Callback:
         """Schedule at the first quantum not before ``when``."""
-        timer = asyncio.TimerHandle(when, callback, args, self, context)
+        timer = Callback(callback, args, self, context, when)
         self.schedule(when, timer)
         return timer
 
-    def schedule(self, due_s: float, timer: asyncio.TimerHandle) -> None:
+    def schedule(self, due_s: float, timer: Callback) -> None:
         """Run ``timer`` at ``due_s``; one of a node is handed to its own loop then."""
-        heappush(self._timers, (quantized(due_s), next(self._numbers), timer))
-
-    def ready(self, handle: asyncio.Handle) -> None:
-        """Run ``handle`` in the next turn."""
-        self._ready.append(handle)
-
-    def _timer_handle_cancelled(self, handle: asyncio.TimerHandle) -> None:
-        """Nothing to do: it is dropped when it comes due."""
+        due_s = ceil(due_s * QUANTA_PER_S) / QUANTA_PER_S
+        heappush(self._timers, (due_s, next(self._numbers), timer))
 
     # -- running
 
@@ -138,17 +188,20 @@ class SimLoop(asyncio.BaseEventLoop):
         while timers and timers[0][0] <= self.now_s:
             ready.append(heappop(timers)[2])
         for _ in range(len(ready)):
-            handle: Any = ready.popleft()
-            if handle._cancelled:
+            due = ready.popleft()
+            if type(due) is not Callback:
+                due()
+            elif due.function is None:
                 continue
-            if handle._loop is self:
-                handle._run()
+            elif due.loop is self:
+                self.switch_to(self)
+                due.run()
             else:
-                handle._loop.came_due(handle)
+                due.loop.came_due(due)
 
     def _wait(self) -> None:
         timers = self._timers
-        while timers and timers[0][2].cancelled():
+        while timers and timers[0][2].function is None:
             heappop(timers)
         if not timers:
             raise SimStuck(f"nothing is scheduled at {self.now_s:.3f} s")
@@ -157,8 +210,3 @@ class SimLoop(asyncio.BaseEventLoop):
 
     def __del__(self, *_: object) -> None:
         """Nothing to release, so nothing to warn of."""
-
-
-def quantized(time_s: float) -> float:
-    """Return the first quantum that is not before ``time_s``."""
-    return math.ceil(time_s * QUANTA_PER_S) / QUANTA_PER_S

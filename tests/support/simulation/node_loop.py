@@ -18,7 +18,7 @@ from concurrent.futures import Executor
 from contextvars import Context
 from typing import Any, TypeVar, TypeVarTuple
 
-from tests.support.simulation.loop import SimLoop
+from tests.support.simulation.loop import Callback, SimLoop
 
 T = TypeVar("T")
 Ts = TypeVarTuple("Ts")
@@ -48,9 +48,8 @@ class NodeLoop(asyncio.BaseEventLoop):
         self._offset_s = clock_starts_s
         self._cost_s = time_call_costs_s
         self._on_complaint = on_complaint
-        self._queue: deque[asyncio.Handle] = deque()
+        self._queue: deque[Callback] = deque()
         self._woken = False
-        self._next_turn = asyncio.Handle(self._turn, (), sim)
         self._tasks: list[asyncio.Task[Any]] = []
         self._tasks_limit = 64
         self.after_turn: Callable[[], None] | None = None
@@ -68,20 +67,13 @@ class NodeLoop(asyncio.BaseEventLoop):
         callback: Callable[[*Ts], object],
         *args: *Ts,
         context: Context | None = None,
-    ) -> asyncio.Handle:
+    ) -> Callback:
         """Run ``callback`` in the node's next turn (never, if it is dead)."""
-        handle = asyncio.Handle(callback, args, self, context)
+        handle = Callback(callback, args, self, context)
         self.came_due(handle)
         return handle
 
-    def call_soon_threadsafe(
-        self,
-        callback: Callable[[*Ts], object],
-        *args: *Ts,
-        context: Context | None = None,
-    ) -> asyncio.Handle:
-        """Do as call_soon does: the simulation has one thread."""
-        return self.call_soon(callback, *args, context=context)
+    call_soon_threadsafe = call_soon  # The simulation has one thread.
 
     def call_later(
         self,
@@ -89,9 +81,13 @@ class NodeLoop(asyncio.BaseEventLoop):
         callback: Callable[[*Ts], object],
         *args: *Ts,
         context: Context | None = None,
-    ) -> asyncio.TimerHandle:
+    ) -> Callback:
         """Run ``callback`` once ``delay`` seconds have passed."""
-        return self.call_at(self.time() + delay, callback, *args, context=context)
+        when = self.time() + delay
+        timer = Callback(callback, args, self, context, when)
+        if not self.dead:
+            self.sim.schedule(when - self._offset_s, timer)
+        return timer
 
     def call_at(
         self,
@@ -99,15 +95,12 @@ class NodeLoop(asyncio.BaseEventLoop):
         callback: Callable[[*Ts], object],
         *args: *Ts,
         context: Context | None = None,
-    ) -> asyncio.TimerHandle:
+    ) -> Callback:
         """Run ``callback`` when this node's clock shows ``when``."""
-        timer = asyncio.TimerHandle(when, callback, args, self, context)
+        timer = Callback(callback, args, self, context, when)
         if not self.dead:
             self.sim.schedule(when - self._offset_s, timer)
         return timer
-
-    def _timer_handle_cancelled(self, handle: asyncio.TimerHandle) -> None:
-        """Nothing to do: the simulation drops it."""
 
     def create_future(self) -> asyncio.Future[Any]:
         """Return a future of this loop."""
@@ -193,7 +186,7 @@ class NodeLoop(asyncio.BaseEventLoop):
 
     # -- turns
 
-    def came_due(self, handle: asyncio.Handle) -> None:
+    def came_due(self, handle: Callback) -> None:
         """Run ``handle`` in the next turn."""
         if not self.dead:
             self._queue.append(handle)
@@ -202,25 +195,25 @@ class NodeLoop(asyncio.BaseEventLoop):
     def _wake(self) -> None:
         if self._queue and not (self._woken or self.paused or self.dead):
             self._woken = True
-            self.sim.ready(self._next_turn)
+            self.sim.give_turn(self._turn)
 
     def _turn(self) -> None:
         """Run what is queued by now; what it queues comes in the next turn."""
         self._woken = False
         if self.paused or self.dead:
             return
-        self.run_inside(self._run_queued)
+        self.sim.switch_to(self)
+        queue = self._queue
+        for _ in range(len(queue)):
+            handle = queue.popleft()
+            if handle.function is not None:
+                handle.run()
+            if self.dead or self.paused:
+                break
         if self.after_turn is not None and not self.dead:
             self.after_turn()
-        self._wake()
-
-    def _run_queued(self) -> None:
-        for _ in range(len(self._queue)):
-            handle = self._queue.popleft()
-            if not handle._cancelled:
-                handle._run()
-            if self.dead or self.paused:
-                return
+        if queue:
+            self._wake()
 
 
 def _close(task: asyncio.Task[Any]) -> None:
