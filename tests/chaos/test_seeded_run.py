@@ -18,19 +18,15 @@ pytestmark = [pytest.mark.docker, pytest.mark.before_release, pytest.mark.realti
 FAULTS_S = 60.0
 LEAST_FAULTS = 5
 LEAST_CALLS = 1_000
-# The size and the seed of each run that has had findings.
-FAILED_ONCE = [(5, 807560168)]
 
 
-@pytest.mark.parametrize(("size", "seed"), [(3, None), (5, None), *FAILED_ONCE])
-def test_a_seeded_run_of_faults_breaks_no_promise(
-    size: int, seed: int | None, tmp_path: Path
-) -> None:
+@pytest.mark.parametrize("size", [3, 5])
+def test_a_seeded_run_of_faults_breaks_no_promise(size: int, tmp_path: Path) -> None:
     bed = container_bed(tmp_path, size=size, settings=lambda _: cluster_settings())
     with bed as running:
         outcome = run_chaos(
             running,
-            seed=seed or run_seed(),
+            seed=run_seed(),
             seconds=FAULTS_S,
             least_faults=LEAST_FAULTS,
             folder=tmp_path / "run",

@@ -18,19 +18,14 @@ pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
 FAULTS_S = 25.0
 LEAST_FAULTS = 2
 LEAST_CALLS = 1_000
-# The seed of each run that has had findings.
-FAILED_ONCE = []
 
 
-@pytest.mark.parametrize("seed", [None, *FAILED_ONCE])
-def test_a_seeded_run_of_faults_breaks_no_promise(
-    seed: int | None, tmp_path: Path
-) -> None:
+def test_a_seeded_run_of_faults_breaks_no_promise(tmp_path: Path) -> None:
     bed = process_bed(tmp_path, settings=lambda _: cluster_settings())
     with bed as running:
         outcome = run_chaos(
             running,
-            seed=seed or run_seed(),
+            seed=run_seed(),
             seconds=FAULTS_S,
             least_faults=LEAST_FAULTS,
             folder=tmp_path / "run",

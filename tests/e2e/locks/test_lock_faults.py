@@ -11,19 +11,13 @@ from tests.support.seeds import run_seed
 
 pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
 
-# The seed of each run that has had a violation.
-FAILED_ONCE = []
 Tell = Callable[[str], None]
 
 
-@pytest.fixture(params=[None, *FAILED_ONCE])
-def seed(request) -> int:
-    return request.param or run_seed()
-
-
 def _expect_no_violation(
-    folder: Path, workers: Sequence[str], kinds: Sequence[str], tell: Tell, seed: int
+    folder: Path, workers: Sequence[str], kinds: Sequence[str], tell: Tell
 ) -> None:
+    seed = run_seed()
     sys.stdout.write(f"faults of locks: seed {seed}\n")
     evidence = faults.run(folder, workers, kinds, seed)
     verbs = [event.verb for event in evidence.events]
@@ -39,10 +33,10 @@ def _expect_no_violation(
 
 
 def test_turns_do_not_overlap_when_a_holder_is_cut_off_or_paused(
-    tmp_path: Path, seed: int, tell: Tell
+    tmp_path: Path, tell: Tell
 ) -> None:
     kinds = ["cut off holder and leader", "pause holder"]
-    _expect_no_violation(tmp_path, ["lock"] * 5, kinds, tell, seed)
+    _expect_no_violation(tmp_path, ["lock"] * 5, kinds, tell)
 
 
 @pytest.mark.before_release
@@ -52,6 +46,6 @@ def test_turns_do_not_overlap_when_a_holder_is_cut_off_or_paused(
     ids=["locks", "elections"],
 )
 def test_turns_do_not_overlap_through_30_faults(
-    tmp_path: Path, seed: int, workers: list[str], tell: Tell
+    tmp_path: Path, workers: list[str], tell: Tell
 ) -> None:
-    _expect_no_violation(tmp_path, workers, faults.plan(30, seed), tell, seed)
+    _expect_no_violation(tmp_path, workers, faults.plan(30, run_seed()), tell)
