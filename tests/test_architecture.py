@@ -195,6 +195,13 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
         ("tests/e2e/test_a.py", "def register(url): pass"),
         ("tests/unit/test_a.py", "class World:\n async def _register(self): pass"),
     ],
+    "seeds_can_be_repeated": [
+        ("tests/e2e/test_a.py", "seed = time.time_ns() % 2**32"),
+        ("tests/e2e/test_a.py", "run_chaos(bed, seed=int(time.time()))"),
+        ("tests/support/a.py", "Random(monotonic())"),
+        ("tests/unit/test_a.py", "Random().choice(faults)"),
+        ("tests/unit/test_a.py", "import random\nrandom.choice(faults)"),
+    ],
     "prefix_patterns_are_matched_in_one_file": [
         ("registry/catalog/x.py", 'right[-1:] == "*" and name.startswith(right[:-1])'),
         ("registry/http/x.py", "pattern.endswith(EVERY)"),

@@ -12,6 +12,7 @@ ASSERT_A_TIME = {"expect_failure_is_noticed", "expect_within", "keeps_its_leader
 # Shared helpers that return a wall time.
 RETURN_A_TIME = {"at_best_s", "longest_gap_s"}
 CLOCKS = {"monotonic", "monotonic_ns", "perf_counter", "perf_counter_ns", "time"}
+UNREPEATABLE = CLOCKS | {"time_ns", "now", "getpid", "urandom", "randbelow", "uuid4"}
 
 _FUNCTIONS = (ast.FunctionDef, ast.AsyncFunctionDef)
 _TIMING_CALL = re.compile(
@@ -61,6 +62,30 @@ def registrations_use_the_shared_helper(module: Module) -> list[str]:
         for node in _all(module.tree, _FUNCTIONS)
         if node.name in ("register", "_register")
     ]
+
+
+def seeds_can_be_repeated(module: Module) -> list[str]:
+    """No test takes a seed from the clock or from the system."""
+    if not module.within(("tests/",)) or module.within(("tests/programs/",)):
+        return []
+    if not re.search(r"seed|SEED|Random\(|import random", module.source):
+        return []
+    is_shared = bool(re.search(r"^import random$", module.source, re.MULTILINE))
+    return [
+        f"{module.path}:{node.lineno} draws other numbers in each run:"
+        " use Random(run_seed()), from tests/support/seeds.py"
+        for node in _all(module.tree, (ast.Assign, ast.keyword, ast.Call))
+        if _is_unrepeatable(node, has_shared_generator=is_shared)
+    ]
+
+
+def _is_unrepeatable(node, *, has_shared_generator):
+    if not isinstance(node, ast.Call):
+        name = node.arg if isinstance(node, ast.keyword) else _name(node.targets[0])
+        return str(name).lower().endswith("seed") and _calls(node, UNREPEATABLE)
+    if _name(node.func) in ("Random", "SystemRandom"):
+        return not node.args or _calls(node, UNREPEATABLE)
+    return has_shared_generator and re.fullmatch(r"random\.\w+", ast.unparse(node.func))
 
 
 def _judged_functions(scope):
@@ -152,4 +177,8 @@ def _name(node):
     return getattr(node, "attr", getattr(node, "id", ""))
 
 
-RULES = (only_realtime_tests_assert_a_wall_time, registrations_use_the_shared_helper)
+RULES = (
+    only_realtime_tests_assert_a_wall_time,
+    registrations_use_the_shared_helper,
+    seeds_can_be_repeated,
+)

@@ -27,6 +27,7 @@ from tests.support.processes.duties import (
     register,
     wait_listed,
 )
+from tests.support.seeds import run_seed
 from tests.support.services.small import LOOPBACK, SmallServices
 
 pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
@@ -271,7 +272,7 @@ def take_away(leader: ReplicaProcess, fault: str) -> None:
 def test_thirty_leaders_lost_in_a_row_evict_nobody(
     replicas: ProcessCluster, tell: Tell
 ) -> None:
-    seed = time.time_ns()
+    seed = run_seed()
     tell(f"seed {seed}")
     random = Random(seed)
     with living(replicas.urls) as lived:

@@ -1,11 +1,11 @@
 """Clients that keep connections and try nothing twice, while their replica stops."""
 
 import asyncio
-import random
 import signal
 from collections.abc import Iterator
 from contextlib import AsyncExitStack
 from pathlib import Path
+from random import Random
 
 import pytest
 
@@ -16,6 +16,7 @@ from registry.client import AsyncRegistry
 from tests.support.api.http_bytes import get, heartbeat
 from tests.support.api.kept import kept
 from tests.support.processes.duties import register
+from tests.support.seeds import run_seed
 from tests.support.until import until
 
 pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
@@ -42,7 +43,7 @@ def replicas(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ProcessCluste
 class Client:
     """Uses one connection at irregular times; after the last answer, another one."""
 
-    def __init__(self, first: int, other: int, service_id: str, pause_s: float) -> None:
+    def __init__(self, first: int, other: int, service_id: str, random: Random) -> None:
         """``first`` and ``other`` are the ports of two replicas."""
         self._ports = [first, other]
         self._requests = (
@@ -51,7 +52,9 @@ class Client:
             get("/route/web"),
             get("/cluster"),
         )
-        self._pause_s = pause_s
+        self._random = random
+        pauses_s = 0.01, LONGEST_PAUSE_S, LONGEST_PAUSE_S * random.random()
+        self._pause_s = random.choice(pauses_s)
         self.answers = 0
 
     @property
@@ -65,7 +68,7 @@ class Client:
             async with kept(self._ports[0]) as connection:
                 is_last = False
                 while not is_last:
-                    answer = await connection.ask(random.choice(self._requests))
+                    answer = await connection.ask(self._random.choice(self._requests))
                     assert answer.status == 200, answer
                     self.answers += 1
                     is_last = answer.is_last
@@ -78,13 +81,8 @@ async def test_no_request_fails_when_a_replica_stops(replicas: ProcessCluster) -
     other = replicas.others(leader)[0]
     service_id = register(leader.url, "web", "10.0.0.1", 80)
     clients = [
-        Client(
-            _port(leader),
-            _port(other),
-            service_id,
-            random.choice((0.01, LONGEST_PAUSE_S, LONGEST_PAUSE_S * random.random())),
-        )
-        for _ in range(CLIENTS)
+        Client(_port(leader), _port(other), service_id, Random(f"{run_seed()} {n}"))
+        for n in range(CLIENTS)
     ]
     async with asyncio.TaskGroup() as group:  # It raises what a client raises.
         tasks = [group.create_task(client.run()) for client in clients]

@@ -212,7 +212,7 @@ async def test_websocket_passes_frames_and_its_close_code():
     )
     shop, large = (
         Service(port=server.sockets[0].getsockname()[1]),
-        random.randbytes(2**21),
+        random.Random(1).randbytes(2**21),
     )
     async with server, proxying(shop) as proxy, aiohttp.ClientSession() as session:
         own = f"http://{proxy.host}"
