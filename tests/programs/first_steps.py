@@ -24,11 +24,8 @@ def main():
     run, register, call, demo = re.findall(r"^```bash\n(.*?)^```", readme, re.M | re.S)
 
     with serving(run) as screen:
-        for line in re.findall(r"^  (curl .*)", screen, re.M):
-            assert "service_id" in paste(line)
-        registration, found = (json.loads(paste(one)) for one in register.splitlines())
-        listed = [instance["service_id"] for instance in found["instances"]]
-        assert listed == [registration["service_id"]], found
+        register_and_find(*re.findall(r"^  (curl .*)", screen, re.M))
+        register_and_find(*register.splitlines())
         print("The service was registered at one replica, and found at another.")
         assert Path("docs/index.md").read_text() in paste(call)
         print("The proxy called it by name.")
@@ -37,6 +34,14 @@ def main():
         folder = re.search(r"^logs: (.*)", screen, re.M)[1]
         assert "payments" in paste(f"source '{folder}/env'\nregistry services")
         print("The demo runs, and `registry` works in a second terminal.")
+
+
+def register_and_find(register, find):
+    registration = json.loads(paste(register))
+    # This program types faster than a person, so it lets the other replica catch up.
+    paste("curl --fail 'http://localhost:8110/services?consistent=true'")
+    (instance,) = json.loads(paste(find))["instances"]
+    assert instance["service_id"] == registration["service_id"]
 
 
 @contextmanager
@@ -64,18 +69,20 @@ def paste(script):
 def terminal(script):
     """Yield a new shell and the file with its output, which a failure prints."""
     print(*(f"$ {line}" for line in script.splitlines()), sep="\n", flush=True)
-    with tempfile.NamedTemporaryFile() as file:
+    with tempfile.NamedTemporaryFile() as file, tempfile.TemporaryFile("w+") as errors:
         output = Path(file.name)
         shell = subprocess.Popen(
             ["bash", "-ec", script],
             stdin=subprocess.DEVNULL,
             stdout=file,
+            stderr=errors,
             start_new_session=True,
         )
         try:
             yield shell, output
         except Exception:
-            print(output.read_text(), flush=True)
+            errors.seek(0)
+            print(output.read_text(), errors.read(), flush=True)
             raise
         finally:
             # macOS refuses a signal to a group whose processes have all exited.
