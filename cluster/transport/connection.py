@@ -9,6 +9,7 @@ It is an asyncio Protocol, so that bytes pass through no stream and no task.
 import asyncio
 import socket
 from abc import ABC, abstractmethod
+from contextlib import suppress
 from typing import cast
 
 from cluster.status import Trouble
@@ -88,7 +89,8 @@ class Connection(asyncio.Protocol, ABC):
             self._transport.abort()
             return
         sock = transport.get_extra_info("socket")
-        sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        with suppress(OSError):  # macOS refuses options after a reset.
+            sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._timer = self._loop.call_at(self._late_at_s, self._late)
         tls = transport.get_extra_info("ssl_object")
         names = frozenset() if tls is None else peer_names(tls.getpeercert(True))

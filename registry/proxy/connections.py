@@ -87,6 +87,8 @@ class _CallerProtocol(web.RequestHandler):
         super().__init__(
             server,
             loop=asyncio.get_running_loop(),
+            # The listener passes it on. On macOS, setting it fails after a reset.
+            tcp_keepalive=False,
             keepalive_timeout=IDLE_S,
             access_log=None,  # type: ignore[arg-type]
             max_line_size=MAX_LINE_BYTES,

@@ -137,6 +137,8 @@ class ApiProtocol(web.RequestHandler):
         super().__init__(
             settings.manager,
             loop=settings.loop,
+            # The listener passes it on. On macOS, setting it fails after a reset.
+            tcp_keepalive=False,
             keepalive_timeout=settings.keep_alive_s,
             lingering_time=LINGER_S,
             access_log_class=NoAccessLog,

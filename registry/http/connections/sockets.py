@@ -98,7 +98,8 @@ def acked_bytes(transport: asyncio.Transport) -> int:
 
 def detect_dead_peers(own: socket.socket) -> None:
     """Set the options that this system has. A listener's connections inherit them."""
-    own.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
+    with suppress(OSError):  # macOS refuses options after a reset.
+        own.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
     for name, value in DEAD_PEER_OPTIONS.items():
         with suppress(AttributeError, OSError):
             own.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
