@@ -33,7 +33,7 @@ TIERS = (
     ({"main_job"}, "quick"),
     ({"gate"}, "gate"),
     ({"before_release", "tools", "kubernetes", "soak"}, "full"),
-    ({"slow", "e2e", "docker", "browser", "hana", "clients"}, "gate"),
+    ({"slow", "ipv6", "e2e", "docker", "browser", "hana", "clients"}, "gate"),
 )
 
 

@@ -159,6 +159,7 @@ async def test_an_address_that_cannot_be_bound_has_a_readable_error() -> None:
             await unknown.start()
 
 
+@pytest.mark.ipv6
 async def test_all_ipv6_addresses_mean_all_ipv4_addresses_too() -> None:
     async with running() as harness:
         server = server_of(harness.context, host="::", port=until_exit.take("::"))
@@ -170,6 +171,7 @@ async def test_all_ipv6_addresses_mean_all_ipv4_addresses_too() -> None:
             await server.stop()
 
 
+@pytest.mark.ipv6
 async def test_all_ipv6_addresses_do_without_ipv4_if_its_port_is_taken() -> None:
     async with running() as harness:
         port = harness.port

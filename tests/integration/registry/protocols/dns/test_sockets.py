@@ -69,7 +69,12 @@ def _has_ipv6() -> bool:
 
 
 @pytest.mark.parametrize(
-    ("bind", "asked"), [("localhost", LOOPBACK), (LOOPBACK, LOOPBACK), ("::1", "::1")]
+    ("bind", "asked"),
+    [
+        ("localhost", LOOPBACK),
+        (LOOPBACK, LOOPBACK),
+        pytest.param("::1", "::1", marks=pytest.mark.ipv6),
+    ],
 )
 async def test_a_truncated_answer_is_whole_over_tcp(
     port: int, bind: str, asked: str

@@ -25,7 +25,14 @@ def listening(host: str, *, takes_both: bool = False) -> Iterator[int]:
 # Another program can have the same port at other addresses, so these are ignored.
 
 
-@pytest.mark.parametrize("host", ["127.0.0.1", "::1", "0.0.0.0", "::"])
+@pytest.mark.parametrize(
+    "host",
+    [
+        "127.0.0.1",
+        "0.0.0.0",
+        *(pytest.param(host, marks=pytest.mark.ipv6) for host in ("::1", "::")),
+    ],
+)
 def test_addresses_of_a_server_are_known(host: str) -> None:
     with listening(host) as port:
         assert host in listening_hosts(port)
