@@ -1,7 +1,7 @@
 """Records the wall and CPU time of each test file, with ``--times FILE``.
 
 Wall time is that of the file's tests and fixtures, without the waits for a turn. CPU
-time includes all processes that the worker has started, but no containers and no orphans,
+time includes all processes that the worker has started, but no containers or orphans,
 such as some of Chromium's. Without /proc, it includes a process only once the worker
 has waited for its end.
 """
