@@ -55,9 +55,9 @@ def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 
 
 def test_checks_come_at_the_interval(url: str) -> None:
-    with SmallServices(LOOPBACK) as services:
+    with SmallServices(LOOPBACK, only_path="/steady") as services:
         one = services[0]
-        register(url, "steady", one.host, one.port, health_endpoint="/health")
+        register(url, "steady", one.host, one.port, health_endpoint="/steady")
         wait_until(lambda: one.probes >= 5, "five checks")
 
     # The first two do not count: the first comes at once, the second at its own phase.
@@ -81,9 +81,9 @@ def test_an_answer_after_the_timeout_is_a_failure(url: str) -> None:
 
 
 def test_failure_threshold_makes_an_instance_unhealthy(url: str) -> None:
-    with SmallServices(LOOPBACK) as services:
+    with SmallServices(LOOPBACK, only_path="/ill") as services:
         one = services[0]
-        service_id = register(url, "ill", one.host, one.port, health_endpoint="/h")
+        service_id = register(url, "ill", one.host, one.port, health_endpoint="/ill")
         wait_until(lambda: one.probes >= 1, "its first check")
         one.failing = FAILURES
         wait_until(lambda: len(history(url, "ill")) == 3, "its leaving and return")
@@ -123,32 +123,24 @@ def own_url(tmp_path: Path) -> Iterator[str]:
 
 def test_the_five_metrics_of_the_seed_count_what_they_say(own_url: str) -> None:
     url = own_url
-    checks = metric(url, "registry_health_checks_total")
-    failures = metric(url, "registry_health_check_failures_total")
-    with SmallServices(LOOPBACK, LOOPBACK) as services:
+    with SmallServices(LOOPBACK, LOOPBACK, only_path="/counted") as services:
         good, bad = services.services
         bad.status = 500
         for one in (good, bad):
-            register(url, "counted", one.host, one.port, health_endpoint="/health")
+            register(url, "counted", one.host, one.port, health_endpoint="/counted")
         silent = register(url, "counted", "10.0.0.9", 80, ttl_seconds=60)
         wait_until(lambda: metric(url, "registry_services_healthy") == 2, "two healthy")
         wait_until(lambda: good.probes >= 3, "three checks")
 
         assert metric(url, "registry_services_total") == 3
-        wait_until(
-            lambda: (
-                metric(url, "registry_health_checks_total") - checks
-                == good.probes + bad.probes
-            ),
-            "equal counts of checks",
-        )
-        wait_until(
-            lambda: (
-                metric(url, "registry_health_check_failures_total") - failures
-                == bad.probes
-            ),
-            "equal counts of failures",
-        )
+
+        def counts_are_equal() -> bool:
+            checks = metric(url, "registry_health_checks_total")
+            failures = metric(url, "registry_health_check_failures_total")
+            print(f"{checks=} {failures=} {good.probes=} {bad.probes=}")  # noqa: T201
+            return (checks, failures) == (good.probes + bad.probes, bad.probes)
+
+        wait_until(counts_are_equal, "equal counts of checks and failures")
         requests = metric(url, "registry_requests_total")
         for _ in range(5):
             heartbeat(url, silent)

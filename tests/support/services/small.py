@@ -18,7 +18,7 @@ JOIN_S = 10.0
 class SmallService:
     """One service. A test may change its fields at any time, from its own thread."""
 
-    def __init__(self, host: str = LOOPBACK) -> None:
+    def __init__(self, host: str = LOOPBACK, only_path: str = "") -> None:
         self.host = host
         self.port = 0
         self.status = 200
@@ -30,6 +30,9 @@ class SmallService:
         self.is_cut_off = False
         # When each request was read, on the monotonic clock.
         self.asked_s: list[float] = []
+        # If set, requests for other paths are not answered or counted. A replica may
+        # still be checking an earlier service that had this port.
+        self.only_path = only_path
         self._server: asyncio.Server | None = None
         self._open: set[asyncio.StreamWriter] = set()
 
@@ -54,8 +57,8 @@ class SmallService:
         self._open.add(writer)
         try:
             while True:
-                await reader.readuntil(b"\r\n\r\n")
-                if self.is_cut_off:
+                request = await reader.readuntil(b"\r\n\r\n")
+                if self.is_cut_off or self.only_path.encode() not in request:
                     return
                 self.asked_s.append(time.monotonic())
                 if self.delay_s:
@@ -85,8 +88,8 @@ class SmallService:
 class SmallServices:
     """Runs some of them in a thread for as long as the `with` lasts."""
 
-    def __init__(self, *hosts: str) -> None:
-        self.services = [SmallService(host) for host in hosts]
+    def __init__(self, *hosts: str, only_path: str = "") -> None:
+        self.services = [SmallService(host, only_path) for host in hosts]
         self._loop = asyncio.new_event_loop()
         self._is_open = threading.Event()
         self._over = asyncio.Event()
