@@ -238,7 +238,7 @@ def _driver() -> Any:
         return importlib.import_module("hdbcli.dbapi")
     except ImportError:
         raise NotSupported(
-            f"SAP's driver is missing: to add it, {install_advice('hana')}"
+            f"SAP's driver is missing. To add it, {install_advice('hana')}"
         ) from None
 
 

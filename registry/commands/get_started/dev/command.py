@@ -6,6 +6,7 @@ import threading
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from functools import partial
+from importlib.util import find_spec
 from pathlib import Path
 
 import click
@@ -33,6 +34,7 @@ from registry.commands.look.states import Headlines
 from registry.commands.printing.live_view import Frame, show
 from registry.commands.printing.output import say
 from registry.config.rules import state_directory
+from registry.wording.extras import install_advice
 
 REFRESH_S = 0.5
 DEFAULT_BASE_PORT = 8100
@@ -90,6 +92,9 @@ def dev(
     if unused := unused_settings(os.environ):
         text = f"the local cluster does not use {', '.join(unused)}"
         say(f"warning: {text}; `registry serve` takes all settings", err=True)
+    if xds and not all(map(find_spec, ("grpc", "envoy"))):
+        advice = install_advice("server,grpc")
+        raise CommandFailed(f"--xds needs the package extra grpc. To add it, {advice}")
     members = plan(base_port, xds=xds, dns=dns, secure=secure)
     if taken := taken_ports(members):
         option = f"--base-port {_free_base_port(base_port, xds, dns)}"

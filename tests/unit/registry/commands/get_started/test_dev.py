@@ -3,6 +3,7 @@
 import io
 import shlex
 import signal
+import sys
 from collections.abc import Sequence
 from pathlib import Path
 
@@ -56,6 +57,17 @@ def test_xds_is_served_only_on_request(tmp_path: Path) -> None:
     ]
 
     assert found == [None, "127.0.0.1:8112"]
+
+
+def test_xds_without_its_extra_is_refused_before_the_start(tmp_path, monkeypatch):
+    monkeypatch.setitem(sys.modules, "envoy", None)
+
+    done = CliRunner().invoke(dev, ["--xds", "--data-dir", str(tmp_path / "dev")])
+
+    assert done.exit_code == 1
+    assert "--xds needs the package extra grpc" in done.output
+    assert "[server,grpc]" in done.output
+    assert not (tmp_path / "dev").exists()
 
 
 def test_replicas_get_a_valid_configuration_of_their_own(tmp_path: Path) -> None:
