@@ -15,6 +15,7 @@ import dns.rcode
 import pytest
 
 from bench.launchers.cluster import ProcessCluster, process_cluster
+from bench.launchers.deadlines import ELECTION, note_missed_deadline
 from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK, ReservedPorts
 from bench.launchers.replica import ReplicaProcess, environment
@@ -143,6 +144,7 @@ def test_i10_it_refuses_reads_while_behind_and_needs_one_snapshot(
     shutil.rmtree(disk)
     site.write_until_snapshot()
     site.narrow(128 * KIB)
+    term = site.leader.told("term")
     follower.start()
     wait_until(lambda: any(disk.glob("incoming-*")), "the first piece of a snapshot")
     site.write_until_snapshot()
@@ -154,7 +156,11 @@ def test_i10_it_refuses_reads_while_behind_and_needs_one_snapshot(
     long_ago_s = time.monotonic() - NEAR_S
     due = max(index for at_s, index in site.written if at_s < long_ago_s)
     assert ask(follower.url, "/services?limit=1").index >= due
-    assert _installs(follower) == 1
+    if site.leader.told("term") == term:
+        dropped = site.leader.logged("Dropped log that a follower still needs")
+        assert _installs(follower) == 1, dropped
+    else:  # Only a leader keeps the log for a follower, so the next one lacks it.
+        note_missed_deadline(ELECTION)
     wait_until(lambda: site.answers() == {200, "NOERROR"}, "answers in all protocols")
 
 

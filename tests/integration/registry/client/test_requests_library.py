@@ -4,6 +4,7 @@ import asyncio
 import os
 import ssl
 import sys
+import time
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from pathlib import Path
@@ -113,10 +114,13 @@ async def test_an_upload_keeps_the_whole_time_limit() -> None:
         service() as two,
         mounted(one.listed(), two.listed(), inner=Recording()) as (_, session),
     ):
+        began_s = time.monotonic()
         for body in (b"x", b"x" * 100_000, iter([b"x"])):
             await asyncio.to_thread(session.post, SHOP, data=body, timeout=(50, 60))
 
-    assert limits == [3, 50, 50]
+    # The lookup counts against the limit, rounded to milliseconds.
+    took_s = time.monotonic() - began_s
+    assert limits == [3, *2 * [pytest.approx(50, abs=took_s + 0.001)]]
 
 
 async def test_a_tls_error_after_the_handshake_repeats_no_write(tmp_path: Path) -> None:
