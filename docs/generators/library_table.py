@@ -12,7 +12,6 @@ from typing import Any, get_args
 import msgspec
 
 from registry.client import AsyncRegistry, Registered, View
-from registry.client.calling.calls import SLOW_S
 from registry.client.calling.picking import BY_POLICY
 from registry.client.integrations import gunicorn, starlette
 from registry.client.integrations.requests import ServiceSession
@@ -23,7 +22,7 @@ PAGE = Path(__file__).parents[1] / "reference/python-library.md"
 _TABLE = re.compile(r"(?<=library_table` -->\n).*(?=<!-- /library_table)", re.DOTALL)
 
 # A TypedDict has no defaults, so these come from the code that fills them in.
-_DEFAULTS = {"slow_s": SLOW_S} | {
+_DEFAULTS = {
     field.name: field.default
     for field in msgspec.structs.fields(Claim)
     if field.default is not msgspec.NODEFAULT

@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 
+from registry.balancing.adaptive import Adaptive
 from registry.balancing.consistent_hash import ConsistentHash
 from registry.balancing.least_connections import LeastConnections
 from registry.balancing.p2c import PowerOfTwoChoices
@@ -15,5 +16,6 @@ POLICIES: dict[str, Callable[[Callable[[], float]], BalancingPolicy]] = {
     "weighted": Weighted,
     "p2c": PowerOfTwoChoices,
     "consistent_hash": ConsistentHash,
+    "adaptive": Adaptive,
 }
 NAMES = tuple(POLICIES)

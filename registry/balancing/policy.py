@@ -115,6 +115,11 @@ class BalancingPolicy(ABC):
     def released(self, id: str) -> None:  # noqa: B027  # Most policies need not know.
         """Take note that a call to a candidate has ended."""
 
+    def measured(  # noqa: B027  # Most policies need not know.
+        self, id: str, took_s: float, now_s: float, *, is_good: bool | None
+    ) -> None:
+        """Take the result of a call. ``is_good`` is None if the caller gave up."""
+
     def _any_rank(self, pool: Pool) -> int:
         """Return a random rank to start with, so that replicas start differently."""
         return int(self._random() * len(pool.places))

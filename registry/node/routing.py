@@ -59,6 +59,7 @@ class Routing:
         )
         self.counter = CallCounter(context)
         self.reports = Reports(context, leases, self._gatherer, self.counter)
+        self.reports.measured = self.picker.pools.measured
         self.policies = Policies(context)
         self.breakers = BreakerControl(context)
         # Duties of the leader.

@@ -25,7 +25,7 @@ from registry.catalog.policies.policy import DEFAULT
 from registry.catalog.records import instance_key, key_of
 from registry.model import Instance
 from registry.selection.destinations import Callee, Group
-from registry.selection.routes import points_of
+from registry.selection.routes import ordinary_split, points_of
 
 # Pools of one service. Beyond it, the one that was used longest ago is dropped.
 MAX_OF_SERVICE = 64
@@ -40,7 +40,7 @@ SMALL = 200
 REST_S = 50e-6
 # How often the weights of starting instances grow.
 WEIGHED_EACH_S = 1.0
-ROUND_ROBIN, WEIGHTED = "round_robin", "weighted"
+ROUND_ROBIN, WEIGHTED, ADAPTIVE = "round_robin", "weighted", "adaptive"
 # A weight is never 0.
 _LEAST_WARMTH = 0.001
 
@@ -165,6 +165,8 @@ class ServicePools:
         self.rest_until_s = 0.0
         # Whether this replica skipped an instance when it last looked.
         self.has_skipped, self.looked_for_skipped_s = False, -math.inf
+        # Whether any balancer has ever needed the results of calls.
+        self.is_adaptive = False
         self._shown = shown
         self._since_s = since_s
         self._random = random
@@ -225,6 +227,13 @@ class ServicePools:
         for balancer in self._balancers.values():
             balancer.released(address)
 
+    def measured(
+        self, address: str, took_s: float, now_s: float, *, is_good: bool | None
+    ) -> None:
+        """Give the result of a call to the balancers."""
+        for balancer in self._balancers.values():
+            balancer.measured(address, took_s, now_s, is_good=is_good)
+
     def pool(self, group: Group, now_s: float) -> PickPool:
         """Return the pool for a group of this service."""
         pool = self._pools.get(group)
@@ -256,6 +265,10 @@ class ServicePools:
         if name == ROUND_ROBIN and side.since_s:
             # Round robin ignores weights, so slow start needs the weighted policy.
             name, candidates = WEIGHTED, side.effective_unweighted
+        if name == ADAPTIVE:
+            # It would hide the errors and the latency that a release is judged by.
+            split, self.is_adaptive = ordinary_split(self.policy.routes), True
+            name = WEIGHTED if split.is_release and len(split.in_use) > 1 else name
         place = (
             side.group.key,
             side.is_far,

@@ -6,7 +6,7 @@
 | failed | a failure | bad |
 | client_error | a success | bad |
 | rejected | nothing | bad, as a client error |
-| given_up | nothing | bad |
+| given_up | a failure if it has hung; see ``hung_calls`` | bad |
 | ignored | nothing | nothing |
 
 For error ratios and pages, only "failed" is an error.
@@ -15,16 +15,20 @@ For error ratios and pages, only "failed" is an error.
 from functools import lru_cache
 from typing import Literal
 
+from registry.catalog.commands import Counts
 from registry.catalog.policies.policy import BreakerSettings
 from registry.selection.routes import points_of
 
 Meaning = Literal["ok", "failed", "client_error", "rejected", "given_up", "ignored"]
+PASSED = ("ok", "client_error")
 
 FIRST_ERROR_STATUS, TOO_MANY_REQUESTS = 400, 429
 # A call that is cancelled sooner says nothing about its instance.
 GIVEN_UP_MS = 50.0
 # To compare versions, keys and instances are hashed into so many groups.
 GROUPS = 32
+# What one call counts as for a breaker.
+OK, SLOW, ERROR = Counts(ok=1), Counts(ok=1, slow=1), Counts(errors=1, trailing=1)
 
 _point_of = points_of("", b"key group")
 
@@ -52,6 +56,11 @@ def meaning_of(
     if outcome == "error":
         return "failed"
     return "client_error" if status >= FIRST_ERROR_STATUS else "ok"
+
+
+def is_good(meaning: Meaning) -> bool | None:
+    """Tell if more calls should go where this one went; None if it does not show."""
+    return None if meaning in ("given_up", "ignored") else meaning in PASSED
 
 
 def key_hash_of(key: object) -> int:

@@ -83,6 +83,7 @@ class BreakerCause(StrEnum):
     TRIALS_FAILED = "{count} of {calls} trial calls failed"
     TRIALS_SLOW = "{rate} % of {calls} trial calls were slow; the limit is {limit} %"
     TRIALS_PASSED = "{count} of {count} trial calls passed"
+    CLEARED = "the other instances do no better"
     TOO_FEW_TRIALS = "{count} of {needed} trial calls passed; waiting for more"
     UNTRIED = "no caller has tried this instance yet; waiting for a trial call"
     NEVER_TRIED = "no caller has tried this instance in {rounds} rounds"

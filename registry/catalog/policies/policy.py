@@ -103,6 +103,8 @@ class BreakerSettings(msgspec.Struct, frozen=True, gc=False, omit_defaults=True)
     half_open_on_check: bool = True
     error_statuses: tuple[str, ...] = ("5xx",)
     ignore_statuses: tuple[str, ...] = ("501",)
+    # False: the thresholds alone decide, however the other instances do.
+    compare: bool = True
 
 
 class Retry(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):

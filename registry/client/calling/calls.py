@@ -14,9 +14,12 @@ from typing import Any, TypedDict, TypeVar, Unpack
 
 from registry.catalog.policies.policy import DEFAULT
 from registry.client.asking.queries import Words, tags_of
+from registry.client.calling.call_state import CallState
 from registry.client.calling.names import UrlName, alike, check_name, choose
 from registry.client.calling.outcomes import (
     CANCELLED,
+    GIVEN_UP,
+    HUNG,
     IGNORED,
     NOT_CONNECTED,
     RESET,
@@ -41,11 +44,15 @@ from registry.client.watching.source import ViewSource
 from registry.client.watching.view import View
 from registry.names.addresses import NO_INSTANCE
 from registry.names.remote_names import datacenter_of
-from registry.selection.results import Meaning, key_hash_of, meaning_of
+from registry.selection.results import (
+    GIVEN_UP_MS,
+    PASSED,
+    Meaning,
+    key_hash_of,
+    meaning_of,
+)
 from registry.selection.retries import ExpectedRetries
 
-# A call that takes longer counts as slow. The registry has the same default.
-SLOW_S = 2.0
 # A call that has no answer after this time counts as given up.
 HANGS_S = 30.0
 # Each called service is watched. Beyond this number, the longest unused view is closed.
@@ -75,43 +82,24 @@ class Choice(TypedDict, total=False):
     exclude: Collection[str]
     headers: Headers
     attributes: Mapping[str, object]
-    # A call that takes longer counts as slow; default: 2 s.
+    # A call that takes longer counts as slow; default: the policy's ``slow_ms``.
     slow_s: float
 
 
-class Call:
+class Call(CallState):
     """One call in progress."""
 
-    __slots__ = (
-        "answered_s",
-        "began_s",
-        "instance",
-        "is_trial",
-        "outcome",
-        "service",
-        "status",
-        "view",
-    )
+    # True if the instance is cut off, and so is not among the listed ones.
+    is_trial = False
+    # True unless it is a retry. With several versions, it has its key's hash.
+    is_first, key_hash = True, 0
+    # What has been reported of it after ``HANGS_S``.
+    was_compared = was_hung = False
 
     def __init__(self, instance: Instance, view: View) -> None:
+        super().__init__(instance)
         # After a failover, not the service that was asked for.
         self.view, self.service = view, view.name
-        self.instance = instance
-        # True if the instance is cut off, and so is not among the listed ones.
-        self.is_trial = False
-        self.outcome, self.status = "", 0
-        self.began_s = time.monotonic()
-        self.answered_s = 0.0
-
-    def answered(self, status: int) -> None:
-        """Record the HTTP status of the answer. Reading the body is not timed."""
-        self.outcome, self.status = SUCCESS, status
-        self.answered_s = time.monotonic()
-
-    @property
-    def took_s(self) -> float:
-        """How long the caller has waited for the answer."""
-        return (self.answered_s or time.monotonic()) - self.began_s
 
 
 class Calls:
@@ -132,9 +120,8 @@ class Calls:
         # With so many empty views, an unknown name in a URL gets none.
         self.max_empty_views = MAX_VIEWS
         self._retries = ExpectedRetries()
-        # The first tries in progress at services with several versions, each with its
-        # key's hash, and when to look for hanging ones.
-        self._compared: dict[Call, int] = {}
+        # The calls that began within ``HANGS_S``, and when to look for older ones.
+        self._running: dict[Call, bool] = {}
         self._next_look_s = 0.0
 
     @property
@@ -354,52 +341,66 @@ class Calls:
             instance = permit.instance
         else:
             view, instance = self._pick(view, choice, tags, wait_s)
-        slow_s = choice.get("slow_s")
         call = Call(instance, view)
-        call.is_trial = permit is not None
-        exclude, key_hash = choice.get("exclude"), 0
-        is_first = not exclude or not self._is_retry(exclude)
-        if is_watched := is_first and view.has_several_versions:
-            key_hash = self._compared[call] = key_hash_of(choice.get("key"))
-            if call.began_s >= self._next_look_s:
-                self._count_hanging()
-        view.began(instance)
+        call.is_trial, call.key = permit is not None, choice.get("key", "")
+        if exclude := choice.get("exclude"):
+            call.is_first = not self._is_retry(exclude)
+        if call.is_first and view.has_several_versions:
+            call.key_hash = key_hash_of(call.key)
+        self._running[call] = True
+        if call.began_s >= self._next_look_s:
+            self._count_hanging()
+        view.began(instance, call)
         has_waited = False
         try:
             yield call
         except BaseException as error:
-            has_waited = ends_a_wait(error)
+            has_waited = ends_a_wait(error) and not call.waits_for_caller
             call.status = call.status or status_in(error)
             call.outcome = call.outcome or outcome_of(error)
             raise
         finally:
-            has_hung = is_watched and self._compared.pop(call, None) is None
-            outcome, status, took_s = call.outcome or SUCCESS, call.status, call.took_s
-            is_reached = None if outcome == CANCELLED else outcome != NOT_CONNECTED
-            view.ended(instance, is_reached=is_reached)
-            waited_ms = took_s * 1_000 if has_waited else 0.0
-            settings = (view.policy or DEFAULT).breaker
-            meaning = meaning_of(outcome, status, waited_ms, settings)
-            if meaning != "ok":
-                self._retries.add(instance.address)
-                outcome = _reported(outcome, status, meaning)
-            is_counted = has_hung and meaning in ("ok", "given_up")
-            is_compared = is_first and meaning != "ignored" and not is_counted
-            first = FirstTry(meaning, key_hash, status) if is_compared else None
-            is_slow = took_s > (SLOW_S if slow_s is None else slow_s)
-            if permit:
-                self._trials.ended(
-                    view, permit, outcome, took_s, first, is_slow=is_slow
-                )
-            else:
-                self._reporter.count(
-                    view.name,
-                    name_of(instance),
-                    IGNORED if meaning == "ignored" and status else outcome,
-                    took_s=took_s,
-                    is_slow=is_slow,
-                    first=first,
-                )
+            self._end(call, permit, choice.get("slow_s"), has_waited=has_waited)
+
+    def _end(
+        self,
+        call: Call,
+        permit: Permit | None,
+        slow_s: float | None,
+        *,
+        has_waited: bool,
+    ) -> None:
+        self._running.pop(call, None)
+        view, instance = call.view, call.instance
+        outcome, status, took_s = call.outcome or SUCCESS, call.status, call.took_s
+        settings = (view.policy or DEFAULT).breaker
+        meaning = meaning_of(outcome, status, took_s * 1_000 * has_waited, settings)
+        is_stalled = call.has_length and call.stalled_s * 1_000 >= GIVEN_UP_MS
+        call.meaning = "given_up" if is_stalled and meaning in PASSED else meaning
+        call.is_slow = took_s > (settings.slow_ms / 1_000 if slow_s is None else slow_s)
+        is_reached = None if outcome == CANCELLED else call.is_reached
+        view.ended(instance, call, is_reached=is_reached)
+        meaning = "given_up" if call.has_hung else call.meaning
+        if meaning != "ok":
+            self._retries.add(instance.address)
+            outcome = _reported(call, outcome, meaning)
+        is_counted = call.was_compared and meaning in ("ok", "given_up")
+        is_compared = call.is_first and meaning != "ignored" and not is_counted
+        first = FirstTry(meaning, call.key_hash, status) if is_compared else None
+        if permit:
+            self._trials.ended(
+                view, permit, outcome, took_s, first, is_slow=call.is_slow
+            )
+            return
+        self._reporter.count(
+            view.name,
+            name_of(instance),
+            IGNORED if meaning == "ignored" and status else outcome,
+            took_s=took_s,
+            is_slow=call.is_slow,
+            first=first,
+            is_excused=call.is_excused,
+        )
 
     def _is_retry(self, exclude: Collection[str]) -> bool:
         return isinstance(exclude, Tried) or self._retries.take(addresses_of(exclude))
@@ -407,16 +408,23 @@ class Calls:
     def _count_hanging(self) -> None:
         """Count calls that may never end as given up.
 
-        Such a call counts again only if it ends with an error. If late successes
+        Its version counts such a call again only if it fails. If late successes
         counted, a canary would lack them at first, and its long polls would look worse.
         """
         self._next_look_s = time.monotonic() + HANGS_S / 10
-        for call, key_hash in self._compared.copy().items():
-            hangs = not call.outcome and call.took_s >= HANGS_S
+        for call in self._running.copy():
+            is_waiting = not (call.outcome or call.waits_for_caller)
             # Only the thread that removes the entry counts the call.
-            if hangs and self._compared.pop(call, None) is not None:
-                name, first = name_of(call.instance), FirstTry("given_up", key_hash)
-                self._reporter.count(call.service, name, CANCELLED, first=first)
+            if is_waiting and call.took_s >= HANGS_S and self._running.pop(call, False):
+                call.was_compared = call.is_first and call.view.has_several_versions
+                call.was_hung = call.view.hangs(call)
+                first = FirstTry("given_up", call.key_hash)
+                self._reporter.count(
+                    call.service,
+                    name_of(call.instance),
+                    HUNG if call.was_hung else CANCELLED,
+                    first=first if call.was_compared else None,
+                )
 
     def _pick(
         self, view: View, choice: Choice, tags: Tags, wait_s: float
@@ -454,10 +462,13 @@ class Calls:
         return self._trials.take(view, is_suitable)
 
 
-def _reported(outcome: str, status: int, meaning: Meaning) -> str:
+def _reported(call: Call, outcome: str, meaning: Meaning) -> str:
     """Return the outcome for a report that has no status."""
+    if meaning == "given_up" and not call.was_hung:
+        return HUNG if call.has_hung else GIVEN_UP
     if meaning != "failed":
         return SUCCESS if meaning == "client_error" else CANCELLED
     if outcome in (NOT_CONNECTED, RESET, "timeout"):
         return outcome
-    return "error" if status >= 500 else RESET  # Only 5xx answers blame the service.
+    # Only 5xx answers blame the service.
+    return "error" if call.status >= 500 else RESET

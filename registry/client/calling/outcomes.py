@@ -11,6 +11,8 @@ SUCCESS = "success"
 CANCELLED = "cancelled"
 # An answer whose status the policy ignores. Only reports of many calls have it.
 IGNORED = "ignored"
+# The caller gave up, and the call had hung or not. The same reports have these.
+HUNG, GIVEN_UP = "hung", "given_up"
 # No connection was made, so the instance has not received the request.
 NOT_CONNECTED = "connect_error"
 # The connection broke, so the instance may have received the request.

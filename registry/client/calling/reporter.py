@@ -19,7 +19,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from registry.client.asking.asker import Asker
-from registry.client.calling.outcomes import IGNORED, RESET, SUCCESS
+from registry.client.calling.outcomes import GIVEN_UP, HUNG, IGNORED, RESET, SUCCESS
 from registry.client.calling.picking import key_of
 from registry.client.errors import Refused, RegistryError
 from registry.client.instance import Instance
@@ -45,6 +45,7 @@ _FIELDS = {
     "reset": "error",
     "timeout": "timeout",
     "connect_error": "connect_error",
+    HUNG: "hung",
 }
 # Time limit of the last report, when the client closes. One connection may time out.
 CLOSE_S = 1.5
@@ -95,6 +96,9 @@ class Counts(msgspec.Struct, omit_defaults=True):
     ignored: int = 0
     timeout: int = 0
     connect_error: int = 0
+    given_up: int = 0
+    hung: int = 0
+    excused: int = 0
     sample_ms: list[float] = []
     # Never empty, which would mean that all calls were first tries.
     first_tries: tuple[FirstTries, ...] = msgspec.field(
@@ -109,6 +113,8 @@ class Counts(msgspec.Struct, omit_defaults=True):
         self.unanswered += other.unanswered
         self.timeout += other.timeout
         self.connect_error += other.connect_error
+        self.hung += other.hung
+        self.excused += other.excused
 
 
 @dataclass(slots=True)
@@ -122,6 +128,7 @@ class _InstanceCounts:
     since: Counts | None = None
     calls: int = 0
     ignored: int = 0
+    given_up: int = 0
     # The number of the last successful call.
     last_success: int = 0
     # The numbers, latencies and key hashes of some calls.
@@ -157,7 +164,7 @@ class _InstanceCounts:
             if key_hash:
                 self.by_key[key_hash].sample_ms.append(counts.sample_ms[-1])
         found = [before, since] if before.ok and since else [since or before]
-        found[0].ignored = self.ignored
+        found[0].ignored, found[0].given_up = self.ignored, self.given_up
         if self.by_key:
             found[0].first_tries = tuple(self.by_key.values())
         return found
@@ -187,11 +194,12 @@ class Tally:
         took_s: float,
         is_slow: bool,
         first: FirstTry | None = None,
+        is_excused: bool = False,
     ) -> bool:
         """Count one call; return True if the report is now due earlier."""
         name = _FIELDS.get(outcome)
         is_neutral = name is None and outcome != SUCCESS
-        if is_neutral and first is None and outcome != IGNORED:
+        if is_neutral and first is None and outcome not in (IGNORED, GIVEN_UP):
             return False
         entry = self._entries.get((service, instance))
         if entry is None:
@@ -205,9 +213,10 @@ class Tally:
             entry.add_first(first)
         if is_neutral:
             entry.ignored += outcome == IGNORED
+            entry.given_up += outcome == GIVEN_UP
             return self._is_sooner(now_s + usual_s)
         is_made = instance != NO_INSTANCE
-        if is_made:
+        if is_made and outcome != HUNG:
             entry.measured(took_s, first.key_hash if first else 0)
         if name is None:
             entry.last_success = entry.calls
@@ -217,11 +226,12 @@ class Tally:
             entry.before.ok += 1
             entry.before.slow += is_slow
             return self._is_sooner(now_s + usual_s)
-        is_single_error = name == "error" and entry.since is None
+        is_single_error = name in ("error", "hung") and entry.since is None
         if entry.since is None:
             entry.since = Counts(service, instance)
         setattr(entry.since, name, getattr(entry.since, name) + 1)
         entry.since.unanswered += outcome == RESET
+        entry.since.excused += is_excused
         is_new = (service, instance) not in self._reported
         is_urgent = is_made and not (is_single_error and is_new)
         return self._is_sooner(now_s + (FAILURE_S if is_urgent else usual_s))
@@ -236,7 +246,7 @@ class Tally:
     def take(self) -> list[Counts]:
         """Return all counts, and start again at zero."""
         entries, self._entries, self.due_s = self._entries, {}, None
-        self._reported = {key for key, entry in entries.items() if entry.calls}
+        self._reported = {key for key, e in entries.items() if e.calls or e.since}
         found = []
         for entry in entries.values():
             found += entry.finish(MAX_SAMPLES // min(len(entries), MAX_INSTANCES))
@@ -273,6 +283,7 @@ class Reporter:
         took_s: float = 0.0,
         is_slow: bool = False,
         first: FirstTry | None = None,
+        is_excused: bool = False,
     ) -> None:
         """Count one call, without blocking."""
         with self._lock:
@@ -284,6 +295,7 @@ class Reporter:
                 took_s=took_s,
                 is_slow=is_slow,
                 first=first,
+                is_excused=is_excused,
             )
         if is_sooner and self._loop is not None:
             with suppress(RuntimeError):  # Closed: the last report has been sent.

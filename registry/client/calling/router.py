@@ -3,8 +3,10 @@
     call --destinations--> groups --Chooser--> pool --balancer--> instance
         '-------------------- _Lane ------------------'
 
-A lane remembers the pool for a share of a split, without the unreachable instances. It
-lasts until these or the service change, so most picks do not need the chooser.
+A lane remembers the pool for a share of a split, without the unreachable and sick
+instances. It lasts until these or the service change, so most picks do not need the
+chooser. The calls of a sick instance stay in its group and zone. Otherwise one caller
+could send all calls to a canary, or those for the leader to a follower.
 """
 
 import math
@@ -26,6 +28,8 @@ from registry.catalog.policies.policy import (
     for_picks,
 )
 from registry.catalog.records import ServiceView, view_of
+from registry.client.calling.avoidance import Avoidance
+from registry.client.calling.call_state import CallState
 from registry.client.calling.picking import (
     BY_POLICY,
     ROUND_ROBIN,
@@ -49,6 +53,7 @@ from registry.selection.destinations import (
     TagFilter,
 )
 from registry.selection.pools import WEIGHED_EACH_S, PickPool, ServicePools, address_of
+from registry.selection.results import is_good
 from registry.selection.routes import UNROUTED, Split
 
 # A policy has at most 512 shares.
@@ -99,6 +104,9 @@ class Router:
         # The calls in progress, by ``key_of``.
         self.loads: dict[str, int] = {}
         self._unreachable = Unreachable()
+        self._avoidance = Avoidance()
+        # See ``Avoidance.avoided``.
+        self._sick: dict[str, bool] = {}
         self._chooser = Chooser(random, lambda _: False)
         # Retries take turns of their own, or a failing instance would always be next.
         self._pools, self._retry_pools = (
@@ -148,6 +156,8 @@ class Router:
             policy = self._without_key
         if self._unreachable.avoided or self._avoided:
             self._update_avoided()
+        if self._avoidance.changes_s != math.inf:
+            self._update_sick()
         if exclude or (self._avoided and policy in NEED_KEYS):
             if tags or policy not in NEED_KEYS or for_picks(self._routing.policy):
                 return None
@@ -194,6 +204,10 @@ class Router:
         policy = self._policy_for(policy, key)
         excluded = self._excluded(exclude, avoids_unreachable)
         pools = self._retry_pools if is_repeated else self._pools
+        self._update_sick()
+        for side in (group.near or group.instances, group.far) if self._sick else ():
+            keys = {key_of(_instance(one)) for one in side}
+            excluded |= self._sick_among(keys - excluded, policy)
         choice = self._chooser.choose(
             pools, at, group, policy, str(key or ""), excluded, time.monotonic()
         )
@@ -236,12 +250,25 @@ class Router:
 
         return is_suitable
 
-    def began(self, instance: Instance) -> None:
+    def began(self, instance: Instance, call: CallState | None = None) -> None:
         """Record the start of a call."""
         key = key_of(instance)
         self.loads[key] = self._load(key) + 1
+        if call is not None:
+            self._avoidance.began(key, call)
 
-    def ended(self, instance: Instance, *, is_reached: bool | None) -> None:
+    def hangs(self, call: CallState) -> bool:
+        """See ``View.hangs``."""
+        key = key_of(call.instance)
+        return self._avoidance.hangs(key, call, call.took_s, time.monotonic())
+
+    def ended(
+        self,
+        instance: Instance,
+        call: CallState | None = None,
+        *,
+        is_reached: bool | None,
+    ) -> None:
         """Record the end of a call; see ``View.ended``."""
         key = key_of(instance)
         if (left := self.loads.pop(key, 0) - 1) > 0:
@@ -257,6 +284,42 @@ class Router:
             for side in (lane.near, lane.far):
                 if side is not None:
                     side[0].released(key)
+        if call is not None:
+            self._learn(key, call)
+
+    def _learn(self, key: str, call: CallState) -> None:
+        now_s = time.monotonic()
+        self._avoidance.ended(key, call, now_s)
+        if self._pools.is_adaptive and call.meaning != "ignored":
+            good = False if call.has_hung else is_good(call.meaning)
+            for pools in (self._pools, self._retry_pools):
+                pools.measured(key, call.took_s, now_s, is_good=good)
+        has_failed = call.has_hung or call.meaning == "failed"
+        if has_failed and self._avoidance.in_a_row(key) == 2:
+            self._skip_turn(key)
+
+    def _skip_turn(self, key: str) -> None:
+        """If every fifth call is bad, the same one of five instances would get all."""
+        for lane in self._group_lanes.values():
+            for balancer, candidates, _ in filter(None, (lane.near, lane.far)):
+                if key in candidates.ranks:
+                    balancer.pick(candidates, key=key, load=self._load)
+
+    def _update_sick(self) -> None:
+        now_s = time.monotonic()
+        if now_s >= self._avoidance.changes_s:
+            before, self._sick = self._sick, self._avoidance.avoided(now_s)
+            if self._sick != before:
+                self._drop_lanes()
+
+    def _sick_among(self, keys: Collection[str], policy: str) -> frozenset[str]:
+        """Return the instances to avoid, but at most half of them."""
+        found = [
+            key
+            for key, moves_keys in self._sick.items()
+            if key in keys and (moves_keys or policy not in NEED_KEYS)
+        ]
+        return frozenset(found[: len(keys) // 2])
 
     def _load(self, key: str) -> int:
         return self.loads.get(key, 0)
@@ -323,6 +386,8 @@ class Router:
         """Yield the caller's zone and then the others, if they have instances left."""
         for side in filter(None, (pool.near or pool, pool.far)):
             balancer, candidates = self._pools.balancer(side, policy)
+            if self._sick:
+                left_out |= self._sick_among(set(candidates.ids) - left_out, policy)
             stays = [one.id not in left_out for one in candidates.candidates]
             if instances := [*map(_instance, compress(side.instances, stays))]:
                 if not all(stays):
@@ -350,6 +415,7 @@ class Router:
             pools.update(callee, time.monotonic())
         self._drop_lanes()
         self._keys.clear()
+        self._avoidance.update(self._entries, policy.breaker)
         names = (name for name in callee.routes.names if name.startswith(_HEADER))
         self.headers = {name.removeprefix(_HEADER): name for name in names}
         named = policy.balancing.policy

@@ -29,7 +29,7 @@ from weakref import WeakKeyDictionary
 import msgspec
 
 from registry.client.asking.asker import Asker, decoded
-from registry.client.calling.outcomes import CANCELLED, SUCCESS
+from registry.client.calling.outcomes import CANCELLED, GIVEN_UP, HUNG, SUCCESS
 from registry.client.calling.picking import key_of
 from registry.client.calling.reporter import FirstTry, Reporter
 from registry.client.errors import Refused, RegistryError
@@ -186,14 +186,15 @@ class Trials:
     ) -> None:
         """Report a trial call.
 
-        A report by the permit cannot say "slow", and is ignored after the permit's end.
-        Such calls are reported by address, like those that mean nothing to a breaker.
+        A report by the permit cannot say "slow" or "hung", and is ignored after the
+        permit's end. Such calls are reported by address, like those that mean nothing
+        to a breaker.
         """
         with self._lock:
             self._services[view].busy.discard(key_of(permit.instance))
         ended = view, permit, outcome, took_s, first
         is_late = self._clock() + REQUEST_EACH_S >= permit.ends_s
-        if is_slow or is_late or outcome == CANCELLED:
+        if is_slow or is_late or outcome in (CANCELLED, GIVEN_UP, HUNG):
             self._count(ended, is_slow=is_slow)
         else:
             self._ended.append(ended)

@@ -16,6 +16,7 @@ from msgspec.structs import replace
 
 from registry.catalog.policies.policy import DEFAULT, Policy, Retry
 from registry.client.asking.queries import Words, tags_of
+from registry.client.calling.call_state import CallState
 from registry.client.calling.picking import BY_POLICY, Headers, Tags, Tried
 from registry.client.calling.retry_budget import RetryBudget
 from registry.client.calling.router import Router, attributes_of
@@ -252,8 +253,8 @@ class View:
     ) -> Instance:
         """Return the instance for the next call, by the policy of the service.
 
-        - ``policy``: ``round_robin``, ``weighted``, ``least_connections``, ``p2c`` or
-          ``consistent_hash``, instead of the service's own.
+        - ``policy``: ``round_robin``, ``weighted``, ``least_connections``, ``p2c``,
+          ``adaptive`` or ``consistent_hash``, instead of the service's own.
         - ``key``: the same key gets the same side of a split, and the same instance
           with ``consistent_hash``.
         - ``zone``: the caller's zone. By default, instances in other zones are picked
@@ -422,19 +423,30 @@ class View:
         """True while a call is in progress, also at a failover service."""
         return any(view._router.loads for view in (self, *self.standbys))
 
-    def began(self, instance: Instance) -> None:
+    def began(self, instance: Instance, call: CallState | None = None) -> None:
         """Record the start of a call, as some policies count calls in progress."""
         with self._lock:
-            self._router.began(instance)
+            self._router.began(instance, call)
 
-    def ended(self, instance: Instance, *, is_reached: bool | None = None) -> None:
+    def hangs(self, call: CallState) -> bool:
+        """Tell if a call that is still running has hung."""
+        with self._lock:
+            return self._router.hangs(call)
+
+    def ended(
+        self,
+        instance: Instance,
+        call: CallState | None = None,
+        *,
+        is_reached: bool | None = None,
+    ) -> None:
         """Record the end of a call.
 
         ``is_reached``: whether it got a connection, if that is known. If it did not,
         the next calls prefer other instances for some seconds.
         """
         with self._lock:
-            self._router.ended(instance, is_reached=is_reached)
+            self._router.ended(instance, call, is_reached=is_reached)
 
     def update(
         self,

@@ -27,13 +27,10 @@ from registry.catalog.commands import Counts
 from registry.catalog.limits import MAX_CAUSE_LENGTH
 from registry.catalog.policies.policy import BreakerMode, BreakerSettings
 from registry.model import Breaker, BreakerState
-from registry.routing.breakers.sliding_window import SlidingWindow
-from registry.routing.breakers.thresholds import (
-    ejections_left,
-    open_time_ms,
-    reason_to_open,
-)
+from registry.routing.breakers.back_off import ejections_left, open_time_ms
 from registry.routing.breakers.transitions import AFTER, Event, Step
+from registry.selection.outliers import Peers, excuses_trial, reason_to_eject
+from registry.selection.sliding_window import SlidingWindow
 
 # How late a replica may apply a round of permits, or report the last of its calls.
 LATE_S = 1.0
@@ -58,6 +55,7 @@ class _Trial:
     ok: int = 0
     slow: int = 0
     failed: int = 0
+    is_unreachable: bool = False
     # Whether this round had a call, however it ended.
     is_used: bool = False
 
@@ -122,6 +120,10 @@ class CircuitBreaker:
     def settings(self) -> BreakerSettings:
         return self._settings
 
+    @property
+    def window(self) -> SlidingWindow:
+        return self._window
+
     def follow(self, record: Breaker | None, now_s: float) -> bool:
         """Take over the catalog's record. Return whether its epoch is a new one."""
         if self.epoch == (0 if record is None else record.epoch):
@@ -159,6 +161,7 @@ class CircuitBreaker:
             trial.ok += counts.ok
             trial.slow += counts.slow
             trial.failed += counts.errors + counts.connect_errors
+            trial.is_unreachable |= counts.connect_errors > 0
             return True
         return False
 
@@ -180,18 +183,30 @@ class CircuitBreaker:
         return self._end_s
 
     def next_step(
-        self, now_s: float, random: Callable[[], float], *, needs_trial: bool = False
+        self,
+        now_s: float,
+        random: Callable[[], float],
+        *,
+        needs_trial: bool = False,
+        peers: Peers = tuple,
+        is_elected: bool = False,
     ) -> Step | None:
         """Return the transition to propose now. ``random``: uniform in [0, 1).
 
         ``needs_trial``: unused rounds lead to another round, and do not close it.
+        ``peers`` and ``is_elected``: see ``selection.outliers``.
         """
-        found = self._event(now_s)
+        if self.state is CLOSED:
+            found = self._tripped(now_s, peers, is_elected=is_elected)
+        else:
+            found = self._event(now_s)
         if found is None:
             return None
         event, cause = found
         if event is Event.UNUSED and needs_trial:
             event, cause = Event.OVER, BreakerCause.UNTRIED.value
+        elif event is Event.FAILED and self._is_excused(peers):
+            event, cause = Event.CLEARED, BreakerCause.CLEARED.value
         before, after = self.state, AFTER[self.state, event]
         record, settings = self._record, self._settings
         ejections = 0 if record is None else record.ejections
@@ -252,8 +267,6 @@ class CircuitBreaker:
         """Return what has happened, and its cause in words."""
         if self._is_forbidden:
             return Event.SWITCHED_OFF, BreakerCause.MODE.format(mode=self._mode.value)
-        if self.state is CLOSED:
-            return self._tripped(now_s)
         result = self._trial_result()
         if result is not None:
             return result
@@ -265,10 +278,23 @@ class CircuitBreaker:
             return Event.CHECKED, BreakerCause.CHECK_PASSED.format(after_s=after_s)
         return None
 
-    def _tripped(self, now_s: float) -> tuple[Event, str] | None:
+    def _is_excused(self, peers: Peers) -> bool:
+        trial = self._trial
+        return not trial.is_unreachable and excuses_trial(
+            self._settings,
+            peers(),
+            is_slow=not trial.failed,
+            has_passed=trial.ok > trial.slow,
+        )
+
+    def _tripped(
+        self, now_s: float, peers: Peers, *, is_elected: bool
+    ) -> tuple[Event, str] | None:
         if self._mode is BreakerMode.DISABLED:
             return None
-        cause = reason_to_open(self._settings, self._window, now_s)
+        cause = reason_to_eject(
+            self._settings, self._window, now_s, peers, is_elected=is_elected
+        )
         if cause is None:
             return None
         only_monitors = self._mode is BreakerMode.MONITOR

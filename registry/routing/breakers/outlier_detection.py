@@ -37,8 +37,11 @@ from registry.replication.context import ReplicaContext
 from registry.replication.supervise import supervise
 from registry.replication.work_queue import WorkQueue, wait_for_event
 from registry.routing.breakers.circuit_breaker import LATE_S, CircuitBreaker
+from registry.routing.breakers.peers import PeerFinder
 from registry.routing.breakers.transitions import Step
 from registry.routing.picks.permit_exchange import is_transfer
+from registry.selection.outliers import REPORTED_S, compares
+from registry.selection.sliding_window import SlidingWindow
 
 # Reports of this age still count for a new leader. It is about the time from the loss
 # of a leader until the duties of the next one have started.
@@ -62,6 +65,8 @@ MAX_OPENED = 10_000
 RETRY_S = 1.0
 # The pause after a refusal because too many instances are cut off, which doubles.
 FIRST_WAIT_S, LONGEST_WAIT_S = 1.0, 8.0
+# After an instance's first failure, the other replicas send its successes in this time.
+SUCCESSES_S = 0.3
 # The health check of an instance is brought forward at most this often.
 CHECK_EACH_S = 1.0
 
@@ -243,6 +248,7 @@ class _Leadership:
         self._wake = asyncio.Event()
         self._deals_from_s = self._clock.now_s() + FIRST_DEAL_S
         self._opened_s: Cache[str, float] = Cache(MAX_OPENED, unit_bytes=0)
+        self._peers = PeerFinder(self._catalog, self._window_of)
 
     def __len__(self) -> int:
         return len(self._instances)
@@ -274,6 +280,7 @@ class _Leadership:
                 await self._read_updates()
                 due = self._due.pop_due(self._clock.now_s(), SLICE)
                 self._ready.update(dict.fromkeys(due))
+                self._peers.reset()
                 for key in list(islice(self._ready, SLICE)):
                     del self._ready[key]
                     self._look(key)
@@ -377,6 +384,9 @@ class _Leadership:
             self._detection.check_soon(judged.key)
         if judged.breaker.hear(heard.reporter, heard.epoch, heard.counts, now_s):
             judged.has_updates = True
+            if compares(judged.breaker.settings):
+                complete_s = judged.breaker.window.first_s + SUCCESSES_S
+                judged.not_before_s = max(judged.not_before_s, complete_s)
             self._put(judged)
             self._ready[judged.key] = None
 
@@ -395,20 +405,40 @@ class _Leadership:
         if now_s < judged.not_before_s:
             self._due.put(key, judged.not_before_s)
             return
-        step = judged.breaker.next_step(now_s, self._context.random)
+        step = self._next_step(judged, now_s)
         if step is not None:
             if step.permits and now_s < self._deals_from_s:
                 self._due.put(key, self._deals_from_s)
             else:
                 self._transitions.put(key, judged)
             return
-        due_s = judged.breaker.due_s()
+        due_s, window = judged.breaker.due_s(), judged.breaker.window
+        if window.consecutive and now_s < window.row_began_s + REPORTED_S:
+            # An elected leader is judged only then.
+            due_s = min(due_s or math.inf, window.row_began_s + REPORTED_S)
         if due_s is not None:
             self._due.put(key, due_s)
         elif judged.breaker.is_blank:
             self._forget(key)
         else:
             self._due.drop(key)
+
+    def _next_step(
+        self, judged: Judged, now_s: float, *, needs_trial: bool = False
+    ) -> Step | None:
+        return judged.breaker.next_step(
+            now_s,
+            self._context.random,
+            needs_trial=needs_trial,
+            peers=lambda: self._peers.of(judged.key, now_s),
+            is_elected=any(
+                i.is_elected for i in self._catalog.instances_at(judged.key)
+            ),
+        )
+
+    def _window_of(self, key: Key) -> SlidingWindow | None:
+        judged = self._instances.get(key)
+        return None if judged is None else judged.breaker.window
 
     def _command(self, judged: Judged, step: Step) -> SetBreaker | None:
         """Return None if the catalog has changed since the breaker followed it."""
@@ -461,9 +491,9 @@ class _Leadership:
         try:
             # Decided only now: while it waited in the queue, calls may have passed, or
             # the policy may have changed.
-            now_s, random = self._clock.now_s(), self._context.random
+            now_s = self._clock.now_s()
             needs_trial = self._needs_trial(judged, now_s)
-            step = judged.breaker.next_step(now_s, random, needs_trial=needs_trial)
+            step = self._next_step(judged, now_s, needs_trial=needs_trial)
             command = None if step is None else self._command(judged, step)
             if step is not None and command is not None:
                 await self._propose_once(judged, step, command)

@@ -17,6 +17,7 @@ class Event(StrEnum):
     CHECKED = "checked"
     PASSED = "passed"
     FAILED = "failed"
+    CLEARED = "cleared"
     UNUSED = "unused"
     SWITCHED_OFF = "switched_off"
     FORCED_OPEN = "forced_open"
@@ -63,6 +64,9 @@ TRANSITIONS = (
     Transition(_S.HALF_OPEN, Event.PASSED, _S.CLOSED, "enough trial calls passed"),
     Transition(
         _S.HALF_OPEN, Event.FAILED, _S.OPEN, "a trial call failed, or all are slow"
+    ),
+    Transition(
+        _S.HALF_OPEN, Event.CLEARED, _S.CLOSED, "the same, but the peers do no better"
     ),
     Transition(_S.HALF_OPEN, Event.OVER, _S.HALF_OPEN, "a round is over"),
     Transition(_S.HALF_OPEN, Event.UNUSED, _S.CLOSED, "3 rounds without a trial call"),

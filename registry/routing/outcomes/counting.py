@@ -4,12 +4,9 @@ from enum import StrEnum
 
 from registry.catalog.commands import Counts
 from registry.catalog.policies.policy import BreakerMode, BreakerSettings
-from registry.selection.results import meaning_of
+from registry.selection.results import ERROR, OK, SLOW, meaning_of
 
 NOTHING = Counts()
-OK = Counts(ok=1)
-SLOW = Counts(ok=1, slow=1)
-ERROR = Counts(errors=1, trailing=1)
 CONNECT_ERROR = Counts(connect_errors=1, trailing=1, trailing_connect=1)
 # A trial call without a report, or with one that counts as nothing.
 UNREPORTED = Counts(expired=1)

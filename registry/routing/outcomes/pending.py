@@ -20,7 +20,8 @@ import msgspec
 
 from registry.catalog.commands import Counts, Heard, Key, PickReport
 from registry.catalog.policies.policy import Window, WindowType
-from registry.routing.outcomes.counting import OK, Tally, calls, fails
+from registry.routing.outcomes.counting import Tally, calls, fails
+from registry.selection.results import OK
 
 MAX_INSTANCES = 100_000
 # In all windows together, some hundred bytes each.
@@ -150,9 +151,14 @@ class PendingWindow:
         self._failed_s, self._since_failure = now_s, 0
 
     def has_failed(self, now_s: float) -> bool:
-        """Return whether a call failed within the window, sent already or not."""
+        """Return whether a call failed within the window, sent already or not.
+
+        The first success after a failure is always sent, as it ends the leader's row.
+        """
         if self._failed_s == _NEVER_S:
             return False
+        if not self._since_failure:
+            return True
         if self.window.type is _COUNT:
             return self._since_failure < self.window.size
         return now_s - self._failed_s < self.window.size / 1000
@@ -309,12 +315,13 @@ class PendingOutcomes:
                 and pending.add_success(reporter, now_s)
             ):
                 return
+        has_failed = pending.has_failed(now_s)
         added = pending.add(reporter, counts, now_s)
         self._tallies += added
         if is_on_trial or fails(counts):
             self._due[key] = None
             self.due_s = min(self.due_s, now_s)
-        elif pending.has_failed(now_s):
+        elif has_failed:
             self._due[key] = None
             self.due_s = min(self.due_s, now_s + SUCCESS_WAIT_S)
         if added > 0:

@@ -26,7 +26,8 @@ from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
 
-from registry.catalog.commands import Counts, InstanceKey, PickReport
+from registry.budgets.cache import Cache
+from registry.catalog.commands import Counts, InstanceKey, Key, PickReport
 from registry.catalog.limits import MAX_DEPENDENCIES
 from registry.catalog.machine import Listener
 from registry.catalog.policies.policy import BreakerSettings, WindowType
@@ -38,7 +39,6 @@ from registry.replication.context import ReplicaContext
 from registry.routing.outcomes.attribution import Attribution, Called
 from registry.routing.outcomes.counting import (
     NOTHING,
-    OK,
     CallOutcome,
     aggregated,
     counts_of,
@@ -47,8 +47,17 @@ from registry.routing.outcomes.counting import (
 from registry.routing.outcomes.gatherer import ON_TRIAL, OutcomeGatherer, Target
 from registry.routing.outcomes.stand_ins import StandIns
 from registry.routing.picks.leases import ENDED_KEPT, REMOTE_EPOCH, PickLeases, epoch_of
+from registry.selection.bad_keys import BadKeys
+from registry.selection.outliers import compares
 from registry.selection.pools import address_of
-from registry.selection.results import FIRST_ERROR_STATUS, Meaning, meaning_of
+from registry.selection.results import (
+    FIRST_ERROR_STATUS,
+    OK,
+    PASSED,
+    Meaning,
+    is_good,
+    meaning_of,
+)
 from registry.traffic.counter import CallCounter
 from registry.traffic.first_tries import Tries
 from registry.wire.routing import ReportAnswer
@@ -61,6 +70,8 @@ TRAFFIC_WINDOW_MS = 60_000
 SETTLE_S, MAX_WAITING = 0.05, 128
 # After so many instances, the short way forgets those that it has found.
 MAX_TARGETS = 20_000
+# The instances whose latest routing keys are known.
+MAX_KEYED = 10_000
 
 # Takes a service, the numbers of calls and of errors, a sample of latencies in ms, and
 # the number of 5xx answers among the errors.
@@ -101,6 +112,11 @@ class Report:
     unanswered: int = 0
     # Further calls, whose status the policy ignores. They count only as traffic.
     ignored: int = 0
+    # Further calls, which the caller gave up. Those that had hung fail for breakers.
+    given_up: int = 0
+    hung: int = 0
+    # How many of ``error``, ``timeout`` and ``hung`` do not count for breakers.
+    excused: int = 0
     # The calls ended within this time before the report; 0: just now.
     window_ms: int = 0
     # The latencies of some of the counted calls.
@@ -149,6 +165,11 @@ class Reports(Listener):
         # By service, and by the name that a report gives the instance.
         self._targets: dict[str, dict[str, Target]] = {}
         self._targets_room = 0
+        self._keys: Cache[Key, BadKeys] = Cache(MAX_KEYED, unit_bytes=0)
+        # Called for each report of one call; see ``Pools.measured``.
+        self.measured: Callable[[Key, float, float, bool | None], None] = lambda *_: (
+            None
+        )
         gatherer.settle = self.settle
         context.listen(self)
         context.listen(self._stand_ins)
@@ -280,6 +301,7 @@ class Reports(Listener):
         count = self._counter.add_success
         for at_s, target, reporter, add, latency_ms, status in waiting:
             self._gatherer.add_at(at_s, target, reporter, OK)
+            self.measured(target.key, latency_ms, at_s, True)
             if add is not None:
                 groups[add, target.key[0], latency_ms > 0].append(latency_ms)
                 count(target.key, target.version, latency_ms, status > 0)
@@ -381,7 +403,7 @@ class Reports(Listener):
         lease = self._leases.end(report.pick)
         if lease is None:
             return self._without_lease(report, others)
-        counts = self._counts(report, self._gatherer.settings(lease.key[0]))
+        counts = self._take(lease.key, report, report.key_hash or lease.key_hash)
         instance = self._catalog.shown(lease.key)
         if instance is None or lease.epoch != epoch_of(instance):
             return "accepted" if lease.epoch == REMOTE_EPOCH else "ignored"
@@ -427,7 +449,7 @@ class Reports(Listener):
         if _has_open_breaker(instance):
             return "ignored"
         key = key_of(instance.registration)
-        counts = self._counts(report, self._gatherer.settings(key[0]))
+        counts = self._take(key, report, report.key_hash)
         self._gatherer.add(key, epoch_of(instance), reporter, counts)
         return "accepted"
 
@@ -452,8 +474,23 @@ class Reports(Listener):
         keys = self._catalog.instances.keys_of(service, *place)
         return self._catalog.shown(keys[0]) if keys else None
 
-    @staticmethod
-    def _counts(report: Report, settings: BreakerSettings) -> Counts:
+    def _take(self, key: Key, report: Report, key_hash: int) -> Counts:
+        """Learn from the calls to an instance; return what its breaker counts."""
+        settings, now_s = self._gatherer.settings(key[0]), self._now_s()
+        counts = self._counts(report, settings)
+        if not report.outcome:
+            return counts
+        meaning = meaning_of(report.outcome, report.status, report.latency_ms, settings)
+        self.measured(key, report.latency_ms, now_s, is_good(meaning))
+        if (keys := self._keys.get(key)) is None and key_hash:
+            self._keys.put(key, keys := BadKeys(), 1)
+        if keys and meaning in PASSED:
+            keys.passed(key_hash, now_s)
+        elif keys and counts.errors and compares(settings):
+            return NOTHING if keys.excuses(key_hash, now_s) else counts
+        return counts
+
+    def _counts(self, report: Report, settings: BreakerSettings) -> Counts:
         if report.outcome:
             return counts_of(
                 report.outcome,
@@ -467,7 +504,8 @@ class Reports(Listener):
             # Calls that ended before the window began must not count.
             share = window.size / report.window_ms
         ok = int(report.ok * share)
-        errors = int((report.error + report.timeout) * share)
+        failed = report.error + report.timeout + report.hung - report.excused
+        errors = int(max(0, failed) * share)
         connect_errors = int(report.connect_error * share)
         if not (ok or errors or connect_errors):
             return NOTHING

@@ -46,7 +46,7 @@ from registry.selection.pools import ROUND_ROBIN, PickPool, ServicePools, addres
 from registry.selection.results import key_hash_of
 
 # Policies that use the calls in flight. Their answers show the number.
-BY_LOAD = frozenset(("least_connections", "p2c"))
+BY_LOAD = frozenset(("least_connections", "p2c", "adaptive"))
 # How often plain picks look for skipped instances.
 LOOK_EACH_S = 0.25
 

@@ -106,6 +106,16 @@ class Pools:
         if service is not None:
             service.released(address_of(key))
 
+    def measured(
+        self, key: Key, latency_ms: float, now_s: float, is_good: bool | None
+    ) -> None:
+        """Give the result of a call to the balancers of its service."""
+        service = self._services.get(key[0])
+        if service is not None and service.is_adaptive:
+            service.measured(
+                address_of(key), latency_ms / 1_000, now_s, is_good=is_good
+            )
+
     def _resize(self, pools: int, candidates: int) -> None:
         self.pools += pools
         self.candidates += candidates

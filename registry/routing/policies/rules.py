@@ -246,6 +246,7 @@ _BREAKER = struct(
     Field("half_open_on_check", FLAG),
     Field("error_statuses", _STATUSES),
     Field("ignore_statuses", _STATUSES),
+    Field("compare", FLAG),
     conflicts=_of_breaker,
 )
 _RETRY = struct(

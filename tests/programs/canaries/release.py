@@ -1,22 +1,14 @@
 """Runs the release of one scenario in virtual time."""
 
 import asyncio
-import logging
-import random as shared_random
 import time
 from bisect import bisect
 from collections import Counter
 from collections.abc import Callable, Coroutine
 from itertools import accumulate
-from logging.handlers import BufferingHandler
 from math import ceil, exp, inf
-from random import Random
 from typing import NamedTuple
-from unittest.mock import patch
 
-from structlog.testing import capture_logs
-
-from registry.client.calling import reporter, trials
 from registry.client.watching.mirror import Mirror
 from registry.commands.change.canary.rollout import (
     LOOK_S,
@@ -36,7 +28,7 @@ from tests.programs.canaries.scenario import (
     Scenario,
     Try,
 )
-from tests.support.simulation.loop import SimLoop
+from tests.programs.canaries.virtual_time import simulate
 
 # The time until callers see a change, and until a crashed instance runs again.
 PUSH_S, RESTART_S = 0.02, 1.0
@@ -61,33 +53,8 @@ class Ending(NamedTuple):
 
 def release(scenario: Scenario, say: Callable[[str], None] = lambda _: None) -> Ending:
     """Run a release. ``say`` gets each verdict and event."""
-    loop, random = SimLoop(), Random(scenario.random.random())
-    # Background tasks survive their defects, and only log them.
-    defects = BufferingHandler(capacity=1_000_000)
-    defects.setLevel(logging.ERROR)
-    # The library's hot path has no clock and no generator to inject.
-    with (
-        patch.object(time, "monotonic", loop.time),
-        patch.object(shared_random, "random", random.random),
-        patch.object(reporter, "_random", random),
-        patch.object(trials, "_random", random),
-        patch.object(logging.root, "handlers", [defects]),
-        capture_logs() as logged,
-        asyncio.Runner(loop_factory=lambda: loop) as runner,
-    ):
-        ending = runner.run(_run(scenario, say))
-    errors = [line for line in logged if line["log_level"] in ("error", "exception")]
-    assert not errors, errors[0]
-    assert not defects.buffer, defects.format(defects.buffer[0])
-    return ending
-
-
-async def _run(scenario: Scenario, say: Callable[[str], None]) -> Ending:
-    async with asyncio.TaskGroup() as tasks:
-        ending = await _World(scenario, tasks.create_task, say).run()
-        for task in asyncio.all_tasks() - {asyncio.current_task()}:
-            task.cancel()
-    return ending
+    seed = scenario.random.random()
+    return simulate(lambda spawn: _World(scenario, spawn, say).run(), seed)
 
 
 class _World:

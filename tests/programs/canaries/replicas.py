@@ -80,6 +80,7 @@ class Replicas(Listener):
         self._versions = Versions(context, TrafficMeter(context), STRATEGY)
         discovery = Discovery(consensus=consensus, machine=machine)
         self._feed = Feed(context, Watch(machine, consensus, self._clock), discovery)
+        self.catalog = context.catalog
         self.has_changed = asyncio.Event()
         machine.listen(self)
 

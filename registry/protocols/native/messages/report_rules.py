@@ -184,6 +184,9 @@ _MANY_CALLS: Table = (
     Field("slow", Kind(_slow, _COUNT.schema), "How many of those in `ok` were slow"),
     Field("unanswered", _COUNT, "How many of those in `error` were no 5xx answers"),
     Field("ignored", _COUNT, "Further calls, whose status the policy ignores"),
+    Field("given_up", _COUNT, "Further calls, which the caller gave up"),
+    Field("hung", _COUNT, "Further given-up calls, which took far longer than usual"),
+    Field("excused", _COUNT, "How many failed or hung calls breakers should ignore"),
     Field("window_ms", integer(1, MAX_WINDOW_MS), unset=_EMPTY),
     _SAMPLE,
     Field(

@@ -15,9 +15,9 @@ from registry.client.calling.reporter import (
     Counts,
     Tally,
 )
-from registry.routing.breakers.sliding_window import SlidingWindow
-from registry.routing.breakers.thresholds import reason_to_open
 from registry.routing.outcomes.counting import aggregated
+from registry.selection.outliers import reason_to_eject
+from registry.selection.sliding_window import SlidingWindow
 
 A = "10.0.0.1:80"
 
@@ -88,7 +88,7 @@ def first_cause_to_open(seed: int, failure_ratio: float) -> str | None:
                     settings=settings,
                 )
                 window.add(f"caller {number}", counts, now_s)
-        if cause := reason_to_open(settings, window, now_s):
+        if cause := reason_to_eject(settings, window, now_s):
             return cause
     return None
 

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from registry.catalog.commands import Counts
 from registry.catalog.policies.policy import Window, WindowType
-from registry.routing.breakers.sliding_window import (
+from registry.selection.sliding_window import (
     MAX_REPORTERS,
     SlidingWindow,
     Totals,

@@ -11,10 +11,12 @@ bucket, as the order of the calls in a bucket is not known.
 than half of the calls counts for no more than all others together.
 """
 
+import math
 from dataclasses import dataclass
 
 from registry.catalog.commands import Counts
 from registry.catalog.policies.policy import Window, WindowType
+from registry.selection.results import OK
 
 MAX_REPORTERS = 16
 # All further reporters together have this name.
@@ -22,6 +24,8 @@ OTHERS = "others"
 # The largest reporter counts for at most this share of all others' calls. With 1.0, a
 # reporter whose calls all fail would reach a failure rate of 50 % by itself.
 FAIR_SHARE = 0.99
+# In the shares of the latest calls, each new call leaves so much of the old value.
+_KEPT = 0.75
 # The end of a bucket may be rounded down to just before it.
 _ROUNDING_S = 0.001
 
@@ -71,10 +75,16 @@ class SlidingWindow:
 
     __slots__ = (
         "_buckets",
+        "_row_source",
         "_sums",
         "_window",
+        "bad_lately",
         "consecutive",
         "consecutive_connect",
+        "failed_lately",
+        "first_s",
+        "last_s",
+        "row_began_s",
     )
 
     def __init__(self, window: Window) -> None:
@@ -86,6 +96,27 @@ class SlidingWindow:
         self.consecutive = 0
         # Failures to connect since the last call that did.
         self.consecutive_connect = 0
+        # When the row began, and its reporter; None if it has several.
+        self.row_began_s = 0.0
+        self._row_source: str | None = None
+        # Moving averages: the share of failures, and that of failed or slow calls.
+        self.failed_lately = self.bad_lately = 0.0
+        # The first report since the window was empty, and the last report.
+        self.first_s = self.last_s = -math.inf
+
+    def add_success(self, reporter: str, now_s: float) -> None:
+        """Like ``add``, but faster. A caller does this for nearly every call."""
+        last = self._buckets[-1] if self._buckets else None
+        part = last.by_reporter.get(reporter) if last else None
+        if not (last and part) or self.consecutive or self._is_over(last, now_s):
+            self.add(reporter, OK, now_s)
+            return
+        last.calls += 1
+        part.calls += 1
+        self._sums[reporter].calls += 1
+        self.failed_lately *= _KEPT
+        self.bad_lately *= _KEPT
+        self.last_s = now_s
 
     def add(self, reporter: str, counts: Counts, now_s: float) -> None:
         """Count calls that one reporter has reported."""
@@ -95,6 +126,15 @@ class SlidingWindow:
         if not added.calls:
             return
         self._expire(now_s)
+        self.first_s, self.last_s = self.first_s if self._buckets else now_s, now_s
+        if self.consecutive <= failures:
+            self.row_began_s, self._row_source = now_s, reporter
+        elif reporter != self._row_source:
+            self._row_source = None
+        weight = 1 - _KEPT**added.calls
+        failed, slow = failures / added.calls, counts.slow / added.calls
+        self.failed_lately += weight * (failed - self.failed_lately)
+        self.bad_lately += weight * (failed + slow - self.bad_lately)
         if reporter not in self._sums and len(self._sums) >= MAX_REPORTERS:
             reporter = OTHERS
         bucket = self._bucket(now_s)
@@ -130,6 +170,14 @@ class SlidingWindow:
             total.failures - largest.failures * excess,
             total.slow - largest.slow * excess,
         )
+
+    def is_row_contradicted(self, now_s: float) -> bool:
+        """True if the row is from one reporter, and most successes are from others."""
+        if self._row_source is None:
+            return False
+        self._expire(now_s)
+        passed = {name: one.calls - one.failures for name, one in self._sums.items()}
+        return 2 * passed.get(self._row_source, 0) < sum(passed.values())
 
     def _by_reporter(self, now_s: float) -> list["_Sum | Totals"]:
         self._expire(now_s)
@@ -168,17 +216,14 @@ class SlidingWindow:
 
     def _bucket(self, now_s: float) -> _Bucket:
         """Return the bucket for new calls."""
-        window, last = self._window, self._buckets[-1] if self._buckets else None
-        if window.type is WindowType.TIME:
-            number = self._number(now_s)
-            if last is not None and last.number >= number:
-                return last
-        else:
-            if last is not None and last.calls < -(-window.size // window.buckets):
-                return last
-            number = 0
-        self._buckets.append(_Bucket(number))
+        if not self._buckets or self._is_over(self._buckets[-1], now_s):
+            self._buckets.append(_Bucket(self._number(now_s)))
         return self._buckets[-1]
+
+    def _is_over(self, bucket: _Bucket, now_s: float) -> bool:
+        if self._window.type is WindowType.TIME:
+            return bucket.number < self._number(now_s)
+        return bucket.calls * self._window.buckets >= self._window.size
 
     def _number(self, now_s: float) -> int:
         window = self._window

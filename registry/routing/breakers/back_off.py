@@ -1,0 +1,31 @@
+"""How long a breaker stays open. Pure arithmetic.
+
+As with Envoy's ejection time, a breaker stays open longer each time, and each quiet
+span as long as the last opening takes one step back.
+"""
+
+from collections.abc import Callable
+
+from registry.catalog.policies.policy import BreakerSettings
+
+
+def ejections_left(ejections: int, open_ms: int, closed_s: float) -> int:
+    """Return the ejections less one for each ``open_ms`` that it was closed."""
+    if open_ms <= 0:
+        return ejections
+    return max(0, ejections - int(closed_s * 1_000 // open_ms))
+
+
+def open_time_ms(
+    settings: BreakerSettings, ejections: int, random: Callable[[], float]
+) -> int:
+    """Return ``open_ms * open_multiplier ** ejections``, at most ``open_max_ms``.
+
+    The jitter is only added, and the result is never less than ``open_ms``.
+    """
+    try:
+        grown = settings.open_ms * settings.open_multiplier**ejections
+    except OverflowError:
+        grown = float("inf")
+    base_ms = max(float(settings.open_ms), min(grown, float(settings.open_max_ms)))
+    return int(base_ms * (1 + settings.jitter_pct / 100 * random()))

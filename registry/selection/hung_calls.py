@@ -1,0 +1,51 @@
+"""Whether a call that was given up has hung. Pure.
+
+Callers also give up out of impatience, or because the whole service is overloaded.
+Ejecting instances would make both worse. So a call has *hung* only if it waited far
+longer than the caller's successes take, or if none of its calls succeeds any more.
+"""
+
+from collections import deque
+
+from registry.selection.results import GIVEN_UP_MS
+
+SUCCESSES = 16
+# "Far longer" is one of these: times the median of the successes, or their slowest.
+TIMES_MEDIAN, TIMES_SLOWEST = 10, 2
+# The shortest wait that counts without successes at other instances.
+ALONE_S = 1.0
+# No call succeeds any more after so many were given up in a row, over this time.
+IN_A_ROW, WITHOUT_SUCCESS_S = 3, 10.0
+
+
+class HungCalls:
+    """The calls of one caller to one service."""
+
+    __slots__ = ("_given_up", "_given_up_s", "_successes")
+
+    def __init__(self) -> None:
+        # Their latencies and instances.
+        self._successes: deque[tuple[float, str]] = deque(maxlen=SUCCESSES)
+        # The calls that were given up since the last success, and the first one's time.
+        self._given_up, self._given_up_s = 0, 0.0
+
+    def passed(self, instance: str, took_s: float) -> None:
+        """Note a success."""
+        self._successes.append((took_s, instance))
+        self._given_up = 0
+
+    def has_hung(self, instance: str, waited_s: float, now_s: float) -> bool:
+        """Note a call that was given up, and judge it."""
+        if not self._given_up:
+            self._given_up_s = now_s
+        self._given_up += 1
+        others_s = [took_s for took_s, at in self._successes if at != instance]
+        if waited_s < (GIVEN_UP_MS / 1_000 if others_s else ALONE_S):
+            return False
+        usual_s = sorted(others_s or [took_s for took_s, _ in self._successes] or [0.0])
+        median_s = usual_s[len(usual_s) // 2]
+        if waited_s >= min(TIMES_MEDIAN * median_s, TIMES_SLOWEST * usual_s[-1]):
+            return True
+        is_long = now_s - self._given_up_s >= WITHOUT_SUCCESS_S
+        has_stopped = is_long and self._given_up >= IN_A_ROW
+        return has_stopped and waited_s >= max(ALONE_S, median_s)

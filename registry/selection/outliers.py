@@ -1,0 +1,208 @@
+"""Whether an instance is sick, compared with its peers. Pure.
+
+The leader uses this rule for shared breakers, and each caller for its own calls. The
+policy's thresholds make an instance a *suspect*. Two tests can clear it:
+
+1. **Sources.** One reporter's failures in a row do not count while most successes come
+   from other reporters. If the instance is sick, they will soon fail, too.
+2. **Peers.** If their share of bad calls is 10 % or more, that of the suspect must be
+   twice as high, and unlikely by chance. So a broken caller, path or dependency ejects
+   no instance. But if one peer works while most fail, the fault is not common to all.
+
+An elected leader has no peers. It is sick only if most of its calls fail.
+
+Rejected: comparing only windows. Old successes hide a failure that has just begun at
+all instances, so each peer also has a share of its latest calls.
+"""
+
+from collections.abc import Callable, Iterator, Sequence
+from math import log
+from typing import NamedTuple
+
+from registry.catalog.causes.cause_texts import BreakerCause
+from registry.catalog.policies.policy import BreakerSettings
+from registry.selection.sliding_window import SlidingWindow
+
+# Callers of this rule pass a sample of at most so many peers.
+MAX_PEERS = 32
+# Peers with a smaller share of bad calls are sound.
+SOUND_SHARE = 0.1
+# What is less likely than 1 in 10,000 is not taken for chance.
+SURPRISE = log(10_000)
+# A peer may lack failures only because it has had no calls. That is ruled out when the
+# chance is below 1 in 100.
+IDLE_SURPRISE = log(100)
+# All successes have been reported after this time. The library collects them for 5 s.
+REPORTED_S = 8.0
+# The latest calls of a peer count for this time, even if its window is shorter.
+REMEMBERED_S = 300.0
+# Scaled counts may be off by a rounding error.
+_ROUNDING = 1e-9
+
+
+class Peer(NamedTuple):
+    """Another instance that takes calls. By default, none of them was bad."""
+
+    # The shares of failed calls: in the window, and among the latest ones.
+    failed: tuple[float, float] = (0.0, 0.0)
+    # The same for calls that failed or were slow.
+    bad: tuple[float, float] = (0.0, 0.0)
+    in_a_row: int = 0
+    is_unreachable: bool = False
+    # False if it may get other calls than the suspect, or hardly any.
+    is_alike: bool = True
+
+
+# They are looked up only for a suspect.
+Peers = Callable[[], Sequence[Peer]]
+
+
+class _Suspicion(NamedTuple):
+    cause: BreakerCause
+    share: float
+    calls: float
+    limit: int
+
+
+def peer_of(window: SlidingWindow, now_s: float, overdue: int = 0) -> Peer:
+    """Sum up a peer's calls. ``overdue``: running calls that count as failed."""
+    if now_s - window.last_s > REMEMBERED_S and not overdue:
+        return Peer()
+    total, in_a_row = window.total(now_s), window.consecutive + overdue
+    calls = total.calls or 1
+    return Peer(
+        (total.failures / calls, 1.0 if in_a_row else window.failed_lately),
+        ((total.failures + total.slow) / calls, 1.0 if in_a_row else window.bad_lately),
+        in_a_row,
+        is_unreachable=window.consecutive_connect > 0,
+    )
+
+
+def compares(settings: BreakerSettings) -> bool:
+    """False if thresholds alone decide. A failover may need all instances ejected."""
+    may_eject_all = settings.max_ejection_pct == 100 and not settings.min_healthy
+    return settings.compare and not may_eject_all
+
+
+def reason_to_eject(
+    settings: BreakerSettings,
+    window: SlidingWindow,
+    now_s: float,
+    peers: Peers = tuple,
+    *,
+    overdue: int = 0,
+    is_elected: bool = False,
+) -> str | None:
+    """Return why an instance is sick, in a few words; None if it is not."""
+    for one in _suspicions(settings, window, now_s, overdue):
+        if not compares(settings):
+            is_sick = True
+        elif one.cause in _ROWS and window.is_row_contradicted(now_s):
+            is_sick = False
+        elif is_elected:
+            is_sick = _mostly_fails(one, window, now_s)
+        else:
+            is_sick = _stands_out(one, peers())
+        if is_sick:
+            rate, calls = int(100 * one.share + _ROUNDING), int(one.calls + _ROUNDING)
+            return one.cause.format(
+                count=calls, calls=calls, rate=rate, limit=one.limit
+            )
+    return None
+
+
+def excuses_trial(
+    settings: BreakerSettings,
+    peers: Sequence[Peer],
+    *,
+    is_slow: bool,
+    has_passed: bool = False,
+) -> bool:
+    """True if a failed or slow trial call shows nothing, as the peers do no better.
+
+    ``has_passed``: another trial call has passed.
+    """
+    if not compares(settings):
+        return False
+    shares = [one.bad if is_slow else one.failed for one in peers]
+    if any(
+        p.is_alike and max(s) < SOUND_SHARE for p, s in zip(peers, shares, strict=True)
+    ):
+        return False
+    return _usual(shares) >= (SOUND_SHARE if has_passed else 0.7)
+
+
+_ROWS = (BreakerCause.CONNECT_ERRORS, BreakerCause.ERRORS)
+
+
+def _suspicions(
+    settings: BreakerSettings, window: SlidingWindow, now_s: float, overdue: int
+) -> Iterator[_Suspicion]:
+    """Yield each threshold that is reached. One of 0 is turned off."""
+    every = window.total(now_s)
+    if not (every.failures or every.slow or overdue):
+        return
+    limit, count = settings.consecutive_connect_errors, window.consecutive_connect
+    if 0 < limit <= count:
+        yield _Suspicion(BreakerCause.CONNECT_ERRORS, 1.0, count, limit)
+    limit, count = settings.consecutive_errors, window.consecutive + overdue
+    if 0 < limit <= count:
+        yield _Suspicion(BreakerCause.ERRORS, 1.0, count, limit)
+    if every.calls + _ROUNDING < max(1, settings.min_calls):
+        return
+    # Both rates must reach the limit. A single broken client can raise the rate of all
+    # calls, and the fair rate leaves out most calls of a large client that all pass.
+    fair = window.fair_total(now_s)
+    failed = min(every.failures / every.calls, fair.failures / fair.calls)
+    slow = min(every.slow / every.calls, fair.slow / fair.calls)
+    for cause, share, limit in (
+        (BreakerCause.FAILURE_RATE, failed, settings.failure_rate_pct),
+        (BreakerCause.SLOW_RATE, slow, settings.slow_rate_pct),
+    ):
+        if 0 < limit <= 100 * share + _ROUNDING:
+            yield _Suspicion(cause, share, every.calls, limit)
+
+
+def _stands_out(one: _Suspicion, peers: Sequence[Peer]) -> bool:
+    if one.cause is BreakerCause.CONNECT_ERRORS:
+        return not peers or not all(peer.is_unreachable for peer in peers)
+    is_slow = one.cause is BreakerCause.SLOW_RATE
+    usual = _usual([peer.bad if is_slow else peer.failed for peer in peers])
+    if usual < SOUND_SHARE or (one.share >= 2 * usual and _exceeds(one, usual)):
+        return True
+    return one.cause is BreakerCause.ERRORS and _has_working(peers)
+
+
+def _has_working(peers: Sequence[Peer]) -> bool:
+    """True if a peer has no failures, although it must have had calls."""
+    rows = [peer.in_a_row for peer in peers if peer.in_a_row]
+    # If each gets m calls on average, one gets none with the chance e ** -m.
+    if not rows or sum(rows) / len(rows) < IDLE_SURPRISE + log(len(peers)):
+        return False
+    return any(peer.is_alike and max(peer.failed) < SOUND_SHARE for peer in peers)
+
+
+def _mostly_fails(one: _Suspicion, window: SlidingWindow, now_s: float) -> bool:
+    """Judge an elected leader. Its successes arrive later than its failures."""
+    every = window.total(now_s)
+    if one.cause is BreakerCause.CONNECT_ERRORS and every.calls > every.failures:
+        return True
+    if one.cause in _ROWS:
+        # A short burst does not outweigh the successes before it.
+        until_s = now_s if 2 * every.failures > every.calls else window.last_s
+        return until_s >= window.row_began_s + REPORTED_S
+    is_known = now_s - window.first_s >= REPORTED_S
+    return one.cause is BreakerCause.FAILURE_RATE and is_known and _exceeds(one, 0.5)
+
+
+def _usual(shares: Sequence[tuple[float, float]]) -> float:
+    """Return the peers' mean share in the window or lately, whichever is larger."""
+    return max(map(sum, zip(*shares, strict=True))) / len(shares) if shares else 0.0
+
+
+def _exceeds(one: _Suspicion, usual: float) -> bool:
+    """True if chance cannot explain a share above ``usual``, by Chernoff's bound."""
+    if one.share <= usual:
+        return False
+    pairs = ((one.share, usual), (1 - one.share, 1 - usual))
+    return one.calls * sum(q * log(q / p) for q, p in pairs if q > 0) >= SURPRISE

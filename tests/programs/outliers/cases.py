@@ -1,0 +1,94 @@
+"""The troubles, and the services and callers that they are tried with."""
+
+from dataclasses import replace
+from math import inf
+
+from tests.programs.canaries.scenario import Reporting
+from tests.programs.outliers.world import Case
+
+ADAPTIVE = {"balancing": {"policy": "adaptive"}}
+HASHED = {"balancing": {"policy": "consistent_hash"}}
+
+
+def _sets(when=lambda _: True, **fields):
+    def trouble(call):
+        if when(call):
+            for name, value in fields.items():
+                setattr(call, name, value(call) if name == "takes_s" else value)
+
+    return trouble
+
+
+def _share(share):
+    return lambda call: call.random.random() < share
+
+
+def _is_broken(call):
+    return call.is_broken_caller
+
+
+fails, hangs = _sets(status=500), _sets(takes_s=lambda _: inf)
+
+SICK = {
+    "hangs": Case(hangs, sick=1),
+    "500": Case(fails, sick=1),
+    "slower": Case(_sets(takes_s=lambda call: call.takes_s + 1), sick=1),
+    "30%": Case(_sets(_share(0.3), status=500), sick=1),
+    "429": Case(_sets(status=429), sick=1),
+}
+HARMLESS = {
+    "caller": Case(_sets(_is_broken, status=500), broken_per_s=2),
+    "busy-caller": Case(_sets(_is_broken, status=500), broken_per_s=30),
+    "neighbour": Case(
+        _sets(_is_broken, status=500), broken_per_s=5, has_one_address=True
+    ),
+    "firewall": Case(_sets(_is_broken, error=ConnectionRefusedError), broken_per_s=2),
+    "impatient": Case(_sets(_is_broken, takes_s=lambda _: 3), broken_per_s=5),
+    "path": Case(_sets(_share(0.3), status=500)),
+    "half": Case(_sets(_share(0.5), status=500)),
+    "every-2nd": Case(_sets(lambda call: call.number % 2, status=500)),
+    "every-5th": Case(_sets(lambda call: not call.number % 5, status=500)),
+    "key": Case(
+        _sets(lambda c: c.key == "user-0", status=500), keys=500, policy=HASHED
+    ),
+    "dependency": Case(fails),
+    "all-hang": Case(hangs),
+    "all-slow": Case(_sets(takes_s=lambda call: call.takes_s + 2.5), patience_s=10),
+    "long-polls": Case(_sets(_share(0.2), takes_s=lambda _: 40), patience_s=60),
+    "hedged": Case(_sets(_share(0.1), takes_s=lambda _: 1), patience_s=0.1),
+}
+# The mean time of a call decides the load: at 0.1 s, five instances are saturated.
+OVERLOADED = {
+    f"overload-{pct}": Case(
+        _sets(takes_s=lambda call, pct=pct: call.random.expovariate(1_000 / pct)),
+        calls_per_s=50,
+        has_queues=True,
+        too_slow_s=1.9,
+    )
+    for pct in (95, 110, 200)
+}
+CALLERS = {
+    "busy": {},
+    "quiet": {"callers": 50},
+    "picks": {"callers": 3, "reporting": Reporting.SINGLE},
+}
+
+
+def _all():
+    for kind, callers in CALLERS.items():
+        for strategy, policy in {"rr": {}, "adaptive": ADAPTIVE}.items():
+            for name, case in (SICK | HARMLESS | OVERLOADED).items():
+                case = replace(case, policy=case.policy or policy, **callers)
+                for n in (5,) if case.has_queues else (2, 5, 50):
+                    yield f"{name} {kind} {strategy} of-{n}", replace(case, instances=n)
+                if case.sick and kind != "picks":
+                    yield (
+                        f"{name} {kind} {strategy} alone",
+                        replace(case, has_registry=False),
+                    )
+        for name, case in (SICK | HARMLESS).items():
+            yield f"{name} {kind} elected", replace(case, has_leader=True, **callers)
+        yield f"three-of-four {kind}", Case(fails, sick=3, instances=4, **callers)
+
+
+CASES = dict(_all())

@@ -1,0 +1,1 @@
+"""Tests of the pure rules that replicas and the library share."""
