@@ -57,6 +57,8 @@ BRINGS = {
     " a lead ends when its id registers at another address;"
     " `registry canary --unlist`; seven replicas; `registry apply` and `dump`;"
     " tokens in the cluster, and the last use of each token",
+    14: "policies with `timeout_ms`, `explicit`, `breaker.compare` or the strategy"
+    " `adaptive`; given-up calls count in the traffic and the state of a service",
 }
 # The schemas that commands and stored records need. What the catalog does once a schema
 # is agreed stands in ``rules``.
@@ -83,6 +85,7 @@ VACATED_ADDRESSES = 13
 SEVEN_REPLICAS = 13
 TOKENS = 13
 GUARDED_EXPECTATIONS = 13
+SICK_INSTANCES = 14
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
 

@@ -115,5 +115,8 @@ class SchemaRules:
         # The change of an expectation can name the number that it replaces.
         self.guarded_expectations: Final = schema >= 13
 
+        # Given-up calls count in the traffic and the state of a service.
+        self.given_up_calls: Final = schema >= 14
+
 
 rules_of = lru_cache(maxsize=64)(SchemaRules)

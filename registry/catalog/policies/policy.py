@@ -153,6 +153,8 @@ class Policy(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     routes: tuple[Route, ...] = ()
     # Services to use instead if this one has no available instance, in this order.
     failover: tuple[ServiceName, ...] = ()
+    # How long each try may wait for the response headers; 0: no limit.
+    timeout_ms: int = 0
 
 
 DEFAULT = Policy()

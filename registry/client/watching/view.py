@@ -188,6 +188,9 @@ class View:
         self.policy: Policy | None = None
         # The policy's retries, unless they are the defaults.
         self.retry: Retry | None = None
+        self.breaker = DEFAULT.breaker
+        # How long each try may wait for the response headers.
+        self.timeout_s: float | None = None
         self.retry_budget = RetryBudget()
         self.has_several_versions = False
         # The healthy instances that wait for trial calls; when their number changed.
@@ -476,6 +479,8 @@ class View:
             self._router.update(routing or Routing(DEFAULT, entries))
             self.policy = None if routing is None else policy
             self.retry = None if policy.retry == DEFAULT.retry else policy.retry
+            self.breaker = policy.breaker
+            self.timeout_s = policy.timeout_ms / 1000 or None
             if is_changed:
                 self.instances = instances
         if is_changed:

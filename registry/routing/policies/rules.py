@@ -263,6 +263,7 @@ _POLICY = struct(
     Field("retry", _RETRY),
     Field("routes", many(_ROUTE, MAX_ROUTES)),
     Field("failover", once_each(_SERVICE, MAX_FAILOVER)),
+    Field("timeout_ms", _MS),
     conflicts=_of_policy,
 )
 SCHEMA = _POLICY.schema
