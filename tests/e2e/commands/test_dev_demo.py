@@ -23,13 +23,6 @@ pytestmark = [pytest.mark.e2e, pytest.mark.before_release]
 PAGE = "docs/getting-started/try-it.md"
 
 
-def leave_the_bad_version_to_the_verdict(running, shell):
-    """With 30 % of errors, five soon come in a row and would open its breaker."""
-    policy = '{"breaker": {"consecutive_errors": 0}}'
-    change = f"echo '{policy}' | registry policy catalog set -"
-    shell.run(f"source {running.data}/env; {change}")
-
-
 def pasted(output: str, beginning: str) -> str:
     """Return the printed commands that begin so, as a script."""
     return "".join(re.findall(rf"^  ({beginning} .*\n)", output, re.MULTILINE))
@@ -61,8 +54,8 @@ def test_each_key_does_what_it_says(tmp_path: Path) -> None:
     with demo(data, "--secure", "--dns", "--xds") as running:
         assert typed("registry doctor").startswith("all is well")
         assert "2.1.0 gets 10 % of the calls" in typed("registry canary shop")
+        assert "adaptive" in typed("registry policy shop")
 
-        leave_the_bad_version_to_the_verdict(running, shell)
         running.press("b", "1.5.0 is rolled back: it does worse than the others")
         running.press("i", "Killed shop", "shop is degraded: 2 listed")
         assert "no heartbeat for 6 s" in typed("registry why shop")
@@ -129,7 +122,6 @@ def test_demo_runs_from_a_wheel_and_outlasts_its_input(
     (folder := tmp_path / "elsewhere").mkdir()
     (folder / "json.py").write_text("raise SystemExit('the wrong file')")
     with demo(tmp_path / "demo", command=(registry, "dev"), folder=folder) as running:
-        leave_the_bad_version_to_the_verdict(running, Shell(tmp_path))
         running.press("b")
         running.process.stdin.close()
 

@@ -11,6 +11,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
+from registry.commands.asking.replicas import ask
 from registry.commands.change.canary.asking import Service
 from registry.commands.failures import CommandFailed
 from registry.commands.get_started.dev.cluster import DevCluster, MemberState
@@ -21,6 +22,7 @@ from registry.commands.get_started.dev.demo.layout import (
     ELECTING,
     ELECTION_TTL_S,
     LEASE_S,
+    POLICY,
     WITH_BAD_VERSION,
     WITH_CANARY,
     Command,
@@ -86,7 +88,7 @@ class Demo:
         yield Message("Starting the replicas and the shop …")
         for condition, then in (
             (lambda: is_ready(self.replicas), self._instances),
-            (lambda: self._is_whole() and self._has_set_canary(), [Customers()]),
+            (lambda: self._is_whole() and self._has_set_policies(), [Customers()]),
         ):
             if not (yield from _until(condition, OPEN_WITHIN_S)):
                 folder = self._release_log.parent
@@ -268,9 +270,12 @@ class Demo:
             and bool(self.shop.leading_host)
         )
 
-    def _has_set_canary(self) -> bool:
-        service = Service([member.url for member in self._cluster.members], WITH_CANARY)
+    def _has_set_policies(self) -> bool:
+        urls = [member.url for member in self._cluster.members]
+        service = Service(urls, WITH_CANARY)
         with suppress(CommandFailed):
+            for name in layout.SERVICES:
+                ask(urls, "PUT", f"/services/{name}/policy", POLICY, has="service_name")
             service.read()
             service.share(CANARY_VERSION, CANARY_PCT)
             return True

@@ -52,6 +52,8 @@ SERVICES = {
     ),
     "ledger": Service("team-finance", "1.1.0", (0, 1), {"/": ()}),
 }  # fmt: skip
+# The policy of every service.
+POLICY = {"balancing": {"policy": "adaptive"}}
 # The service that elects a leader.
 ELECTING = "ledger"
 # The service that has a canary from the start.

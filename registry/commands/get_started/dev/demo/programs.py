@@ -88,8 +88,7 @@ class _Server:
             return HTTPStatus.INTERNAL_SERVER_ERROR
         for url in needed:
             if not await _succeeds(self._services, url):
-                # A 5xx would open the breaker of this instance, which has no fault.
-                return HTTPStatus.FAILED_DEPENDENCY
+                return HTTPStatus.BAD_GATEWAY
         return HTTPStatus.OK
 
 
