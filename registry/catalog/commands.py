@@ -14,7 +14,7 @@ from typing import Any, get_args
 
 import msgspec
 
-from registry.catalog.policies.policy import Policy
+from registry.catalog.policies.policy import Policy, newer_fields
 from registry.catalog.policies.policy_history import Release
 from registry.catalog.tokens.entries import StoredToken
 from registry.model import (
@@ -670,6 +670,12 @@ class CallCounts(msgspec.Struct, gc=False, array_like=True):
     latencies: dict[int, float] = {}
     # The errors that were 5xx answers. Version 0.4.0 neither writes nor reads it.
     server_errors: int = 0
+    # These three are 0 before schema 14. The calls that were given up are no errors.
+    given_up: int = 0
+    # How many of ``given_up``.
+    hung: int = 0
+    # The errors that were timeouts, and suggest that the service hangs.
+    timeouts: int = 0
 
 
 class NoteTraffic(Command, frozen=True, gc=False, tag="note_traffic", kw_only=True):
@@ -691,6 +697,8 @@ class VersionCounts(msgspec.Struct, gc=False, array_like=True):
     latencies: dict[int, int | float] = {}
     # The sum of the squares of those weights.
     squares: int | float = 0
+    # Further calls, which are not among ``calls``. It is 0 before schema 14.
+    given_up: int = 0
 
 
 class TryCounts(msgspec.Struct, gc=False, array_like=True):
@@ -907,4 +915,6 @@ def needing(command: Register | Command) -> int:
         return SYNC_RIGHTS
     elif type(command) is Expect and command.was is not msgspec.UNSET:
         return GUARDED_EXPECTATIONS
+    elif type(command) is SetPolicy and command.policy and newer_fields(command.policy):
+        return SICK_INSTANCES
     return command.schema

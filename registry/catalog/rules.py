@@ -117,6 +117,8 @@ class SchemaRules:
 
         # Given-up calls count in the traffic and the state of a service.
         self.given_up_calls: Final = schema >= 14
+        # A policy can have the ``newer_fields``. An older replica would drop them.
+        self.newer_policy_fields: Final = schema >= 14
 
 
 rules_of = lru_cache(maxsize=64)(SchemaRules)

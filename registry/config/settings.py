@@ -13,6 +13,7 @@ from typing import Literal, NamedTuple
 import msgspec
 
 from registry.names.remote_names import UNNAMED
+from registry.selection.defaults import Defaults
 
 
 class Address(NamedTuple):
@@ -71,6 +72,11 @@ class LoadBalancingConfig(msgspec.Struct, frozen=True):
 
     strategy: str = "round_robin"
     enable_circuit_breaker: bool = True
+
+    @property
+    def defaults(self) -> Defaults:
+        """What these settings mean for policies."""
+        return Defaults.of(self.strategy, has_breakers=self.enable_circuit_breaker)
 
 
 class ClusterSettings(msgspec.Struct, frozen=True):

@@ -7,9 +7,7 @@ trouble in the old version would send all calls to the canary.
 
 from collections.abc import Callable, Iterable, Iterator
 
-from msgspec.structs import replace
-
-from registry.catalog.policies.policy import DEFAULT, Retry
+from registry.catalog.policies.policy import OptIn, Policy, Retry, asks_for
 from registry.selection.destinations import Destination, Group, Rank
 
 # The most addresses with expected retries, and the most retries for each address.
@@ -23,10 +21,9 @@ NOT_BEGUN = ("connect_error", "rejected")
 NO_ANSWER = ("connect_error", "reset")
 
 
-def sets_rules(retry: Retry | None) -> bool:
-    """Tell if a policy replaces the usual tries; a budget only limits them."""
-    usual = DEFAULT.retry
-    return retry is not None and replace(retry, budget_pct=usual.budget_pct) != usual
+def retry_rules(policy: Policy) -> Retry | None:
+    """Return a policy's rules for retries; None if callers keep their own."""
+    return policy.retry if asks_for(policy, OptIn.RETRY) else None
 
 
 def retried(rules: Retry | None, method: str) -> set[str]:

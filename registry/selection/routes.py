@@ -122,6 +122,12 @@ def ordinary_split(routes: Sequence[Route]) -> Split:
     return next(found, UNROUTED)
 
 
+def is_releasing(routes: Sequence[Route]) -> bool:
+    """True while a release divides the calls between versions."""
+    split = ordinary_split(routes)
+    return split.is_release and len(split.in_use) > 1
+
+
 def asks_for_leader(tags: Iterable[str]) -> bool:
     """True if a caller's tags have ``leader``, perhaps in a list such as ``a,b``."""
     return any(part.strip() == LEADER for tag in tags for part in tag.split(","))

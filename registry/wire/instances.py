@@ -119,6 +119,8 @@ class Routing(Struct):
     `starting` has the milliseconds since each address in slow start became available.
     `vacated` has each `[host, port]` at which a failover must call no remote instance.
     `breaker` has `error_statuses` and `ignore_statuses`, unless they are the defaults.
+    `breaker_settings` has all changed fields of the policy's `breaker`. Its
+    `timeout_ms` and `explicit` also stand beside it.
     """
 
     service_name: str
@@ -127,6 +129,9 @@ class Routing(Struct):
     instances: list[RoutedInstance]
     vacated: list[list[str | int]] | UnsetType = UNSET
     breaker: dict[str, list[str]] | UnsetType = UNSET
+    breaker_settings: dict[str, Any] | UnsetType = UNSET
+    timeout_ms: int | UnsetType = UNSET
+    explicit: list[str] | UnsetType = UNSET
 
 
 class Explained(Shown, kw_only=True):

@@ -90,7 +90,7 @@ def test_round_robin_ignores_the_weights(site: XdsSite) -> None:
     site.until(lambda each: each.calls(2 * CALLS) == even, "alternate", site.callers)
 
 
-@pytest.mark.parametrize("algorithm", ["least_connections", "p2c"])
+@pytest.mark.parametrize("algorithm", ["least_connections", "p2c", "adaptive"])
 def test_balancing_by_load_uses_all_instances(site: XdsSite, algorithm: str) -> None:
     begin(site, {"balancing": {"policy": algorithm}})
     site.add("two")
@@ -337,6 +337,7 @@ def test_the_whole_policy_of_the_docs_is_accepted(site: XdsSite) -> None:
                 "jitter_pct": 0,
             },
             "retry": {"attempts": 10, "budget_pct": 0, "idempotent_only": False},
+            "timeout_ms": 3_600_000,
         },
         {
             "balancing": {"policy": "consistent_hash", "spill_factor": 1},

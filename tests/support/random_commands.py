@@ -8,11 +8,18 @@ from random import Random
 from msgspec.structs import replace
 
 from registry.catalog import commands
+from registry.catalog.causes.cause_texts import BreakerCause
 from registry.catalog.commands import AnyCommand, Key, needing
 from registry.catalog.expiring import Retention
 from registry.catalog.limits import Limits
 from registry.catalog.machine import CatalogMachine
-from registry.catalog.policies.policy import Policy, Route, Subset
+from registry.catalog.policies.policy import (
+    Balancing,
+    BreakerSettings,
+    Policy,
+    Route,
+    Subset,
+)
 from registry.catalog.policies.policy_history import Release, ReleasePhase
 from registry.model import (
     REPORTED_KIND,
@@ -65,6 +72,12 @@ METADATA = (
     {"registry-expect": "many", "runbook": "https://wiki.example/web"},
 )
 OWN_STATUSES = (Status.HEALTHY, Status.HEALTHY, Status.STARTING, Status.UNHEALTHY)
+NEWER_POLICY_FIELDS = (
+    {"timeout_ms": 500},
+    {"explicit": ("retry",)},
+    {"breaker": BreakerSettings(compare=False)},
+    {"balancing": Balancing("adaptive")},
+)
 
 
 class RandomCommands:
@@ -274,7 +287,8 @@ class RandomCommands:
             generation=self._generation(slot.ids[-1]) if slot else 0,
             epoch=breaker.epoch if breaker else 0,
             state=self._pick(list(BreakerState)),
-            cause="calls failed",
+            # Older versions do not know this cause.
+            cause=BreakerCause.CLEARED.value,
             at_ms=0,
         )
 
@@ -352,6 +366,8 @@ class RandomCommands:
         routes = (Route(subset=Subset(self._pick(("v1", "v2")))),)
         release = Release("v2", self._pick(tuple(ReleasePhase)), 1, 2)
         policy = self._pick((None, Policy(), Policy(routes=routes)))
+        if policy and self._chance(0.2):
+            policy = replace(policy, **self._pick(NEWER_POLICY_FIELDS))
         return commands.SetPolicy(
             name=self._pick(NAMES),
             policy=policy,

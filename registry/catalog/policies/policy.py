@@ -11,6 +11,7 @@ same result (I1).
 from enum import StrEnum
 
 import msgspec
+from msgspec.structs import replace
 
 from registry.model import MetadataValue, ServiceName
 
@@ -144,6 +145,14 @@ class Route(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     split: tuple[Share, ...] = ()
 
 
+class OptIn(StrEnum):
+    """The parts of a policy for which callers have rules of their own."""
+
+    # Otherwise the library keeps calls in its zone while that has an instance.
+    SPILL_FACTOR = "balancing.spill_factor"
+    RETRY = "retry"
+
+
 class Policy(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     """How calls to a service are routed."""
 
@@ -155,25 +164,48 @@ class Policy(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     failover: tuple[ServiceName, ...] = ()
     # How long each try may wait for the response headers; 0: no limit.
     timeout_ms: int = 0
+    # The ``OptIn`` parts that callers follow even with default values; sorted.
+    explicit: tuple[str, ...] = ()
 
 
 DEFAULT = Policy()
 
 
+def asks_for(policy: Policy, part: OptIn) -> bool:
+    """Tell if a policy replaces the callers' own rule for this part.
+
+    It does if it changes the part, or names it in ``explicit``. A default value alone
+    cannot ask, because every document that was read from the API has all of them.
+    """
+    if part in policy.explicit:
+        return True
+    if part is OptIn.SPILL_FACTOR:
+        return policy.balancing.spill_factor != DEFAULT.balancing.spill_factor
+    # A budget only limits the callers' own retries.
+    return replace(policy.retry, budget_pct=DEFAULT.retry.budget_pct) != DEFAULT.retry
+
+
+def newer_fields(policy: Policy) -> list[str]:
+    """Name what a policy uses of schema 14."""
+    used = {
+        "timeout_ms": policy.timeout_ms,
+        "explicit": policy.explicit,
+        "breaker.compare": not policy.breaker.compare,
+        "the strategy adaptive": policy.balancing.policy == "adaptive",
+    }
+    return [name for name, is_used in used.items() if is_used]
+
+
 def for_callers(policy: Policy) -> Policy | None:
-    """Return the part of a policy that callers follow; None if it has only defaults."""
-    statuses = BreakerSettings(
-        error_statuses=policy.breaker.error_statuses,
-        ignore_statuses=policy.breaker.ignore_statuses,
-    )
-    followed = msgspec.structs.replace(policy, breaker=statuses)
-    return None if followed == DEFAULT else followed
+    """Return None for a policy that has only defaults: callers need not get it."""
+    return None if policy == DEFAULT else policy
 
 
 def for_picks(policy: Policy) -> Policy | None:
-    """Like ``for_callers``, but without the statuses."""
-    followed = msgspec.structs.replace(policy, breaker=DEFAULT.breaker)
-    return None if followed == DEFAULT else followed
+    """Like ``for_callers``, but without the fields that events send beside a policy."""
+    return for_callers(
+        replace(policy, breaker=DEFAULT.breaker, timeout_ms=0, explicit=())
+    )
 
 
 def attribute_name(name: str) -> str:

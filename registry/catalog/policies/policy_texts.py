@@ -29,7 +29,7 @@ Conditions = frozenset[tuple[str, str]]
 
 
 class ChangedField(NamedTuple):
-    """A field of ``balancing``, ``breaker`` or ``retry``."""
+    """A field outside the routes and the failover."""
 
     path: str
     before: str
@@ -89,7 +89,7 @@ def is_reordered(before: Policy, after: Policy) -> bool:
 
 def changed_fields(before: Policy, after: Policy) -> Iterator[ChangedField]:
     """Yield the differences outside the routes and the failover."""
-    for name in ("balancing", "breaker", "retry"):
+    for name in ("balancing", "breaker", "retry", "timeout_ms", "explicit"):
         yield from _changed(name, getattr(before, name), getattr(after, name))
 
 

@@ -71,6 +71,8 @@ class ReplicaResponse:
     # True if the service that was read has a policy for callers, or instances that
     # only a filter finds.
     has_routing: bool = False
+    # ``X-Registry-Defaults``; see ``selection.defaults``.
+    defaults: str = ""
 
 
 class Transport(Protocol):
@@ -132,6 +134,7 @@ class HttpTransport:
                 date=response.headers.get("Date", ""),
                 has_routing="X-Registry-Policy" in response.headers
                 or "X-Registry-Hidden" in response.headers,
+                defaults=response.headers.get("X-Registry-Defaults", ""),
             )
 
     @asynccontextmanager

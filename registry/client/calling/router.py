@@ -12,6 +12,7 @@ could send all calls to a canary, or those for the leader to a follower.
 import math
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
+from functools import lru_cache
 from itertools import compress
 from typing import cast
 
@@ -20,10 +21,13 @@ import msgspec
 from registry import model
 from registry.balancing import POLICIES
 from registry.balancing.policy import BalancingPolicy, Pool
+from registry.balancing.ring import Ring
 from registry.catalog.policies.policy import (
     DEFAULT,
+    OptIn,
     Policy,
     ZoneUse,
+    asks_for,
     attribute_name,
     for_picks,
 )
@@ -45,6 +49,7 @@ from registry.client.calling.picking import (
 from registry.client.instance import Instance
 from registry.client.watching.listing import Entry, Routing
 from registry.selection.choosing import NEED_KEYS, Chooser
+from registry.selection.defaults import USUAL, Defaults
 from registry.selection.destinations import (
     Callee,
     CallKind,
@@ -62,6 +67,7 @@ _HEADER = "header."
 _NO_ATTRIBUTES: Mapping[str, str] = {}
 _NOBODY: frozenset[str] = frozenset()
 _CUT_OFF = {state.value: model.Breaker(state, "", 0, 0) for state in model.CUT_OFF}
+_ring_of = lru_cache(maxsize=256)(Ring)
 
 # A balancer, its candidates, and the instance at each of their places.
 _Side = tuple[BalancingPolicy, Pool, list[Instance]]
@@ -98,13 +104,16 @@ class Router:
         """``random``: uniform in [0, 1)."""
         self._name = model.ServiceName(name)
         self._routing = Routing(DEFAULT, ())
+        # True if the service has no policy for picks.
+        self.is_plain = True
+        self._defaults = USUAL
         # False until the first pick after a change.
         self._is_current = False
         self._random = random
         # The calls in progress, by ``key_of``.
         self.loads: dict[str, int] = {}
         self._unreachable = Unreachable()
-        self._avoidance = Avoidance()
+        self._avoidance = Avoidance(name)
         # See ``Avoidance.avoided``.
         self._sick: dict[str, bool] = {}
         self._chooser = Chooser(random, lambda _: False)
@@ -127,9 +136,10 @@ class Router:
         self.headers: dict[str, str] = {}
         self._with_key = self._without_key = ROUND_ROBIN
 
-    def update(self, routing: Routing) -> None:
+    def update(self, routing: Routing, defaults: Defaults = USUAL) -> None:
         """Use a newer state of the service."""
         self._routing, self._is_current = routing, False
+        self._defaults, self.is_plain = defaults, for_picks(routing.policy) is None
 
     def callee(self) -> Callee:
         """Return the service as it is now."""
@@ -159,7 +169,7 @@ class Router:
         if self._avoidance.changes_s != math.inf:
             self._update_sick()
         if exclude or (self._avoided and policy in NEED_KEYS):
-            if tags or policy not in NEED_KEYS or for_picks(self._routing.policy):
+            if tags or policy not in NEED_KEYS or not self.is_plain:
                 return None
             if exclude:
                 return self._next_on_ring(policy, key, zone, exclude)
@@ -229,14 +239,25 @@ class Router:
     ) -> Callable[[Instance], bool]:
         """Return a test: whether such a call may go to a half-open instance.
 
-        A trial call keeps to the routes, the tags and the caller's zone, and takes no
-        key away from its instance.
+        A trial call keeps to the routes, the tags and the caller's zone. With hashing,
+        it needs a key that will return to the instance.
         """
         first = self.callee().destination(call)
-        if self._policy_for(policy, key) in NEED_KEYS:
-            return lambda _: False
-        key = str(key or "")
+        policy, key = self._policy_for(policy, key), str(key or "")
         share = first.split.draw(key, self._random)
+        owner = None
+        group = first.first_group(share) if policy in NEED_KEYS else None
+        # A substitute for an empty share gives all its keys back.
+        if group and group.share == share:
+            owner = self.pick_from(
+                first,
+                group,
+                policy,
+                key,
+                (),
+                avoids_unreachable=False,
+                is_repeated=False,
+            )
         is_zoned = bool(call.zone) and first.policy.balancing.zone is not ZoneUse.IGNORE
         # If the zone has no instance, the calls leave it anyway, or use a failover.
         nearest = ((g.near or g.instances)[0].registration for g in first.groups(0))
@@ -244,6 +265,8 @@ class Router:
 
         def is_suitable(instance: Instance) -> bool:
             if is_zoned and instance.zone != call.zone:
+                return False
+            if owner and not _wins_key(instance, owner, key):
                 return False
             known = self._model(instance, Entry(instance), 0)
             return first.trial_share(known, share, key) is not None
@@ -259,8 +282,15 @@ class Router:
 
     def hangs(self, call: CallState) -> bool:
         """See ``View.hangs``."""
-        key = key_of(call.instance)
-        return self._avoidance.hangs(key, call, call.took_s, time.monotonic())
+        key, now_s = key_of(call.instance), time.monotonic()
+        return self._avoidance.hangs(key, call, call.waited_s(now_s), now_s)
+
+    def count_avoided(self) -> int:
+        """See ``View.count_avoided``."""
+        self.callee()
+        self._update_avoided()
+        self._update_sick()
+        return len(self._avoided.union(self._sick))
 
     def ended(
         self,
@@ -403,7 +433,9 @@ class Router:
 
     def _adopt(self) -> None:
         """Give the present state to the pools."""
-        policy = _in_force(self._routing.policy)
+        policy = self._defaults.fill(self._routing.policy)
+        if not asks_for(policy, OptIn.SPILL_FACTOR):
+            policy = _without_spilling(policy)
         callee = Callee(
             self._name,
             self._service(),
@@ -472,6 +504,13 @@ def _instance(known: model.Instance) -> Instance:
     return cast("_Registration", known.registration).instance
 
 
+def _wins_key(instance: Instance, owner: Instance, key: str) -> bool:
+    """An instance's score for a key does not depend on the rest of the ring."""
+    ids = key_of(instance), key_of(owner)
+    ring = _ring_of(ids, (instance.weight or 1, owner.weight or 1))
+    return ids[ring.owner(key)] == ids[0]
+
+
 def attributes_of(
     wanted: Mapping[str, str],
     headers: Headers | None,
@@ -489,10 +528,7 @@ def attributes_of(
     return known
 
 
-def _in_force(policy: Policy) -> Policy:
-    """Keep calls in the caller's zone, unless the policy has set ``spill_factor``."""
-    if policy.balancing.spill_factor != DEFAULT.balancing.spill_factor:
-        return policy
+def _without_spilling(policy: Policy) -> Policy:
     balancing = msgspec.structs.replace(policy.balancing, spill_factor=math.inf)
     return msgspec.structs.replace(policy, balancing=balancing)
 

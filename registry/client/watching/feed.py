@@ -34,6 +34,7 @@ from registry.client.watching.mirror import HELD_S, Mirror
 from registry.client.watching.polling import Polling
 from registry.client.watching.view import SIGN_S, Freshness, View
 from registry.names.remote_names import is_remote
+from registry.selection.defaults import DEFAULTS_HEADER, Defaults
 
 # A working replica sends something every 15 s.
 SILENCE_S = 40.0
@@ -160,8 +161,9 @@ class Feed:
     def _put_if_newer(self, name: str, listing: Listing) -> None:
         """Use a list of a watched service if the stream has not reached its index."""
         if listing.index > max(self._min_index, self._mirror.index):
+            before = next(iter(self._views[name])).policy, self._mirror.defaults[name]
             self._mirror.put(name, listing)
-            if listing.policy.with_statuses() != next(iter(self._views[name])).policy:
+            if (listing.policy.whole(), listing.defaults) != before:
                 # During an upgrade, only one of the two replicas may send policies.
                 self._min_index = listing.index
                 self._reconnect()
@@ -263,7 +265,6 @@ class Feed:
         parser, began_s = EventParser(), now_s()
         # Whether the stream is open, and whether it has delivered a whole block.
         is_open = is_heard = False
-        self._mirror.connecting()
         self._is_outdated = False
         try:
             async with (
@@ -274,6 +275,8 @@ class Feed:
             ):
                 await self._check(url, response)
                 is_open = True
+                defaults = response.headers.get(DEFAULTS_HEADER, "")
+                self._mirror.connecting(Defaults.parse(defaults))
                 async for data in response.content.iter_any():
                     if self._is_outdated:
                         return
@@ -422,11 +425,12 @@ class Feed:
                 entries = routing.entries if routing else self._mirror.entries(name)
                 instances = listed_in(entries)
                 half_open = self._mirror.half_open(name)
+                defaults = self._mirror.defaults[name]
                 for view in tuple(views):
                     if len(half_open) != len(view.half_open):
                         view.half_open_s = time.monotonic()
                     view.half_open = half_open
-                    view.update(instances, routing, entries)
+                    view.update(instances, routing, entries, defaults)
 
     def _release(self) -> None:
         self._show(self._mirror.release(now_s()))

@@ -10,6 +10,7 @@ from registry.catalog.policies.policy import DEFAULT, BreakerSettings, Policy
 from registry.client.instance import Instance
 from registry.model import CUT_OFF, BreakerState, Status
 from registry.names.leader_tag import without_leader_tag
+from registry.selection.defaults import USUAL, Defaults
 
 # Events lack the other fields, and both sources must give equal lists.
 _LASTING = [
@@ -69,13 +70,22 @@ class PolicyEvent(msgspec.Struct, frozen=True, kw_only=True):
     # For how many milliseconds each instance in slow start has been available.
     starting: dict[str, float] = {}
     vacated: frozenset[tuple[str, int]] = frozenset()
-    breaker: BreakerSettings | None = None
+    # Only the statuses. Replicas before 0.6.0 send none of the fields below it.
+    breaker: BreakerSettings = DEFAULT.breaker
+    breaker_settings: BreakerSettings | None = None
+    timeout_ms: int = 0
+    explicit: tuple[str, ...] = ()
 
-    def with_statuses(self) -> Policy | None:
-        """Return the policy, with the statuses that are sent beside it."""
-        if self.breaker is None:
-            return self.policy
-        return replace(self.policy or DEFAULT, breaker=self.breaker)
+    def whole(self) -> Policy | None:
+        """Return the policy, with the fields that are sent beside it."""
+        policy = self.policy or DEFAULT
+        whole = replace(
+            policy,
+            breaker=self.breaker_settings or self.breaker,
+            timeout_ms=self.timeout_ms,
+            explicit=self.explicit,
+        )
+        return self.policy if whole == policy else whole
 
 
 class Listing(msgspec.Struct, frozen=True):
@@ -84,6 +94,7 @@ class Listing(msgspec.Struct, frozen=True):
     entries: Sequence[Entry]
     index: int
     policy: PolicyEvent = PolicyEvent()
+    defaults: Defaults = USUAL
 
     @classmethod
     def of(

@@ -30,6 +30,7 @@ from registry.client.watching.listing import (
     Routing,
 )
 from registry.names.addresses import canonical_host
+from registry.selection.defaults import USUAL, Defaults
 
 # Services that use this library register again sooner, at their next heartbeat.
 HELD_S = 20.0
@@ -71,6 +72,9 @@ class Mirror:
         self._block: list[Event] = []
         self._block_bytes = 0
         self._policies: dict[str, _KeptPolicy] = {}
+        # For each service, the defaults of the replica that its policy has come from.
+        self.defaults: dict[str, Defaults] = {}
+        self._stream_defaults = USUAL
         self._is_first_block = False
 
     @property
@@ -106,9 +110,9 @@ class Mirror:
             return {address: entry.as_follower() for address, entry in held.items()}
         return held
 
-    def connecting(self) -> None:
-        """Expect the first block of a stream."""
-        self._is_first_block = True
+    def connecting(self, defaults: Defaults = USUAL) -> None:
+        """Expect the first block of a stream, from a replica with these defaults."""
+        self._is_first_block, self._stream_defaults = True, defaults
 
     def take(self, event: Event, now_s: float) -> set[str]:
         """Handle one event; return the names of the services that changed.
@@ -155,7 +159,7 @@ class Mirror:
             (entry.instance.host, entry.instance.port): entry
             for entry in listing.entries
         }
-        self._set_policy(name, listing.policy)
+        self._set_policy(name, listing.policy, listing.defaults)
         if any(_place(address) != address for address in self._services[name]):
             self._respelled.add(name)
 
@@ -165,6 +169,7 @@ class Mirror:
         self._read_at.pop(name, None)
         self._held.pop(name, None)
         self._policies.pop(name, None)
+        self.defaults.pop(name, None)
         self._respelled.discard(name)
 
     def hold(self, name: str, now_s: float) -> bool:
@@ -202,17 +207,22 @@ class Mirror:
     def _apply_policies(
         self, block: list[ParsedEvent], at: int, *, has_all: bool
     ) -> set[str]:
-        events = dict.fromkeys(self._policies if has_all else (), PolicyEvent())
+        events = {
+            name: PolicyEvent()
+            for name, defaults in (self.defaults.items() if has_all else ())
+            if name in self._policies or defaults != self._stream_defaults
+        }
         for _, head, event in block:
             if isinstance(event, PolicyEvent):
                 events[head.service_name] = event
         changed = {name for name in events if self._read_at.get(name, at + 1) <= at}
         for name in changed:
-            self._set_policy(name, events[name])
+            self._set_policy(name, events[name], self._stream_defaults)
         return changed
 
-    def _set_policy(self, name: str, event: PolicyEvent) -> None:
-        if (policy := event.with_statuses()) is None:
+    def _set_policy(self, name: str, event: PolicyEvent, defaults: Defaults) -> None:
+        self.defaults[name] = defaults
+        if (policy := event.whole()) is None:
             self._policies.pop(name, None)
             return
         now_s = time.monotonic()

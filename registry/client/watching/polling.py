@@ -13,6 +13,7 @@ from typing import Protocol
 from urllib.parse import quote
 
 import msgspec
+from msgspec.structs import replace
 
 from registry.client.asking.asker import TRY_S, Asker, decoded, now_s
 from registry.client.asking.caller import unnoted
@@ -23,6 +24,7 @@ from registry.client.errors import Refused, RegistryError
 from registry.client.instance import Instance
 from registry.client.watching.listing import Listing, RoutingAnswer
 from registry.names.leader_tag import LEADER
+from registry.selection.defaults import Defaults
 
 WAIT_S = 15
 # Shorter waits are no better than plain reads.
@@ -72,12 +74,14 @@ async def listing_of(
             if error.status != HTTPStatus.NOT_FOUND:
                 raise
         else:
-            return decoded(routing, RoutingAnswer).listing(routing.index)
+            listing = decoded(routing, RoutingAnswer).listing(routing.index)
+            return replace(listing, defaults=Defaults.parse(routing.defaults))
     elected = []
     if any(LEADER in one.tags for one in instances):  # An Instance lacks that field.
         shown = decoded(answer, RoutingAnswer).instances
         elected = [one.service_id for one in shown if one.elected]
-    return Listing.of(instances, answer.index, elected)
+    listing = Listing.of(instances, answer.index, elected)
+    return replace(listing, defaults=Defaults.parse(answer.defaults))
 
 
 class Polling:

@@ -120,7 +120,7 @@ class ViewSource:
     async def exists(self, name: str, *, is_noted: bool) -> bool:
         """Tell if a service has instances or a policy, without following it."""
         listing = await self._read(name, is_cache=True, is_unnoted=not is_noted)
-        return bool(listing.entries or listing.policy.with_statuses())
+        return bool(listing.entries or listing.policy.whole())
 
     async def peek(self, name: str) -> list[Instance]:
         """Read a service without becoming its caller."""

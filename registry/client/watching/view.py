@@ -25,6 +25,7 @@ from registry.client.instance import Instance
 from registry.client.watching.listing import Entry, Routing
 from registry.model import Status
 from registry.names.remote_names import is_remote
+from registry.selection.defaults import USUAL, Defaults
 from registry.selection.destinations import (
     CallKind,
     Destination,
@@ -33,7 +34,7 @@ from registry.selection.destinations import (
     destinations,
     stays_local,
 )
-from registry.selection.retries import groups_to_try
+from registry.selection.retries import groups_to_try, retry_rules
 from registry.selection.subsets import has_tags
 
 # A replica sends a sign of life every 15 s.
@@ -44,7 +45,7 @@ LOG_AFTER_S = 3.0
 # a leader under `registry run`, which drains for a second before its program ends.
 HAND_OVER_S = 3.0
 
-_Update = tuple[tuple[Instance, ...], Routing | None, Sequence[Entry]]
+_Update = tuple[tuple[Instance, ...], Routing | None, Sequence[Entry], Defaults]
 
 _log = logging.getLogger("registry.client")
 
@@ -186,8 +187,9 @@ class View:
         self._retagged_event = asyncio.Event()
         # The rest is for other modules of the library.
         self.policy: Policy | None = None
-        # The policy's retries, unless they are the defaults.
+        # The policy's retries if their budget applies, and if their rules do, too.
         self.retry: Retry | None = None
+        self.retry_rules: Retry | None = None
         self.breaker = DEFAULT.breaker
         # How long each try may wait for the response headers.
         self.timeout_s: float | None = None
@@ -201,7 +203,7 @@ class View:
         # Only where the loop may stand still: when to read the list again before use.
         self.fresh_until_s = 0.0
         # The last arguments of ``update``, and the failover services that they name.
-        self._latest: _Update = (), None, ()
+        self._latest: _Update = (), None, (), USUAL
         self.failover: tuple[str, ...] = ()
         # True while a new policy waits for its standbys.
         self.holds_policy = False
@@ -390,7 +392,7 @@ class View:
         tags: Tags = (),
     ) -> int:
         """Return how many instances could take such a call, failover included."""
-        if self.policy is None and not (tags or exclude):
+        if self._router.is_plain and not (tags or exclude):
             return len(self.instances)
         count, plan = 0, self._plan_for(zone, headers, attributes, tags)
         for view, found in plan.by_name.values():
@@ -436,6 +438,11 @@ class View:
         with self._lock:
             return self._router.hangs(call)
 
+    def count_avoided(self) -> int:
+        """Return how many instances this caller avoids, as sick or unreachable."""
+        with self._lock:
+            return self._router.count_avoided()
+
     def ended(
         self,
         instance: Instance,
@@ -456,6 +463,7 @@ class View:
         instances: tuple[Instance, ...],
         routing: Routing | None = None,
         entries: Sequence[Entry] | None = None,
+        defaults: Defaults = USUAL,
     ) -> None:
         """Replace the list by a newer one; ``routing``: if the service has a policy.
 
@@ -463,7 +471,7 @@ class View:
         """
         if entries is None:
             entries = (routing or Routing.of(instances)).entries
-        self._latest, before = (instances, routing, entries), self.failover
+        self._latest, before = (instances, routing, entries, defaults), self.failover
         self.failover = () if routing is None else routing.policy.failover
         if self.failover != before:
             self.on_failover()
@@ -476,10 +484,11 @@ class View:
         with self._lock:
             if tags != self._tags:
                 self._retag(tags)
-            self._router.update(routing or Routing(DEFAULT, entries))
+            self._router.update(routing or Routing(DEFAULT, entries), defaults)
             self.policy = None if routing is None else policy
-            self.retry = None if policy.retry == DEFAULT.retry else policy.retry
-            self.breaker = policy.breaker
+            self.retry_rules = rules = retry_rules(policy)
+            self.retry = rules if policy.retry == DEFAULT.retry else policy.retry
+            self.breaker = defaults.fill(policy).breaker
             self.timeout_s = policy.timeout_ms / 1000 or None
             if is_changed:
                 self.instances = instances

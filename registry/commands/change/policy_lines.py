@@ -2,7 +2,14 @@
 
 from collections.abc import Iterator, Sequence
 
-from registry.catalog.policies.policy import DEFAULT, Policy, Retry, Route
+from registry.catalog.policies.policy import (
+    DEFAULT,
+    OptIn,
+    Policy,
+    Retry,
+    Route,
+    asks_for,
+)
 from registry.catalog.policies.policy_texts import routes_of
 from registry.routing.policies import rules, wording
 from registry.wire.policies import (
@@ -75,9 +82,13 @@ def retry_notes(name: str, document: object) -> list[str]:
     is_partial = isinstance(retry, dict) and 0 < len(retry) < len(
         Retry.__struct_fields__
     )
-    if not is_partial or rules.read({"retry": retry}, name) != DEFAULT:
+    policy = rules.read(document, name) if is_partial else None
+    if not isinstance(policy, Policy) or policy.retry != DEFAULT.retry:
+        return []
+    if asks_for(policy, OptIn.RETRY):
         return []
     return [
         f"registry: the retry of {name} has only default values, so callers keep their"
-        " own rules: docs/guides/http-libraries.md#retries"
+        ' own rules, unless you add "explicit": ["retry"]:'
+        " docs/guides/http-libraries.md#retries"
     ]

@@ -11,7 +11,6 @@ from registry.catalog.policies.policy import (
     BreakerMode,
     BreakerSettings,
     Policy,
-    Retry,
     WindowType,
     ZoneUse,
 )
@@ -27,7 +26,9 @@ from registry.protocols.xds.resources import (
     typed,
 )
 from registry.protocols.xds.subsets import by_position, share_in_policy
-from registry.selection.retries import NO_ANSWER, sets_rules
+from registry.selection.outliers import compares
+from registry.selection.retries import NO_ANSWER, retry_rules
+from registry.selection.routes import is_releasing
 
 # As a tag, or as the value of ``protocol`` in the metadata.
 HTTP2_WORDS = frozenset(("grpc", "http2", "h2c"))
@@ -37,7 +38,7 @@ ADS: Document = {"ads": {}, "resource_api_version": "V3"}
 
 _HTTP_OPTIONS = "upstreams.http.v3.HttpProtocolOptions"
 # How many instances are compared for a call. gRPC allows at most 10.
-_CHOICES = {"p2c": 2, "least_connections": 10}
+_CHOICES = {"p2c": 2, "adaptive": 3, "least_connections": 10}
 # With more, all draws of a retry may hit the two dead ones of three instances.
 _MAX_ENVOY_CHOICES = 4
 # Each worker reports by itself, so older successes arrive among the first failures. If
@@ -63,34 +64,39 @@ def speaks_http2(instances: Sequence[Instance]) -> bool:
 def may_retry_at_canary(policy: Policy, strategy: str) -> bool:
     """Return True if a canary may back up the only proven instance.
 
-    A policy's own rules could send every 503 there. Hashed calls would need ejections.
+    A policy's own rules could send every 503 there, and a timeout every slow call.
+    Hashed calls would need ejections.
     """
     is_split = any(0 < one.pct < 100 for route in policy.routes for one in route.split)
     is_hashed = (policy.balancing.policy or strategy) == "consistent_hash"
-    return is_split and not is_hashed and not sets_rules(policy.retry)
+    return is_split and not (is_hashed or retry_rules(policy) or policy.timeout_ms)
 
 
 def cluster(
     name: str,
     policy: Policy,
-    defaults: LoadBalancingConfig,
+    settings: LoadBalancingConfig,
     client: Client,
     caller: Caller,
     *,
     is_http2: bool,
+    spans_zones: bool = False,
 ) -> Document:
-    """Return a cluster whose endpoints have the same name."""
+    """Return a cluster whose endpoints have the same name.
+
+    ``spans_zones``: the client has a zone, and the instances are in several.
+    """
     document: Document = {
         "@type": ResourceType.CLUSTER.value,
         "name": name,
         "type": "EDS",
         "eds_cluster_config": {"eds_config": _source(caller), "service_name": name},
     }
-    algorithm = policy.balancing.policy or defaults.strategy
-    breaker = policy.breaker
-    mode = breaker.mode or (
-        BreakerMode.ENFORCE if defaults.enable_circuit_breaker else BreakerMode.DISABLED
-    )
+    filled = settings.defaults.fill(policy)
+    algorithm, breaker = filled.balancing.policy, filled.breaker
+    if algorithm == "adaptive" and is_releasing(policy.routes):
+        algorithm = "weighted"  # As in ``ServicePools.balancer``.
+    mode = breaker.mode
     is_enforced = mode is BreakerMode.ENFORCE and breaker.max_ejection_pct > 0
     if client is Client.GRPC:
         document |= _grpc_balancing(algorithm)
@@ -108,13 +114,17 @@ def cluster(
         document["outlier_detection"] = _envoy_outliers(
             breaker, caller, is_enforced=is_enforced
         )
-        if caller.has_opted_in and may_retry_at_canary(policy, defaults.strategy):
+        if caller.has_opted_in and compares(breaker):
+            document["outlier_detection"] |= _last_resort(
+                policy, spans_zones=spans_zones
+            )
+        if caller.has_opted_in and may_retry_at_canary(policy, settings.strategy):
             # Otherwise a stranger's stalled uploads could move all calls to the canary.
             document["outlier_detection"] |= {
                 "enforcing_consecutive_local_origin_failure": 0,
                 "enforcing_failure_percentage_local_origin": 0,
             }
-    document["circuit_breakers"] = _envoy_limits(policy.retry, caller)
+    document["circuit_breakers"] = _envoy_limits(policy, caller)
     if is_http2:
         document |= http_options(explicit_http_config={"http2_protocol_options": {}})
     return document
@@ -139,10 +149,12 @@ def _source(caller: Caller) -> Document:
     return {"api_config_source": source, "resource_api_version": "V3"}
 
 
-def _envoy_limits(retry: Retry, caller: Caller) -> Document:
-    budget: Document = {"budget_percent": {"value": retry.budget_pct}}
-    retries_answers = sets_rules(retry) and set(retry.on) - set(NO_ANSWER)
-    if caller.has_opted_in and not retries_answers:
+def _envoy_limits(policy: Policy, caller: Caller) -> Document:
+    budget: Document = {"budget_percent": {"value": policy.retry.budget_pct}}
+    rules = retry_rules(policy)
+    retries_answers = rules and set(rules.on) - set(NO_ANSWER)
+    # Envoy retries a timeout like a reset, which could multiply an overload.
+    if caller.has_opted_in and not (retries_answers or policy.timeout_ms):
         budget["min_retry_concurrency"] = _FREE_RETRIES
     limits = {
         "max_connections": UNLIMITED,
@@ -235,6 +247,30 @@ def _grpc_outliers(breaker: BreakerSettings) -> Document:
         "failure_percentage_threshold": breaker.failure_rate_pct - 1,
         "enforcing_failure_percentage": 100,
     }
+
+
+def _last_resort(policy: Policy, *, spans_zones: bool) -> Document:
+    """Leave it to the breakers to judge an instance that still serves any call.
+
+    Envoy does not compare instances, so one bad path or caller would eject healthy
+    ones. What remains protects its calls while the registry is down.
+    """
+    breaker = policy.breaker
+    fields: Document = {
+        "enforcing_consecutive_5xx": 0,
+        "failure_percentage_threshold": 100,
+        "failure_percentage_request_volume": min(
+            breaker.min_calls, breaker.consecutive_errors or breaker.min_calls
+        ),
+    }
+    # Timeouts and stalled uploads count among the failed connections. But without
+    # an ejection, only the usual retries within one priority get past dead instances.
+    has_priorities = (
+        spans_zones or policy.failover or any(r.split for r in policy.routes)
+    )
+    if policy.timeout_ms or not (has_priorities or retry_rules(policy)):
+        fields["enforcing_consecutive_local_origin_failure"] = 0
+    return fields
 
 
 def _envoy_outliers(

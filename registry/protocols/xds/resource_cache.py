@@ -51,8 +51,9 @@ _PIECE_VIRTUAL_HOSTS = 20
 
 
 # The last part is the caller's zone for endpoints, its cluster for clusters, and its
-# listing for routes. The first two come with ``has_opted_in``.
-_Detail = tuple[str, bool] | Listing | None
+# listing for routes. The first two come with ``has_opted_in``, and the cluster also
+# with whether the caller has a zone.
+_Detail = tuple[str | bool, ...] | Listing | None
 _Key = tuple[ResourceType, str, Client, _Detail]
 
 
@@ -178,7 +179,11 @@ class ResourceCache:
         detail: dict[ResourceType, _Detail] = {
             ResourceType.ROUTE: self.listing_for(client, caller),
             ResourceType.ENDPOINTS: (caller.zone, caller.has_opted_in),
-            ResourceType.CLUSTER: (caller.rest_cluster, caller.has_opted_in),
+            ResourceType.CLUSTER: (
+                caller.rest_cluster,
+                caller.has_opted_in,
+                bool(caller.zone),
+            ),
         }
         key = (kind, name, client, detail.get(kind))
         if self._entries.get(key) is None and not _can_exist(kind, name, client):
@@ -253,8 +258,15 @@ class ResourceCache:
         groups = [tuple(view.every()) for view in views if client is Client.ENVOY]
         # While a service has no instance, those of its failover take the calls.
         is_http2 = bool(groups) and clusters.speaks_http2(groups[0])
+        own = groups[0] if groups and caller.has_opted_in and caller.zone else ()
         document = clusters.cluster(
-            name, policy, self._defaults, client, caller, is_http2=is_http2
+            name,
+            policy,
+            self._defaults,
+            client,
+            caller,
+            is_http2=is_http2,
+            spans_zones=len({one.registration.zone for one in own}) > 1,
         )
         if caller.has_opted_in:
             document |= await tls.tls_options(self.lane.paced(chain(*groups)))

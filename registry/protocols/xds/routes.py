@@ -17,6 +17,7 @@ from registry.protocols.xds.resources import (
     Document,
     Listing,
     ResourceType,
+    duration,
     extension,
     typed,
 )
@@ -27,7 +28,7 @@ from registry.selection.retries import (
     NOT_BEGUN,
     SAFE_METHODS,
     retried,
-    sets_rules,
+    retry_rules,
 )
 
 # For a Host that is no service. Envoy's own 404 would look like a service's answer.
@@ -116,10 +117,11 @@ def virtual_host(
     if is_hashed:
         common["hash_policy"] = [{"header": {"header_name": KEY_HEADER}}]
     if client is Client.GRPC:
+        # It gets no ``timeout_ms``: its only limit, a deadline, would end streams.
         retries = [([], _grpc_retries(policy.retry))]
     else:
         retries = _envoy_retries(policy, is_hashed=is_hashed, has_opted_in=has_opted_in)
-        # A policy has no time limit, and Envoy's 15 s would end streams.
+        # This limits the whole response, so Envoy's 15 s would end streams.
         common["timeout"] = "0s"
     routes = [
         {
@@ -204,12 +206,18 @@ def _envoy_retries(
         list(retry.on),
         "|".join(IDEMPOTENT_METHODS),
     )
-    if has_opted_in and not sets_rules(retry):
+    if has_opted_in and not retry_rules(policy):
         attempts = _HASHED_ATTEMPTS if is_hashed else _ATTEMPTS
         errors, methods = sorted(retried(None, "GET")), "|".join(SAFE_METHODS)
+    if policy.timeout_ms and "timeout" in errors and "reset" not in errors:
+        errors.append("reset")  # Envoy has no condition for timeouts alone.
     search = _wider_search(policy, attempts) if has_opted_in else {}
     full = _envoy_retry(attempts, errors, search)
     safe = _envoy_retry(attempts, [e for e in errors if e in NOT_BEGUN], search)
+    for one in (full, safe) if policy.timeout_ms else ():
+        # It runs from the end of the request to the response headers.
+        limit = {"per_try_timeout": duration(policy.timeout_ms)}
+        one["retry_policy"] = one.get("retry_policy", {}) | limit
     if not retry.idempotent_only or full == safe:
         return [([], full)]
     match = {"name": ":method", "string_match": {"safe_regex": {"regex": methods}}}

@@ -11,20 +11,24 @@ from registry.catalog.policies.policy import DEFAULT, Policy
 
 Document = dict[str, object]
 
+# The defaults of the fields that 0.5.0 does not know.
+_NEWER: Document = {"breaker": {"compare": True}, "timeout_ms": 0, "explicit": []}
+
 
 def full(policy: Policy) -> Document:
     """Return the document of a policy, with all defaults.
 
-    Empty fields of routes are left out, as they mean no condition.
+    Empty fields of routes are left out, as they mean no condition. So are the newer
+    fields while they have their defaults, as an older replica would refuse them.
     """
     document = _fields_of(policy)
     document["routes"] = [_without_empty(_fields_of(route)) for route in policy.routes]
-    return document
+    return difference(document, _NEWER)
 
 
 def differing(document: Document) -> Document:
     """Return the fields of a policy that differ from the defaults."""
-    return difference(document, full(DEFAULT))
+    return difference(document, _fields_of(DEFAULT))
 
 
 def difference(document: Document, usual: Document) -> Document:

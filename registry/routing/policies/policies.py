@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from registry.catalog.commands import SetPolicy
 from registry.catalog.outcomes import Code
-from registry.catalog.policies.policy import Policy
+from registry.catalog.policies.policy import Policy, newer_fields
 from registry.catalog.policies.policy_history import PolicyChange, Release
 from registry.catalog.records import PolicyRecord
 from registry.errors import (
@@ -24,6 +24,7 @@ from registry.names.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.routing.policies.rules import read
 from registry.wire.versions import feature_is_off
+from registry.wording.enumerations import in_words
 
 # Expected by a change that replaces any policy.
 WHATEVER = -1
@@ -87,6 +88,13 @@ class Policies:
             raise feature_is_off(
                 rules.schema,
                 "a failover to another datacenter works after `registry upgrade"
+                " finalize`",
+            )
+        newer = newer_fields(policy) if policy else []
+        if newer and not (rules := self._proposals.agreed_rules()).newer_policy_fields:
+            raise feature_is_off(
+                rules.schema,
+                f"a policy can have {in_words(newer)} after `registry upgrade"
                 " finalize`",
             )
         at_ms = self._clock.wall_ms()

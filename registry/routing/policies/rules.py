@@ -18,6 +18,7 @@ from registry.catalog.policies.policy import (
     Balancing,
     BreakerMode,
     BreakerSettings,
+    OptIn,
     Policy,
     Retry,
     Route,
@@ -256,6 +257,9 @@ _RETRY = struct(
     Field("idempotent_only", FLAG),
     Field("on", _ON),
 )
+_EXPLICIT = once_each(_word(*OptIn), MAX_WORDS).then(
+    lambda parts: tuple(sorted(map(str, parts)))
+)
 _POLICY = struct(
     Policy,
     Field("balancing", _BALANCING),
@@ -264,6 +268,7 @@ _POLICY = struct(
     Field("routes", many(_ROUTE, MAX_ROUTES)),
     Field("failover", once_each(_SERVICE, MAX_FAILOVER)),
     Field("timeout_ms", _MS),
+    Field("explicit", _EXPLICIT),
     conflicts=_of_policy,
 )
 SCHEMA = _POLICY.schema

@@ -156,7 +156,7 @@ def draw_policy(random: Random) -> Policy:
     if random.random() < 0.2:
         window = Window(WindowType.COUNT, random.choice((20, 50)), 5)
     return Policy(
-        Balancing(policy=random.choice(STRATEGIES)),
+        Balancing(policy=random.choice((*STRATEGIES, "adaptive"))),
         BreakerSettings(
             mode=mode,
             window=window,
@@ -175,7 +175,10 @@ def draw_policy(random: Random) -> Policy:
             max_ejection_pct=random.choice((34, 50, 100)),
             min_healthy=random.choice((0, 1, 2)),
             half_open_on_check=random.random() < 0.7,
+            compare=random.random() < 0.8,
         ),
+        timeout_ms=random.choice((0, 0, 1_000)),
+        explicit=random.choice(((), (), ("retry",))),
     )
 
 

@@ -11,7 +11,7 @@ from random import Random
 import msgspec
 
 from cluster.errors import ClusterError
-from registry.catalog.policies.policy import Policy
+from registry.catalog.policies.policy import Policy, for_picks
 from registry.discovery.reads import PLAIN
 from registry.errors import RegistryError
 from registry.protocols.native.stream.client_stream import Stream
@@ -134,6 +134,8 @@ class Watchers:
                     assert isinstance(node.replica, DutyReplica)
                     if known != facts_of(node.replica.catalog, name):
                         return f"{node.node_id} has another {name} than {known}"
-                    if policy != node.replica.discovery.policy(name):
+                    if policy != for_picks(
+                        node.replica.discovery.policy_in_force(name)
+                    ):
                         return f"{name} at {node.node_id} has not the policy {sent}"
         return ""

@@ -13,6 +13,7 @@ from dataclasses import dataclass, field
 from aiohttp import web
 
 from bench.launchers.ports import LOOPBACK
+from registry.selection.defaults import DEFAULTS_HEADER, USUAL
 
 WAIT_S = 60.0
 CLUSTER = "c0ffee00"
@@ -96,7 +97,7 @@ class ScriptedRegistry:
         self.callers: list[str] = []
         # By method and path, without the query.
         self.answers: dict[str, tuple[int, object]] = {}
-        self.headers: dict[str, str] = {"X-Registry-Index": "7"}
+        self.headers: dict[str, str] = {"X-Registry-Index": "7"} | USUAL.header()
         # How many seconds an answer takes.
         self.delays: dict[str, float] = {}
         self._streams: asyncio.Queue[ScriptedStream] = asyncio.Queue()
@@ -127,6 +128,8 @@ class ScriptedRegistry:
 
     async def _listen(self, request: web.BaseRequest) -> web.StreamResponse:
         response = web.StreamResponse(headers={"Content-Type": "text/event-stream"})
+        if DEFAULTS_HEADER in self.headers:
+            response.headers[DEFAULTS_HEADER] = self.headers[DEFAULTS_HEADER]
         await response.prepare(request)
         stream = ScriptedStream(request, response)
         self._open.append(stream)

@@ -10,7 +10,7 @@ import { Since } from "./words.js";
 
 const written = (document) => JSON.stringify(document, null, 2);
 const BALANCING = [["", "the registry's default"], ["round_robin", "round robin"], ["weighted", "weighted"], ["least_connections", "least connections"],
-  ["p2c", "power of two choices"], ["consistent_hash", "consistent hash"]];
+  ["p2c", "power of two choices"], ["adaptive", "adaptive"], ["consistent_hash", "consistent hash"]];
 const ZONES = [["prefer", "prefer the caller's zone"], ["require", "only the caller's zone"], ["ignore", "any zone"]];
 const MODES = [["", "the registry's default"], ["enforce", "cut off instances whose calls fail"], ["monitor", "only mark such instances"], ["disabled", "off"]];
 const NUMBERS = [
@@ -153,6 +153,8 @@ export function PolicyEditor({ name, at, current, instances, look, saved }) {
           placeholder=${`none, or ${name}-dr`} changed=${(typed) => change("failover", typed.trim() ? typed.split(",").map((one) => one.trim()) : [])} />
         ${trial ? html`<${Trial} trial=${trial} versions=${versions} changed=${(routes) => change("routes", routes)} />`
           : mine && html`<p class="dim">These routes have no fields here: change them as JSON below, or a release with <code>registry canary</code>.</p>`}
+        <${Field} name="timeout_ms" label="Timeout of each try (ms)" inputmode="numeric" value=${mine?.timeout_ms || ""} disabled=${!mine}
+          placeholder="none" changed=${(typed) => change("timeout_ms", number(typed) || undefined)} />
         ${choice("breaker.mode", "Circuit breaker", MODES)}
         ${NUMBERS.map(([field, label, hint]) => html`
           <${Field} key=${field} name=${field} label=${label} hint=${hint} inputmode="numeric" value=${valueAt(mine, field) ?? ""} disabled=${!mine}

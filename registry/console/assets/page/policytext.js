@@ -54,6 +54,7 @@ const PICKS = {
   weighted: "Each instance gets a share of the calls in proportion to its weight.",
   least_connections: "Each call goes to the instance with the fewest calls in flight.",
   p2c: "Each call goes to the less busy of two randomly chosen instances.",
+  adaptive: "Calls prefer the instances that respond quickly and without errors.",
   consistent_hash: "Calls with the same key, such as a user id, always go to the same instance.",
 };
 const ZONES = {
@@ -103,15 +104,18 @@ function breakerText({ mode, consecutive_errors: errors, consecutive_connect_err
   return `An instance is cut off if ${reasons.slice(0, -1).join(", ")}${reasons.length > 1 ? " or " : ""}${reasons.at(-1)}.`;
 }
 
-function sentences({ balancing, breaker, routes, failover, retry }) {
+function sentences({ balancing, breaker, routes, failover, retry, timeout_ms: timeout, explicit = [] }) {
   const told = [...routeTexts(routes), PICKS[balancing.policy], ZONES[balancing.zone]];
   if (balancing.slow_start_ms) told.push(`A new instance gets its full share of the calls after ${seconds(balancing.slow_start_ms)}.`);
   told.push(breakerText(breaker));
   if (breaker.mode !== "disabled" && breaker.mode !== "monitor") {
+    if (breaker.compare === false) told.push("It is cut off even if the other instances do no better.");
     told.push(`An instance that is cut off is tried again after ${seconds(breaker.open_ms)}. At most ${breaker.max_ejection_pct} % of the healthy instances are cut off at a time.`);
   }
   if (failover.length) told.push(`If no instance is left, calls go to ${failover.join(", then to ")}.`);
   told.push(retry.attempts > 1 ? `Clients are advised to try a call up to ${retry.attempts} times.` : "Clients are advised not to retry failed calls.");
+  if (timeout) told.push(`Each try waits up to ${seconds(timeout)} for the response headers.`);
+  if (explicit.length) told.push(`Callers follow ${explicit.join(" and ")} even with default values.`);
   return told.filter(Boolean);
 }
 

@@ -66,6 +66,7 @@ class ServicesApi(Endpoints):
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._bodies = ServiceBodies(context)
+        self._defaults = context.config.load_balancing.defaults.header()
 
     @handles("POST /register")
     async def register(self, request: Request) -> Answer:
@@ -351,7 +352,7 @@ class ServicesApi(Endpoints):
             returned = max(index, known, 1)
             if index == self._context.discovery.service_index(name):  # Not outdated.
                 returned = max(returned, self._policy_index(name))
-        headers = {INDEX_HEADER: str(returned)}
+        headers = {INDEX_HEADER: str(returned), **self._defaults}
         cluster_id = self._context.discovery.cluster_id()
         if cluster_id:
             headers["ETag"] = etag(cluster_id, index, wanted)

@@ -72,6 +72,7 @@ _HEADERS = {
     "X-Registry-Index": "The index of this write, or of the last change to the list",
     "X-Registry-Policy": "The position of the policy, if callers have one to follow",
     "X-Registry-Hidden": "`1`: a filter may find instances that the plain list lacks",
+    "X-Registry-Defaults": "The strategy and the breaker's mode, if a policy has none",
     "X-Registry-Changed": "`false`: there was no policy to remove",
     "X-Registry-Datacenter": "The datacenter of these instances, if they are remote",
     "X-Registry-Link-Age-Ms": "How old the copies may be, if a link is not current",
@@ -198,7 +199,7 @@ def _responses(operation: Operation, kinds: Problems) -> Iterator[tuple[str, Sch
     if NotCaughtUp in operation.refused:
         headers.append("X-Registry-Index")
     if operation.answer is Service:
-        headers += "X-Registry-Policy", "X-Registry-Hidden"
+        headers += "X-Registry-Policy", "X-Registry-Hidden", "X-Registry-Defaults"
     if options.PERMITTED in operation.takes:
         headers.append("X-Registry-Partial")
     if options.UNCHANGED in operation.takes:

@@ -109,6 +109,7 @@ class EventsApi(Endpoints):
             lambda _: context.gate.is_open,
             context.slow_start.since_s,
         )
+        self._defaults = context.config.load_balancing.defaults.header()
         context.metrics.register_source(self.counters)
 
     def stop(self) -> None:
@@ -176,7 +177,7 @@ class EventsApi(Endpoints):
                 index, pieces = await self._feed.routing(name)
         except TimeoutError as error:
             raise Overloaded("the list could not be built in time") from error
-        headers = read_headers(index, provenance)
+        headers = read_headers(index, provenance) | self._defaults
         headers |= datacenters.headers_for(context, request, name)
         return pieces_response(pieces, headers)
 
@@ -186,6 +187,7 @@ class EventsApi(Endpoints):
             "Cache-Control": "no-store",
             "X-Accel-Buffering": "no",  # or nginx would delay events
             NODE_HEADER: self._context.node_id,
+            **self._defaults,
         }
 
 

@@ -113,9 +113,16 @@ def policy_event(
     document = msgspec.to_builtins(policy and for_picks(policy))
     fields = {"service_name": name, "policy": document, "starting": starting}
     # Beside the policy, because any policy changes where released libraries retry.
-    if policy and policy.breaker != DEFAULT.breaker:
-        fields["breaker"] = msgspec.to_builtins(policy.breaker)
-    return _event("policy", fields | {"vacated": vacated} if vacated else fields)
+    own = policy or DEFAULT
+    breaker = msgspec.to_builtins(own.breaker)
+    beside = {
+        "breaker": {k: v for k, v in breaker.items() if k.endswith("_statuses")},
+        "breaker_settings": breaker,
+        "timeout_ms": own.timeout_ms,
+        "explicit": own.explicit,
+        "vacated": vacated,
+    }
+    return _event("policy", fields | {k: v for k, v in beside.items() if v})
 
 
 def data_of(events: bytes) -> bytes:

@@ -70,9 +70,9 @@ class Bed:
 
 
 @asynccontextmanager
-async def bed(*discovered):
+async def bed(*discovered, config=None):
     async with (
-        running(gate=Gate(tokens(*discovered or "*"))) as api,
+        running(gate=Gate(tokens(*discovered or "*")), config=config) as api,
         AsyncRegistry(api.url, token=TOKENS["guest"][0]) as client,
     ):
         yield Bed(api, client)

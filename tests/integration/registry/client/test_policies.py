@@ -292,6 +292,20 @@ async def test_the_library_makes_trial_calls_and_reports_them(routes, monkeypatc
         await until(has_tried_three_times)
 
 
+async def test_with_hashing_only_an_instances_own_keys_are_trial_calls():
+    async with three_shops() as at:
+        await at.start(4, weight=3)
+        view, hashed = await at.client.calls.view("shop"), "consistent_hash"
+        owners = {f"u{n}": view.pick(hashed, key=f"u{n}").port for n in range(60)}
+        await at.cut_off("shop", 3, BreakerState.HALF_OPEN)
+        await until(lambda: view.half_open)
+
+        assert 3 in owners.values()
+        for key, port in owners.items():
+            is_suitable = view.suitable_for_trial(hashed, key, "", None, None)
+            assert is_suitable(*view.half_open) == (port == 3)
+
+
 async def test_a_trial_call_needs_the_right_to_report():
     async with bed("shop") as at:
         asked = [

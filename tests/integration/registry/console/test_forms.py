@@ -204,7 +204,10 @@ async def test_a_policy_can_be_written_as_json() -> None:
         await page.write("{", into=JSON)
         await page.until_shows("This is not valid JSON")
         assert await page.tell("document.querySelector('.editor .main').disabled")
-        await page.write('{"balancing": {"policy": "weighted"}}', into=JSON)
+        typed = '{"balancing": {"policy": "weighted"}, "explicit": ["retry"]}'
+        await page.write(typed, into=JSON)
+        await page.write("1500", into="#field-timeout_ms")
+        await page.until_shows("Each try waits up to 1.5 s")
         await page.until_shows("in proportion to its weight")
         chosen = "document.getElementById('field-balancing.policy').value"
         assert await page.tell(chosen) == "weighted"
@@ -212,6 +215,9 @@ async def test_a_policy_can_be_written_as_json() -> None:
         await page.click("dialog button", "Change it")
         await page.until_shows("has its own policy, set")
 
-        stored = (await harness.get(POLICY)).json["balancing"]
-        assert stored == full(DEFAULT)["balancing"] | {"policy": "weighted"}
+        stored = (await harness.get(POLICY)).json
+        assert (stored["explicit"], stored["timeout_ms"]) == (["retry"], 1_500)
+        assert stored["balancing"] == full(DEFAULT)["balancing"] | {
+            "policy": "weighted"
+        }
         assert page.complaints == []

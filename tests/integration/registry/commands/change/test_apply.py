@@ -353,3 +353,20 @@ def test_apply_and_set_warn_of_a_retry_without_effect(site, attempts, warns):
 
     for done in (applied, site.run(f"policy shop set {file}")):
         assert ("only default values" in done.stderr) == warns
+
+
+def test_the_newer_fields_of_a_policy_survive_a_dump(site):
+    newer = {"explicit": ["retry"], "timeout_ms": 500}
+    file = site.folder / "policy.json"
+    file.write_text(json.dumps({"retry": {"attempts": 2}} | newer))
+    done = site.run(f"policy shop set {file} --keep-release")
+    assert "only default values" not in done.stderr
+    file.unlink()
+    dumped = site.run("dump").stdout
+
+    site.apply(dumped, "--check")
+    site.run("policy shop reset")
+    assert "timeout_ms is 500" in site.apply(dumped).stdout
+
+    shown = json.loads(site.run("policy shop show --output json").stdout)
+    assert shown | newer == shown

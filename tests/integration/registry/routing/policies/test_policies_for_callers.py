@@ -33,7 +33,9 @@ async def test_each_list_announces_a_policy_for_callers(plain, has_instances):
         assert await announced() == {None}
         position = await set_policy(api, FAILOVER)
         assert await announced() == {position}
-        await set_policy(api, {"breaker": {"min_calls": 5}})
+        position = await set_policy(api, {"breaker": {"min_calls": 5}})
+        assert await announced() == {position}
+        await set_policy(api, {})
         assert await announced() == {None}
 
 

@@ -201,7 +201,9 @@ class Proxied:
         if self._begins:
             content = SimpleNamespace(iter_any=lambda: self._silent(silence_s))
             kind = "text/event-stream"
-            yield SimpleNamespace(status=200, content_type=kind, content=content)
+            yield SimpleNamespace(
+                status=200, content_type=kind, headers={}, content=content
+            )
         else:
             await asyncio.sleep(self._patience_s)
             html = asyncio.StreamReader()
@@ -321,7 +323,10 @@ async def test_the_former_stream_does_not_empty_a_service_that_was_just_added() 
         async with aclosing(events()) as data:
             content = SimpleNamespace(iter_any=lambda: data)
             yield SimpleNamespace(
-                status=200, content_type="text/event-stream", content=content
+                status=200,
+                content_type="text/event-stream",
+                headers={},
+                content=content,
             )
 
     transport = cast(HttpTransport, SimpleNamespace(stream=stream))

@@ -4,7 +4,7 @@ import pytest
 
 from registry.balancing import NAMES
 from registry.config.settings import Config, LoadBalancingConfig
-from registry.protocols.xds.resources import Client, Document, ResourceType
+from registry.protocols.xds.resources import Caller, Client, Document, ResourceType
 from tests.unit.registry.protocols.xds.bed import Bed, running_bed
 
 
@@ -21,6 +21,7 @@ async def test_each_algorithm_has_a_policy_that_the_client_knows(
         "round_robin": ("ROUND_ROBIN", "ROUND_ROBIN"),
         "weighted": ("ROUND_ROBIN", "ROUND_ROBIN"),
         "p2c": ("LEAST_REQUEST", "ROUND_ROBIN"),
+        "adaptive": ("LEAST_REQUEST", "ROUND_ROBIN"),
         "least_connections": ("LEAST_REQUEST", "ROUND_ROBIN"),
         "consistent_hash": ("MAGLEV", "RING_HASH"),
     }[algorithm]
@@ -157,3 +158,70 @@ async def test_the_protocol_does_not_depend_on_which_instance_speaks() -> None:
         assert "http2_protocol_options" not in str(
             await bed.get(ResourceType.CLUSTER, "shop")
         )
+
+
+async def opted_in(bed: Bed, kind: ResourceType) -> Document:
+    caller = Caller(has_opted_in=True)
+    return (await bed.cache.get(kind, "shop", Client.ENVOY, caller)).document
+
+
+async def test_adaptive_gives_way_while_a_release_divides_the_calls() -> None:
+    async with running_bed() as bed:
+        for pct, expected in ((10, "ROUND_ROBIN"), (100, "LEAST_REQUEST")):
+            shares = {"v1": 100 - pct, "v2": pct, "": 0}
+            split = [{"subset": {"version": v}, "pct": p} for v, p in shares.items()]
+            bed.set_policy(
+                "shop", balancing={"policy": "adaptive"}, routes=[{"split": split}]
+            )
+            cluster = await bed.get(ResourceType.CLUSTER, "shop/0.1")
+            assert cluster["lb_policy"] == expected
+
+
+@pytest.mark.parametrize(
+    ("retry", "conditions"),
+    [({"attempts": 1}, [None]), ({"on": ["timeout"]}, ["reset", None])],
+)
+async def test_only_envoy_gets_the_timeout_for_each_try(retry, conditions) -> None:
+    async with running_bed() as bed:
+        bed.set_policy("shop", timeout_ms=1_500, retry=retry)
+        found = [r["route"]["retry_policy"] for r in await routes(bed, Client.ENVOY)]
+
+        assert [one.get("retry_on") for one in found] == conditions
+        assert {one["per_try_timeout"] for one in found} == {"1.500s"}
+        assert (await routes(bed, Client.GRPC))[0]["route"] == {"cluster": "shop"}
+        assert "min_retry" not in str(await opted_in(bed, ResourceType.CLUSTER))
+
+
+async def test_default_retries_replace_envoys_own_only_if_explicit() -> None:
+    async with running_bed() as bed:
+        for explicit, retries in (([], 3), (["retry"], 1)):
+            bed.set_policy("shop", retry={"attempts": 2}, explicit=explicit)
+            (host,) = (await opted_in(bed, ResourceType.ROUTE))["virtual_hosts"]
+            assert host["routes"][0]["route"]["retry_policy"]["num_retries"] == retries
+
+
+async def test_an_envoy_that_reports_leaves_comparisons_to_the_breakers() -> None:
+    async with running_bed() as bed:
+        for compare, in_a_row, rate in ((True, 0, 100), (False, 100, 50)):
+            bed.set_policy("shop", breaker={"compare": compare})
+            found = (await opted_in(bed, ResourceType.CLUSTER))["outlier_detection"]
+            assert found["enforcing_consecutive_5xx"] == in_a_row
+            assert found["enforcing_consecutive_local_origin_failure"] == in_a_row
+            assert found["failure_percentage_threshold"] == rate
+
+
+async def test_envoy_ejects_dead_instances_if_retries_must_leave_its_zone() -> None:
+    async with running_bed() as bed:
+        for port, zone, own, enforced in (
+            (1, "a", "a", 0),
+            (2, "b", "a", 100),
+            (2, "b", "", 0),
+        ):
+            if own:
+                bed.add("shop", port, zone=zone)
+            caller = Caller(own, has_opted_in=True)
+            made = await bed.cache.get(
+                ResourceType.CLUSTER, "shop", Client.ENVOY, caller
+            )
+            found = made.document["outlier_detection"]
+            assert found["enforcing_consecutive_local_origin_failure"] == enforced

@@ -48,7 +48,7 @@ async def test_only_streams_that_ask_get_changes_of_policies_and_share_them():
 async def test_each_first_block_has_all_policies_that_concern_callers():
     replica = Replica()
     replica.log.set_policy("dead", FAILOVER)
-    replica.log.set_policy("web", Policy(breaker=BreakerSettings(min_calls=1)))
+    replica.log.set_policy("web", Policy())
 
     for names in ((), ("web", "dead", "none")):
         for since in (None, 0, replica.log.index):
@@ -227,11 +227,15 @@ async def test_vacated_addresses_come_in_the_block_of_the_loss_and_are_bounded(
 
 
 @virtually
-async def test_statuses_alone_give_released_libraries_no_policy():
+async def test_fields_beside_the_policy_give_released_libraries_no_policy():
     replica, breaker = Replica(), BreakerSettings(min_calls=1, ignore_statuses=())
-    replica.log.set_policy("web", Policy(breaker=breaker))
+    replica.log.set_policy(
+        "web", Policy(breaker=breaker, timeout_ms=9, explicit=("retry",))
+    )
     picture = follow(replica, "web").picture
     await settle()
 
     (sent,) = [e.data for e in picture.events if e.kind == "policy"]
     assert (sent["policy"], sent["breaker"]) == (None, {"ignore_statuses": []})
+    assert sent["breaker_settings"] == {"min_calls": 1, "ignore_statuses": []}
+    assert (sent["timeout_ms"], sent["explicit"]) == (9, ["retry"])
