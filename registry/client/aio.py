@@ -32,7 +32,7 @@ from registry.client.asking.queries import (
 )
 from registry.client.asking.transport import HttpTransport
 from registry.client.authorities import tls_context
-from registry.client.calling.calls import Calls, Choice
+from registry.client.calling.calls import Call, Calls, Choice
 from registry.client.calling.reporter import Reporter, name_of
 from registry.client.calling.trials import Trials
 from registry.client.credentials import Authorization
@@ -414,12 +414,24 @@ class AsyncRegistry:
         >>> asyncio.run(main())
         'http://10.0.0.7:8080/v1'
         """
+        with self.calls.made(await self._callee(name, choice), **choice) as call:
+            yield call.instance
+
+    @asynccontextmanager
+    async def made(self, name: str, **choice: Unpack[Choice]) -> AsyncIterator[Call]:
+        """Like ``call``, but yield the call: its ``instance`` and ``timeout_s``.
+
+        The block can also report a status, by ``Call.answered``.
+        """
+        with self.calls.made(await self._callee(name, choice), **choice) as call:
+            yield call
+
+    async def _callee(self, name: str, choice: Choice) -> View:
         view = self.calls.known(name) or await self.calls.view(name)
         if "tag" in choice:
             tags = choice["tag"] = tags_of(choice["tag"])
             await view.await_hand_over(tags, HAND_OVER_S)
-        with self.calls.made(view, **choice) as call:
-            yield call.instance
+        return view
 
     async def route(self, name: str, **options: Unpack[RouteOptions]) -> Pick:
         """Let the registry pick an instance by the policy of the service.

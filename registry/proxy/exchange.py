@@ -5,8 +5,8 @@ follows redirects and repeats requests, and it cannot relay a WebSocket's bytes.
 """
 
 import asyncio
-import time
 from contextlib import suppress
+from functools import partial
 from http import HTTPStatus
 from typing import cast
 
@@ -17,16 +17,15 @@ from aiohttp.http import HttpProcessingError, RawResponseMessage, StreamWriter
 
 from registry.client.calling.calls import Call
 from registry.client.calling.outcomes import RESET
+from registry.client.integrations.progress import HeadersTimer, pieces
 from registry.client.integrations.target import TIMEOUT
-from registry.http.connections.sockets import LINGER_S
+from registry.http.connections.sockets import LINGER_S, limit_unsent
 from registry.proxy.errors import ProxyError
 from registry.proxy.heads import CONTINUE
 from registry.proxy.pool import BUFFER_BYTES, InstanceProtocol
 
 MAX_HEADERS = 128
 MAX_LINE_BYTES = 32 * 1024
-# A server may close the connection of a caller that pauses for so long.
-STALLED_S = 2.0
 
 
 class Exchange:
@@ -44,11 +43,7 @@ class Exchange:
         self.protocol = cast(InstanceProtocol, connection.protocol)
         self.writer = StreamWriter(self.protocol, self._loop)
         self.upload: asyncio.Task[None] | None = None
-        # True if the caller has stopped reading the answer for STALLED_S.
-        self.was_stalled = False
         self._is_sent = False
-        self._waits_for_caller = False
-        self._timer = self._loop.call_later(limit_s, self._check_progress)
 
     async def send(
         self, request: web.BaseRequest, head: bytes, body: bytes | None
@@ -69,6 +64,9 @@ class Exchange:
             max_field_size=MAX_LINE_BYTES,
             max_headers=MAX_HEADERS,
         )
+        call = self._call
+        limit_s = min(self._limit_s, call.timeout_s or self._limit_s)
+        timer = HeadersTimer(call, limit_s, partial(self._time_out, limit_s))
         try:
             await self.writer.write(head + (body or b""), drain=False)
             if body is None:
@@ -89,11 +87,13 @@ class Exchange:
                 RESET, f"invalid HTTP/1.1 in the answer: {cause}"
             ) from None
         except (aiohttp.ClientError, OSError):
-            if self._waits_for_caller and self._call.took_s >= STALLED_S:
-                raise body_timeout() from None
+            if call.waits_for_caller:
+                call.resume()
+                if call.has_paused:
+                    raise body_timeout() from None
             raise ProxyError(RESET, "the connection broke before the answer") from None
         finally:
-            self._timer.cancel()
+            timer.cancel()
 
     def close(self) -> None:
         """Keep the connection for the next request if both messages are complete."""
@@ -112,30 +112,33 @@ class Exchange:
     async def _upload(self, request: web.BaseRequest) -> None:
         if request.content_length is None:
             self.writer.enable_chunking()
+        call = self._call
+        if call.timeout_s and self._connection.transport:
+            limit_unsent(self._connection.transport, 2 * BUFFER_BYTES)
+        call.pause()
         with suppress(OSError):  # The reader of the answer notices that, too.
-            self._waits_for_caller = True
-            async for piece in request.content.iter_any():
-                self._progressed()
-                await self.writer.write(piece)
-                self._waits_for_caller = True
-            self._progressed()
+            while part := await self._next_part(request):
+                for piece in pieces(part, call):
+                    await self.writer.write(piece)
+            call.resume()
             await self.writer.write_eof()
             self._is_sent = True
 
-    def _progressed(self) -> None:
-        """A long upload must not make its instance look slow."""
-        self._waits_for_caller = False
-        if not self._call.status:
-            self._call.began_s = time.monotonic()
+    async def _next_part(self, request: web.BaseRequest) -> bytes:
+        timer = self._loop.call_later(self._limit_s, self._stalled)
+        try:
+            return await request.content.readany()
+        finally:
+            timer.cancel()
 
-    def _check_progress(self) -> None:
-        if (left_s := self._limit_s - self._call.took_s) > 0:
-            self._timer = self._loop.call_later(left_s, self._check_progress)
-        elif self._waits_for_caller:
+    def _stalled(self) -> None:
+        if not self._call.status:
             self.protocol.set_exception(body_timeout())
-        else:
-            detail = f"no answer within {self._limit_s:.3g} s; see --timeout"
-            self.protocol.set_exception(ProxyError(TIMEOUT, detail))
+
+    def _time_out(self, limit_s: float) -> None:
+        cause = "--timeout" if limit_s == self._limit_s else "the policy's timeout_ms"
+        detail = f"no answer within {limit_s:.3g} s; see {cause}"
+        self.protocol.set_exception(ProxyError(TIMEOUT, detail))
 
 
 async def ask_for_body(request: web.BaseRequest) -> None:

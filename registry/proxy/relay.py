@@ -8,14 +8,16 @@ from http import HTTPStatus
 
 from aiohttp import ClientPayloadError, web
 
+from registry.client.calling.bodies import EVENT_STREAM
+from registry.client.calling.calls import Call
 from registry.client.calling.outcomes import CANCELLED, NOT_CONNECTED, RESET
 from registry.client.errors import NoInstance
 from registry.client.integrations.target import TIMEOUT, Attempts, Options
-from registry.http.connections.sockets import reset_at_close
+from registry.http.connections.sockets import has_hung_up, reset_at_close
 from registry.proxy.addressing import Target
 from registry.proxy.counters import ProxyCounters
 from registry.proxy.errors import ProxyError
-from registry.proxy.exchange import STALLED_S, Exchange, ask_for_body, body_timeout
+from registry.proxy.exchange import Exchange, ask_for_body, body_timeout
 from registry.proxy.heads import UPGRADE, answer_head, is_websocket, request_head
 from registry.proxy.pool import InstancePool
 from registry.proxy.services import Services
@@ -25,8 +27,11 @@ from registry.proxy.websockets import relay_websocket
 MAX_KEPT_BYTES = 64 * 1024
 # The time for all connections of one call.
 CONNECT_S = 10.0
-# A trial call passes if its body lasts so long: the next trial call waits for it.
+# The next trial call waits for this one. So it passes once its body has flowed so long.
 TRIAL_BODY_S = 0.5
+# It counts as given up once its body has stalled so long.
+TRIAL_STALL_S = 5.0
+LOOK_EVERY_S = 0.05
 _WITHOUT_BODY = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
 
 
@@ -80,6 +85,7 @@ class HttpRelay:
             has_stream=body is None,
             tags=target.name.tags,
         )
+        watch = asyncio.create_task(_notice_hang_up(request)) if body is None else None
         try:
             async with attempts:
                 while True:
@@ -89,6 +95,9 @@ class HttpRelay:
                     self.counters.retries += 1
         except NoInstance as error:
             raise ProxyError("no_instance", error.detail) from None
+        finally:
+            if watch is not None:
+                watch.cancel()
 
     async def _kept_body(self, request: web.BaseRequest) -> bytes | None:
         """Return a short body; None if it must be streamed."""
@@ -114,7 +123,8 @@ class HttpRelay:
         head = request_head(request, target, call.instance, has_stream=body is None)
         limit_s = attempts.answer_s(self.timeout_s) or 0.0
         try:
-            connection = await self.pool.connect(call.instance, attempts.connect_s)
+            connect_s = attempts.limited_s(attempts.connect_s)
+            connection = await self.pool.connect(call.instance, connect_s)
             with closing(Exchange(connection, call, limit_s)) as exchange:
                 await exchange.send(request, head, body)
                 if attempts.answered(exchange.answer.code):
@@ -138,32 +148,33 @@ class HttpRelay:
         self.counters.answers[answer.code // 100] += 1
         head = answer_head(answer, request, target, call.instance)
         kind = answer.headers.get("Content-Type", "")
-        timer = None
-        if is_upgraded or kind.startswith("text/event-stream"):
+        attempts.expect_body((call.service, target.path), answer.headers)
+        trial = None
+        if is_upgraded or kind.startswith(EVENT_STREAM):
             # It may last for days, and its end at a deployment is no failure.
             attempts.report_now()
         elif call.is_trial:
-            loop = asyncio.get_running_loop()
-            timer = loop.call_later(TRIAL_BODY_S, attempts.report_now)
+            trial = asyncio.create_task(_judge_trial(attempts))
         try:
             if not is_upgraded:
-                return await self._pass_body(request, exchange, head)
+                return await self._pass_body(request, exchange, head, call)
             await request.writer.write(head + UPGRADE + b"\r\n")
             await relay_websocket(request, exchange)
         except ClientPayloadError:
-            call.outcome = call.outcome if exchange.was_stalled else RESET
+            call.outcome = RESET
+            call.read_ended()
             detail = f"{call.service} at {call.instance.address}: the answer broke off"
             self.counters.failed(ProxyError(RESET, detail))
             _reset(request)
         except ConnectionError:  # The caller has hung up.
             pass
         finally:
-            if timer is not None:
-                timer.cancel()
+            if trial is not None:
+                trial.cancel()
         return _CLOSE
 
     async def _pass_body(
-        self, request: web.BaseRequest, exchange: Exchange, head: bytes
+        self, request: web.BaseRequest, exchange: Exchange, head: bytes, call: Call
     ) -> _Sent:
         answer, body, writer = exchange.answer, exchange.body, request.writer
         is_http_11 = request.version >= (1, 1)
@@ -178,15 +189,37 @@ class HttpRelay:
             writer.enable_chunking()
         else:
             await writer.write(head + b"\r\n" + body.read_nowait())
-        while piece := await body.readany():
-            began_s = time.monotonic()
+        while not body.at_eof():
+            call.read_began()
+            piece = await body.readany()
+            call.read_ended()
             await writer.write(piece)
-            exchange.was_stalled |= time.monotonic() - began_s >= STALLED_S
+        call.body_ended()
         await writer.write_eof()
         if exchange.upload and answer.code < HTTPStatus.MULTIPLE_CHOICES:
             # The instance may have accepted the request before it has read all of it.
             await asyncio.wait([exchange.upload], timeout=self.timeout_s)
         return _CLOSE if is_last else _KEEP
+
+
+async def _notice_hang_up(request: web.BaseRequest) -> None:
+    """While an instance takes no more of an upload, the caller's socket is not read."""
+    while (transport := request.transport) is not None:
+        if has_hung_up(transport):
+            transport.abort()
+        await asyncio.sleep(LOOK_EVERY_S)
+
+
+async def _judge_trial(attempts: Attempts) -> None:
+    call = attempts.call
+    await asyncio.sleep(TRIAL_BODY_S)
+    while call.reading_s and call.flowed_s < TRIAL_BODY_S and not call.is_stream:
+        if time.monotonic() - call.reading_s >= TRIAL_STALL_S:
+            break
+        await asyncio.sleep(LOOK_EVERY_S)
+    else:
+        call.read_ended()
+    attempts.report_now()
 
 
 def retry_or_raise(attempts: Attempts, error: ProxyError) -> None:

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 
 from aiohttp import web
 
+from registry.client.calling.outcomes import GIVEN_UP, HUNG
 from registry.http.connections.sockets import detect_dead_peers
 from registry.proxy.connections import CallerConnections
 from registry.proxy.counters import ProxyCounters
@@ -67,10 +68,14 @@ class ProxyStatus:
 
     def _metrics(self) -> str:
         connections, counters = self.connections, self.connections.counters
-        views = self.services.calls.views
+        views, abandoned = self.services.calls.views, self.services.calls.abandoned
         age_s = max((view.age_s for view in views), default=0.0)
+        avoided = sum(view.count_avoided() for view in views)
         plain = (
             ("retries_total", "Tries after a call's first.", counters.retries),
+            ("given_up_calls_total", "Given up, but not hung.", abandoned[GIVEN_UP]),
+            ("hung_calls_total", "Tries that hung at an instance.", abandoned[HUNG]),
+            ("avoided_instances", "Sick or unreachable for this proxy.", avoided),
             ("tcp_connections_total", "Relayed by --tcp.", counters.tcp_connections),
             ("connections", "Open connections of callers.", len(connections.open)),
             ("max_connections", "The bound of those connections.", connections.most),

@@ -1,10 +1,22 @@
-"""What is known about one try of a call, while it runs and at its end."""
+"""What is known about one try of a call, while it runs and at its end.
+
+Only the time in which a call waits for its instance counts against that instance:
+
+    connect, write --pause--> the caller makes more of the upload --resume--> write
+    wait for the headers --answered--> the caller works
+    --read_began--> wait for more of the body --read_ended--> the caller works
+"""
 
 import time
 
 from registry.client.calling.outcomes import NOT_CONNECTED, SUCCESS
 from registry.client.instance import Instance
 from registry.selection.results import Meaning
+
+# A server may close the connection of a caller that pauses for so long.
+LONG_PAUSE_S = 2.0
+# A body has stalled after twice its longest gap so far, and at the latest after this.
+STALLED_S = 1.0
 
 
 class CallState:
@@ -16,8 +28,21 @@ class CallState:
     answered_s = 0.0
     # True while the instance waits for more of the request.
     waits_for_caller = False
-    # See ``stalled``.
-    stalled_s, has_length = 0.0, False
+    # True if the caller has not written or read for ``LONG_PAUSE_S``.
+    has_paused = False
+    # False if the body may be a stream that has nothing to say; see ``bodies``.
+    must_end = False
+    # True if the body's type says that it is a stream.
+    is_stream = False
+    # It identifies the request if the body has neither a length nor such a type.
+    request_hash = 0
+    # When the present wait for the body began; 0 if there is none.
+    reading_s = 0.0
+    # The time from the headers to the latest piece, and whether that was the last.
+    flowed_s, is_complete = 0.0, False
+    # How long the caller had waited for a stalled body when it gave up.
+    stalled_s = 0.0
+    _paused_s = _read_s = _longest_gap_s = 0.0
 
     # These are set at its end.
     meaning: Meaning = "ignored"
@@ -35,12 +60,50 @@ class CallState:
         self.outcome, self.status = SUCCESS, status
         self.answered_s = time.monotonic()
 
-    def stalled(self, waited_s: float, *, has_length: bool) -> None:
-        """Record that the caller gave up after waiting so long for more of the body.
+    def pause(self) -> None:
+        """Record that the request waits for its caller."""
+        self.waits_for_caller, self._paused_s = True, time.monotonic()
 
-        A body without a length may be a stream that has nothing to say.
-        """
-        self.stalled_s, self.has_length = waited_s, has_length
+    def resume(self) -> None:
+        """Record progress. A long upload must not make its instance look slow."""
+        now_s = time.monotonic()
+        if self.waits_for_caller:
+            self.has_paused |= now_s - self._paused_s >= LONG_PAUSE_S
+            self.waits_for_caller = False
+        if not self.status:
+            self.began_s = now_s
+        elif self.reading_s:
+            self.reading_s = now_s
+
+    def read_began(self) -> None:
+        """Record that the caller waits for more of the body."""
+        self.reading_s = now_s = time.monotonic()
+        self.has_paused |= now_s - (self._read_s or self.answered_s) >= LONG_PAUSE_S
+
+    def read_ended(self, *, is_given_up: bool = False) -> None:
+        """Record the end of that wait, if there is one."""
+        if not (since_s := self.reading_s):
+            return
+        self._read_s, self.reading_s, self.stalled_s = time.monotonic(), 0.0, 0.0
+        gap_s = self._read_s - since_s
+        if not is_given_up:
+            self.flowed_s = self._read_s - self.answered_s
+            self._longest_gap_s = max(self._longest_gap_s, gap_s)
+        elif gap_s >= min(2 * self._longest_gap_s, STALLED_S):
+            self.stalled_s = 0.0 if self.is_stream or self.waits_for_caller else gap_s
+
+    def body_ended(self) -> None:
+        """Record that the whole body has arrived."""
+        self.flowed_s, self.is_complete = time.monotonic() - self.answered_s, True
+        self.reading_s = self.stalled_s = 0.0
+
+    def waited_s(self, now_s: float) -> float:
+        """Return how long the instance has owed headers, or more of a finite body."""
+        if self.waits_for_caller:
+            return 0.0
+        if not self.outcome:
+            return now_s - self.began_s
+        return now_s - (self.reading_s or now_s) if self.must_end else 0.0
 
     @property
     def took_s(self) -> float:

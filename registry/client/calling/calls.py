@@ -12,8 +12,8 @@ from collections.abc import Callable, Collection, Coroutine, Iterator, Mapping
 from contextlib import contextmanager, nullcontext
 from typing import Any, TypedDict, TypeVar, Unpack
 
-from registry.catalog.policies.policy import DEFAULT
 from registry.client.asking.queries import Words, tags_of
+from registry.client.calling.bodies import Bodies
 from registry.client.calling.call_state import CallState
 from registry.client.calling.names import UrlName, alike, check_name, choose
 from registry.client.calling.outcomes import (
@@ -45,7 +45,6 @@ from registry.client.watching.view import View
 from registry.names.addresses import NO_INSTANCE
 from registry.names.remote_names import datacenter_of
 from registry.selection.results import (
-    GIVEN_UP_MS,
     PASSED,
     Meaning,
     key_hash_of,
@@ -100,6 +99,8 @@ class Call(CallState):
         super().__init__(instance)
         # After a failover, not the service that was asked for.
         self.view, self.service = view, view.name
+        # The policy's limit of the wait for the response headers, or None.
+        self.timeout_s = view.timeout_s
 
 
 class Calls:
@@ -123,6 +124,9 @@ class Calls:
         # The calls that began within ``HANGS_S``, and when to look for older ones.
         self._running: dict[Call, bool] = {}
         self._next_look_s = 0.0
+        self.bodies = Bodies()
+        # The totals for metrics. As in reports, a hung call counts only as hung.
+        self.abandoned = {GIVEN_UP: 0, HUNG: 0}
 
     @property
     def views(self) -> Collection[View]:
@@ -372,11 +376,18 @@ class Calls:
     ) -> None:
         self._running.pop(call, None)
         view, instance = call.view, call.instance
+        if call.reading_s:
+            call.read_ended(is_given_up=True)
+        if call.request_hash:
+            self.bodies.ended(call)
+        if (call.waits_for_caller or call.has_paused) and _is_callers_fault(call):
+            call.outcome = SUCCESS if call.status else CANCELLED
         outcome, status, took_s = call.outcome or SUCCESS, call.status, call.took_s
-        settings = (view.policy or DEFAULT).breaker
+        settings = view.breaker
         meaning = meaning_of(outcome, status, took_s * 1_000 * has_waited, settings)
-        is_stalled = call.has_length and call.stalled_s * 1_000 >= GIVEN_UP_MS
-        call.meaning = "given_up" if is_stalled and meaning in PASSED else meaning
+        if call.stalled_s and call.must_end and meaning in PASSED:
+            meaning = meaning_of(CANCELLED, 0, call.stalled_s * 1_000, settings)
+        call.meaning = meaning
         call.is_slow = took_s > (settings.slow_ms / 1_000 if slow_s is None else slow_s)
         is_reached = None if outcome == CANCELLED else call.is_reached
         view.ended(instance, call, is_reached=is_reached)
@@ -384,6 +395,8 @@ class Calls:
         if meaning != "ok":
             self._retries.add(instance.address)
             outcome = _reported(call, outcome, meaning)
+            if outcome in self.abandoned:
+                self.abandoned[outcome] += 1
         is_counted = call.was_compared and meaning in ("ok", "given_up")
         is_compared = call.is_first and meaning != "ignored" and not is_counted
         first = FirstTry(meaning, call.key_hash, status) if is_compared else None
@@ -400,6 +413,7 @@ class Calls:
             is_slow=call.is_slow,
             first=first,
             is_excused=call.is_excused,
+            key=call.key,
         )
 
     def _is_retry(self, exclude: Collection[str]) -> bool:
@@ -411,19 +425,21 @@ class Calls:
         Its version counts such a call again only if it fails. If late successes
         counted, a canary would lack them at first, and its long polls would look worse.
         """
-        self._next_look_s = time.monotonic() + HANGS_S / 10
+        now_s = time.monotonic()
+        self._next_look_s = now_s + HANGS_S / 10
         for call in self._running.copy():
-            is_waiting = not (call.outcome or call.waits_for_caller)
             # Only the thread that removes the entry counts the call.
-            if is_waiting and call.took_s >= HANGS_S and self._running.pop(call, False):
+            if call.waited_s(now_s) >= HANGS_S and self._running.pop(call, False):
                 call.was_compared = call.is_first and call.view.has_several_versions
                 call.was_hung = call.view.hangs(call)
+                self.abandoned[HUNG] += call.was_hung
                 first = FirstTry("given_up", call.key_hash)
                 self._reporter.count(
                     call.service,
                     name_of(call.instance),
                     HUNG if call.was_hung else CANCELLED,
                     first=first if call.was_compared else None,
+                    key=call.key,
                 )
 
     def _pick(
@@ -460,6 +476,13 @@ class Calls:
             tags,
         )
         return self._trials.take(view, is_suitable)
+
+
+def _is_callers_fault(call: Call) -> bool:
+    """True if a call failed in its caller's turn, or broke after a long pause."""
+    if call.outcome in (RESET, "error"):
+        return call.has_paused or not call.status
+    return call.waits_for_caller
 
 
 def _reported(call: Call, outcome: str, meaning: Meaning) -> str:

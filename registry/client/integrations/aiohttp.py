@@ -7,6 +7,7 @@
 An aiohttp session accepts only http URLs, so this class wraps one.
 """
 
+import errno
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
@@ -28,6 +29,7 @@ from registry.client.calling.outcomes import CANCELLED, outcome_of
 from registry.client.instance import Instance
 from registry.client.integrations.aiohttp_bodies import Body
 from registry.client.integrations.aiohttp_hops import HOP, TRACE, Hop
+from registry.client.integrations.aiohttp_progress import watch_body, watched_requests
 from registry.client.integrations.target import (
     SERVICE_URL,
     Attempts,
@@ -78,6 +80,8 @@ class ServiceSession:
         # and DELETE again if the connection breaks.
         self._session = copy(session)
         self._session._retry_connection = False
+        base: Any = session._request_class
+        self._session._request_class = watched_requests(base)
         finalize(self, self._session.detach)
         self._base_url = base_url.rstrip("/")
 
@@ -141,6 +145,8 @@ class ServiceSession:
                 except Exception as error:
                     if error is response.content.exception():  # The answer broke off.
                         call.outcome = outcome_of(error)
+                        call.read_began()  # aiohttp may raise without a wait.
+                        call.read_ended()
                     raise
 
     @asynccontextmanager
@@ -216,7 +222,7 @@ class ServiceSession:
                 there = target.at(call.instance)
                 headers = given.copy()
                 own = headers.get("Cookie") or self._session.headers.get("Cookie") or ""
-                hop = Hop(self._session.cookie_jar, owner, there, own)
+                hop = Hop(call, self._session.cookie_jar, owner, there, own)
                 if cookies := hop.cookies_for(there):
                     headers["Cookie"] = cookies
                 if "%" in call.instance.address:
@@ -231,6 +237,7 @@ class ServiceSession:
                     raise
                 finally:
                     HOP.reset(token)
+                    hop.stop_timer()
                 if isinstance(answer, aiohttp.ClientResponse):
                     hop.keep_cookies(answer)
                     if hop.is_redirected:
@@ -238,6 +245,9 @@ class ServiceSession:
                     elif attempts.answered(answer.status):
                         answer.close()
                         continue
+                    if not hop.is_redirected or hop.is_here(answer.url):
+                        attempts.expect_body((owner, target.path), answer.headers)
+                        watch_body(answer.content, call)
                 else:
                     call.answered(HTTPStatus.SWITCHING_PROTOCOLS)
                 yield answer, call
@@ -276,6 +286,10 @@ def _is_retried(error: Exception, hop: Hop, attempts: Attempts) -> bool:
     # From ``raise_for_status``, or from the handshake of a WebSocket.
     if isinstance(error, aiohttp.ClientResponseError) and 100 <= error.status < 600:
         return attempts.answered(error.status)
+    is_reset = getattr(error, "errno", 0) in (errno.ECONNRESET, errno.EPIPE)
+    is_closed = is_reset or isinstance(error, aiohttp.ServerDisconnectedError)
+    if is_closed and hop.call.waits_for_caller:
+        hop.call.resume()  # Only a long pause excuses the instance.
     return attempts.failed(outcome_of(error))
 
 
@@ -290,7 +304,7 @@ def _limits(
     return aiohttp.ClientTimeout(
         total=attempts.total_s(timeout.total),
         connect=attempts.total_s(timeout.connect, has_lookup=False),
-        sock_connect=attempts.connect_s,
+        sock_connect=attempts.limited_s(attempts.connect_s),
         sock_read=attempts.answer_s(timeout.sock_read),
         ceil_threshold=timeout.ceil_threshold,
     )

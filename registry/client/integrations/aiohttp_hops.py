@@ -13,19 +13,24 @@ from types import SimpleNamespace
 import aiohttp
 from yarl import URL
 
+from registry.client.calling.calls import Call
+from registry.client.integrations.progress import HeadersTimer
+
 
 class Hop:
     """One try at an instance, with the redirects that follow."""
 
     def __init__(
         self,
+        call: Call,
         jar: aiohttp.abc.AbstractCookieJar,
         service: str,
         url: URL,
         header: str,
     ) -> None:
         """``header``: the caller's own Cookie header."""
-        self.url = url
+        self.call, self.url = call, url
+        self.timer: HeadersTimer | None = None
         self.is_redirected = False
         # True while the request waits for a free connection of the session.
         self.is_queued = False
@@ -34,6 +39,11 @@ class Hop:
         # Names differ by letter case, and host names do not.
         label = re.sub("[^a-z0-9.-]", lambda sign: f"_{ord(sign[0]):x}_", service)
         self._host = f"{label}.registry.invalid"
+
+    def stop_timer(self) -> None:
+        """End the policy's timeout."""
+        if self.timer is not None:
+            self.timer.cancel()
 
     def cookies_for(self, url: URL) -> str:
         """Return the Cookie header for a path of the instance."""
@@ -96,6 +106,7 @@ async def _on_redirect(
     if hop is None:
         return
     hop.is_redirected = True
+    hop.stop_timer()
     hop.keep_cookies(response)
     # aiohttp 3.11 would send this header and the answer's cookies to any other host.
     redirect.headers.popall("Cookie", None)
@@ -111,12 +122,12 @@ async def _on_redirect(
 
 async def _on_queued(*_: object) -> None:
     if hop := HOP.get():
-        hop.is_queued = True
+        hop.is_queued = hop.call.waits_for_caller = True
 
 
 async def _on_queue_end(*_: object) -> None:
     if hop := HOP.get():
-        hop.is_queued = False
+        hop.is_queued = hop.call.waits_for_caller = False
 
 
 TRACE = aiohttp.TraceConfig()

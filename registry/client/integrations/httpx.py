@@ -10,9 +10,9 @@ instance is picked for each request, and the outcome is reported.
 
 import time
 from collections.abc import AsyncIterator, Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
-from typing import Unpack
+from typing import Any, Unpack
 
 import httpx
 
@@ -22,6 +22,7 @@ from registry.client.calling.calls import Call, Calls
 from registry.client.calling.names import UrlName, url_name
 from registry.client.calling.outcomes import outcome_of
 from registry.client.integrations.cookies import ServiceCookies
+from registry.client.integrations.progress import PIECE_BYTES, pieces, uploaded
 from registry.client.integrations.target import (
     SCHEME,
     Attempts,
@@ -70,7 +71,7 @@ class AsyncRegistryTransport(httpx.AsyncBaseTransport):
                 if attempts.answered(response.status_code):
                     await response.aclose()
                     continue
-                _answered(request, there, response, call, self._cookies)
+                _answered(request, there, response, attempts, self._cookies)
                 assert isinstance(response.stream, httpx.AsyncByteStream)
                 response.stream = _AsyncBody(response.stream, call, attempts.detach())
                 return response
@@ -116,7 +117,7 @@ class RegistryTransport(httpx.BaseTransport):
                 if attempts.answered(response.status_code):
                     response.close()
                     continue
-                _answered(request, there, response, call, self._cookies)
+                _answered(request, there, response, attempts, self._cookies)
                 assert isinstance(response.stream, httpx.SyncByteStream)
                 response.stream = _Body(response.stream, call, attempts.detach())
                 return response
@@ -124,6 +125,24 @@ class RegistryTransport(httpx.BaseTransport):
     def close(self) -> None:
         """Close the inner transport."""
         self._transport.close()
+
+
+@dataclass(eq=False)
+class _Upload(httpx.SyncByteStream, httpx.AsyncByteStream):
+    """The body of a request, which records its progress."""
+
+    _stream: Any
+    _call: Call
+
+    def __iter__(self) -> Iterator[bytes]:
+        return uploaded(self._stream, self._call)
+
+    async def __aiter__(self) -> AsyncIterator[bytes]:
+        self._call.pause()
+        async for part in self._stream:
+            for piece in pieces(part, self._call):
+                yield piece
+        self._call.resume()
 
 
 @dataclass(eq=False)
@@ -135,12 +154,11 @@ class _AsyncBody(httpx.AsyncByteStream):
     _end: ExitStack
 
     async def __aiter__(self) -> AsyncIterator[bytes]:
-        try:
+        with _reading(self._call):
             async for part in self._stream:
+                self._call.read_ended()
                 yield part
-        except httpx.TransportError as error:
-            self._call.outcome = outcome_of(error)
-            raise
+                self._call.read_began()
 
     async def aclose(self) -> None:
         with self._end:
@@ -156,15 +174,28 @@ class _Body(httpx.SyncByteStream):
     _end: ExitStack
 
     def __iter__(self) -> Iterator[bytes]:
-        try:
-            yield from self._stream
-        except httpx.TransportError as error:
-            self._call.outcome = outcome_of(error)
-            raise
+        with _reading(self._call):
+            for part in self._stream:
+                self._call.read_ended()
+                yield part
+                self._call.read_began()
 
     def close(self) -> None:
         with self._end:
             self._stream.close()
+
+
+@contextmanager
+def _reading(call: Call) -> Iterator[None]:
+    call.read_began()
+    try:
+        yield
+    except BaseException as error:
+        if is_broken := isinstance(error, httpx.TransportError):
+            call.outcome = outcome_of(error)
+        call.read_ended(is_given_up=not is_broken)
+        raise
+    call.body_ended()
 
 
 def _name(request: httpx.Request) -> UrlName:
@@ -220,13 +251,16 @@ def _addressed(
             headers["Cookie"] = chosen
     timeout = dict(request.extensions.get("timeout", {}))
     for step in ("read", "write"):
-        timeout[step] = attempts.answer_s(timeout.get(step))
-    timeout["connect"] = attempts.connect_s
+        timeout[step] = attempts.limited_s(attempts.answer_s(timeout.get(step)))
+    timeout["connect"] = attempts.limited_s(attempts.connect_s)
+    stream = request.stream
+    if not isinstance(stream, httpx.ByteStream) or sum(map(len, stream)) > PIECE_BYTES:
+        stream = _Upload(stream, call)
     return httpx.Request(
         request.method,
         url,
         headers=headers,
-        stream=request.stream,
+        stream=stream,
         extensions={**request.extensions, "timeout": timeout},
     )
 
@@ -244,11 +278,16 @@ def _answered(
     request: httpx.Request,
     there: httpx.Request,
     response: httpx.Response,
-    call: Call,
+    attempts: Attempts,
     cookies: ServiceCookies,
 ) -> None:
-    """Let redirects and cookies of the instance belong to the service."""
-    response.extensions["instance"] = call.instance
+    """Prepare for the body. Let redirects and cookies belong to the service."""
+    attempts.expect_body(request.url, response.headers)
+    # The policy's timeout ends here. httpcore looks this up again for the body.
+    if attempts.call.timeout_s:
+        own_s = request.extensions.get("timeout", {}).get("read")
+        there.extensions["timeout"]["read"] = attempts.answer_s(own_s)
+    response.extensions["instance"] = attempts.call.instance
     service = request.url.netloc.decode("ascii")
     if "Set-Cookie" in response.headers:
         headers = [

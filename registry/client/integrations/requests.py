@@ -12,16 +12,18 @@ to URLs of services. It treats all other URLs as before.
 
 import os
 import sys
+import threading
 import time
 import weakref
 from collections.abc import Iterator, Mapping
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from http.cookiejar import DefaultCookiePolicy
 from traceback import walk_tb
 from typing import Any, Unpack
 from urllib.parse import urljoin, urlsplit
 
 import requests
+import urllib3
 from requests import PreparedRequest, Response
 from requests.adapters import BaseAdapter, HTTPAdapter
 from requests.utils import requote_uri
@@ -32,8 +34,15 @@ from registry.client.aio import AsyncRegistry
 from registry.client.blocking import Registry
 from registry.client.calling.calls import Call
 from registry.client.calling.names import url_name
-from registry.client.calling.outcomes import CANCELLED, NOT_CONNECTED, RESET, outcome_of
+from registry.client.calling.outcomes import (
+    CANCELLED,
+    NOT_CONNECTED,
+    RESET,
+    ends_a_wait,
+    outcome_of,
+)
 from registry.client.integrations.cookies import ServiceCookies
+from registry.client.integrations.progress import uploaded
 from registry.client.integrations.target import (
     SCHEME,
     SERVICE_URL,
@@ -50,6 +59,7 @@ from registry.client.integrations.target import (
 SMALL_BODY_BYTES = 16_384
 
 _PORTS = {"http": 80, "https": 443}
+_TEXT_ENCODING = "latin-1" if vars(urllib3)["__version__"] < "2" else "utf-8"
 
 
 class ServiceSession(requests.Session):
@@ -143,12 +153,14 @@ class RegistryAdapter(BaseAdapter):
             began_s=began_s,
         ) as attempts:
             while True:
-                there = self._addressed(request, view.name, attempts.call)
+                call = attempts.call
+                there = self._addressed(request, view.name, call)
+                if is_upload and isinstance(self._adapter, HTTPAdapter):
+                    _watch_upload(there, call)
+                left_s = attempts.connect_left_s if is_upload else attempts.connect_s
                 limits: Any = Timeout(
-                    connect=attempts.connect_left_s
-                    if is_upload
-                    else attempts.connect_s,
-                    read=attempts.answer_s(read_s),
+                    connect=attempts.limited_s(left_s),
+                    read=attempts.limited_s(attempts.answer_s(read_s)),
                     total=attempts.total_s(total_s),
                 )
                 try:
@@ -163,6 +175,9 @@ class RegistryAdapter(BaseAdapter):
                 except OSError as error:
                     if attempts.failed(_outcome_of(error)):
                         continue
+                    is_late = call.timeout_s and call.outcome == TIMEOUT
+                    if is_late and not isinstance(error, requests.Timeout):  # A write.
+                        raise requests.ReadTimeout(error, request=request) from error
                     raise
                 if attempts.answered(response.status_code):
                     response.close()
@@ -171,9 +186,12 @@ class RegistryAdapter(BaseAdapter):
                 _redirect(response, there.url or "", url[2])
                 response.url, response.request = url[0], request
                 # Digest authentication sends the request again through ``connection``.
-                vars(response).update(connection=self, instance=attempts.call.instance)
+                vars(response).update(connection=self, instance=call.instance)
                 if getattr(response.raw, "connection", None) is not None:
-                    _end_with_body(response.raw, attempts.call, attempts.detach())
+                    if call.timeout_s:
+                        _limit_reads(response.raw, attempts.answer_s(read_s))
+                    attempts.expect_body(url[0], response.headers)
+                    _end_with_body(response.raw, call, attempts.detach())
                 return response
 
     def close(self) -> None:
@@ -204,6 +222,49 @@ class RegistryAdapter(BaseAdapter):
             del original.msg["Set-Cookie"]
             for cookie in cookies:
                 original.msg["Set-Cookie"] = self._cookies.received(service, cookie)
+
+
+def _watch_upload(there: Any, call: Call) -> None:
+    body = _encoded(there.body)
+    if call.timeout_s or not isinstance(body, bytes):
+        there.body = (_File if hasattr(body, "read") else _Upload)(body, call)
+
+
+class _Upload:
+    """The body of a request, which records its progress."""
+
+    def __init__(self, body: Any, call: Call) -> None:
+        self._body, self._call = body, call
+
+    def __iter__(self) -> Iterator[bytes]:
+        parts = self._body
+        with suppress(TypeError):
+            parts = [memoryview(parts).cast("B")]
+        return uploaded(parts, self._call)
+
+
+class _File(_Upload):
+    """urllib3 rewinds a file for its own retries, so this remains one."""
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._body, name)
+
+    def read(self, size: int = -1) -> Any:
+        self._call.pause()
+        part = self._body.read(size)
+        self._call.resume()
+        return _encoded(part)
+
+
+def _encoded(body: Any) -> Any:
+    return body.encode(_TEXT_ENCODING) if isinstance(body, str) else body
+
+
+def _limit_reads(raw: Any, read_s: float | None) -> None:
+    """Replace the policy's timeout by the caller's own, for the body."""
+    # After `Connection: close`, only the response still has the socket.
+    with suppress(AttributeError, OSError):
+        (raw.connection.sock or raw._fp.fp.raw._sock).settimeout(read_s)
 
 
 def _seconds(timeout: Any) -> list[float | None]:
@@ -272,6 +333,20 @@ def _end_with_body(raw: Any, call: Call, end: ExitStack) -> None:
     """
     # Weak, so that an answer that the caller drops is freed at once, and ends its call.
     release = weakref.WeakMethod(raw.release_conn)
+    response, reader = weakref.ref(raw), 0
+
+    def watched(parts: Iterator[bytes]) -> Iterator[bytes]:
+        nonlocal reader
+        reader = threading.get_ident()
+        call.read_began()
+        for part in parts:
+            call.read_ended()
+            yield part
+            call.read_began()
+
+    def stream(*args: Any, **options: Any) -> Iterator[bytes]:
+        own: Any = response()
+        return watched(type(own).stream(own, *args, **options))
 
     def release_conn() -> None:
         error = sys.exception()
@@ -279,11 +354,14 @@ def _end_with_body(raw: Any, call: Call, end: ExitStack) -> None:
             call.outcome = TIMEOUT
         elif isinstance(error, ProtocolError | SSLError):
             call.outcome = RESET
+        elif error is None and call.reading_s and reader == threading.get_ident():
+            call.body_ended()
+        call.read_ended(is_given_up=error is not None and ends_a_wait(error))
         with end:
             if method := release():
                 method()
 
-    raw.release_conn = release_conn
+    raw.release_conn, raw.stream = release_conn, stream
 
 
 def _prepare_url(self: PreparedRequest, url: Any, params: Any) -> None:

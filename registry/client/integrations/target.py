@@ -12,7 +12,7 @@ All integrations treat a request to such a URL in the same way:
 import math
 import re
 import time
-from collections.abc import Mapping
+from collections.abc import Hashable, Mapping
 from contextlib import ExitStack
 from typing import Any, Self, TypedDict, cast
 
@@ -23,7 +23,7 @@ from registry.client.calling.picking import Tags, Tried, check_policy
 from registry.client.errors import NoInstance
 from registry.client.watching.view import HAND_OVER_S, View
 from registry.selection.results import TOO_MANY_REQUESTS
-from registry.selection.retries import MAX_ATTEMPTS, retried, sets_rules
+from registry.selection.retries import MAX_ATTEMPTS, retried
 
 SCHEME = "registry"
 # The user with its @, the name, and the rest.
@@ -115,9 +115,9 @@ class Attempts:
         """
         self._calls = calls
         self._view = view
-        self._hint = hint
+        self._hint, self._method = hint, method
         self._retry = view.retry
-        retry = view.retry if sets_rules(view.retry) else None
+        retry = view.retry_rules
         self._tried = Tried()
         choice: dict[str, Any] = {**options, "headers": headers, "exclude": self._tried}
         if key := headers.get(KEY_HEADER):
@@ -174,6 +174,16 @@ class Attempts:
         self.call.view.began(self.call.instance)
         self._end.close()
         self._end.callback(self.call.view.ended, self.call.instance)
+
+    def expect_body(self, url: Hashable, headers: Mapping[str, str]) -> None:
+        """Record the headers of the response that the caller gets."""
+        self._calls.bodies.began(self.call, (self._method, url), headers)
+
+    def limited_s(self, limit_s: float | None) -> float | None:
+        """Shorten the limit of a step before the headers to the policy's timeout."""
+        if (timeout_s := self.call.timeout_s) is None:
+            return limit_s
+        return timeout_s if limit_s is None else min(limit_s, timeout_s)
 
     def detach(self) -> ExitStack:
         """Let the present try outlast the block; closing the result ends it."""

@@ -2,6 +2,7 @@
 
 import asyncio
 import fcntl
+import select
 import socket
 import struct
 import sys
@@ -62,6 +63,22 @@ def is_broken(transport: asyncio.BaseTransport) -> bool:
         return True
     own = transport.get_extra_info("socket")
     return bool(own.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR))
+
+
+def has_hung_up(transport: asyncio.BaseTransport) -> bool:
+    """Like ``is_broken``. On Linux, it also sees a close behind unread bytes."""
+    if is_broken(transport):
+        return True
+    poll = select.poll()
+    poll.register(transport.get_extra_info("socket"), getattr(select, "POLLRDHUP", 0))
+    return bool(poll.poll(0))
+
+
+def limit_unsent(transport: asyncio.BaseTransport, most_bytes: int) -> None:
+    """Keep the kernel's buffer short, so that writes show a slow reader's progress."""
+    own = transport.get_extra_info("socket")
+    with suppress(AttributeError, OSError):
+        own.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, most_bytes)
 
 
 def kernel_unsent_bytes(transport: asyncio.Transport) -> int:

@@ -26,7 +26,9 @@ def counted(monkeypatch):
     """All calls, their errors, and the first tries, for each report."""
     found = []
 
-    def add(_counter, _key, _version, calls, errors, _sample_ms, first=None):
+    def add(
+        _counter, _key, _version, calls, errors, _sample_ms, first=None, given_up=0
+    ):
         found.append((calls, errors, [one[:5] for one in first]))
 
     monkeypatch.setattr(CallCounter, "add", add)

@@ -13,9 +13,10 @@ import pytest
 
 from bench.launchers.certificates import Authority
 from bench.launchers.ports import LOOPBACK
+from registry.client.calling import call_state
 from registry.http.connections.sockets import reset_at_close
 from registry.node.event_loop import new_event_loop
-from registry.proxy import connections, exchange, relay
+from registry.proxy import connections
 from registry.proxy.pool import InstancePool, connect_error
 from tests.integration.registry.proxy.bed import (
     END_OF_HEAD,
@@ -100,7 +101,7 @@ async def test_refusal_arrives_although_the_upload_fails_first(
             accepted.sendall(OK.replace(b"200", b"413"))
         monkeypatch.undo()
 
-    monkeypatch.setattr(exchange.Exchange, "_progressed", refuse_before_the_write)
+    monkeypatch.setattr(call_state.CallState, "resume", refuse_before_the_write)
     with (
         socket.create_server((LOOPBACK, 0)) as listener,
         ThreadPoolExecutor() as threads,
@@ -150,7 +151,7 @@ async def test_stray_bytes_spoil_no_answer(method, first, while_idle, before_nex
 async def test_reset_breaks_an_unsized_answer_and_counts_unless_the_caller_stalled(
     monkeypatch, stalled_s, outcome
 ):
-    monkeypatch.setattr(relay, "STALLED_S", stalled_s)
+    monkeypatch.setattr(call_state, "LONG_PAUSE_S", stalled_s)
     seen = asyncio.Event()
 
     async def talk(reader, writer):
@@ -173,7 +174,7 @@ async def test_reset_breaks_an_unsized_answer_and_counts_unless_the_caller_stall
 async def test_instance_may_close_a_stalled_upload(monkeypatch):
     async with raw_instance(says(b"")) as shop, proxying(shop) as proxy:
         for stalled_s, code in [(60, "reset"), (0, "body_timeout")]:
-            monkeypatch.setattr(exchange, "STALLED_S", stalled_s)
+            monkeypatch.setattr(call_state, "LONG_PAUSE_S", stalled_s)
             assert (await proxy.ask("PUT /shop/", CHUNKED)).error == code
     assert reported(proxy.registry, shop) == {"error": 1}
 

@@ -7,6 +7,7 @@ import pytest
 from aiohttp import web
 
 from registry.client.calling.trials import Permit
+from registry.proxy import relay
 from tests.integration.registry.proxy.bed import (
     END_OF_HEAD,
     OK,
@@ -194,9 +195,15 @@ async def test_stop_waits_for_an_upload_but_not_for_an_idle_connection():
     assert reported(proxy.registry, shop) == {"ok": 1}
 
 
-async def test_trial_call_is_reported_before_its_long_body_ends(monkeypatch):
+@pytest.mark.parametrize("flows", [True, False])
+async def test_trial_call_passes_early_only_if_its_body_flows(monkeypatch, flows):
+    monkeypatch.setattr(relay, "TRIAL_STALL_S", 60 if flows else 1)
+
     async def talk(reader, writer):
-        await says(OK[:-1])(reader, writer)
+        await says(OK.replace(b": 2", b": 99999"))(reader, writer)
+        while flows and not writer.is_closing():
+            writer.write(b".")
+            await asyncio.sleep(0.05)
         await reader.read()
 
     async with raw_instance(talk) as shop, proxying(shop) as proxy:
@@ -207,7 +214,9 @@ async def test_trial_call_is_reported_before_its_long_body_ends(monkeypatch):
         monkeypatch.setattr(proxy.client.calls._trials, "ended", ended)
         async with proxy.connection(proxy.head("GET /shop/")):
             await until(lambda: ended.called)
-    assert [call.args[2] for call in ended.mock_calls] == ["success"]
+    assert [call.args[2] for call in ended.mock_calls] == [
+        "success" if flows else "hung"
+    ]
 
 
 async def test_only_few_unknown_names_are_followed():

@@ -1,0 +1,52 @@
+"""Tells a body that hangs from a stream that has nothing to say. Pure.
+
+A body *must end* if it has a length, or if the last response to the same request ended
+promptly. A stream's content type says that it need not. For all other bodies, only a
+comparison with the other instances can tell: see ``Avoidance.hangs``.
+"""
+
+from collections.abc import Hashable, Mapping
+
+from registry.client.calling.call_state import STALLED_S, CallState
+
+EVENT_STREAM = "text/event-stream"
+STREAM_TYPES = (
+    EVENT_STREAM,
+    "application/grpc",
+    "application/json-seq",
+    "application/jsonl",
+    "application/stream+json",
+    "application/x-ndjson",
+    "multipart/x-mixed-replace",
+)
+MAX_REQUESTS = 4_096
+
+
+class Bodies:
+    """Threads need no lock: at worst, a race forgets a request."""
+
+    def __init__(self) -> None:
+        # The hashes of requests whose bodies had no length, and ended promptly.
+        self._prompt: set[int] = set()
+
+    def began(
+        self, call: CallState, request: Hashable, headers: Mapping[str, str]
+    ) -> None:
+        """Classify a response by its headers, which ignore letter case."""
+        if "Content-Length" in headers:
+            call.must_end = True
+        elif (kind := headers.get("Content-Type", "")).startswith(STREAM_TYPES):
+            call.is_stream = True
+        else:
+            call.request_hash = hash((request, call.status, kind))
+            call.must_end = call.request_hash in self._prompt
+
+    def ended(self, call: CallState) -> None:
+        """Learn from a call that has a ``request_hash``."""
+        if call.flowed_s >= STALLED_S:
+            self._prompt.discard(call.request_hash)
+        elif call.is_complete:
+            if len(self._prompt) >= MAX_REQUESTS:
+                self._prompt.clear()
+            self._prompt.add(call.request_hash)
+        call.must_end = call.request_hash in self._prompt

@@ -1,0 +1,88 @@
+"""Tells a call whether aiohttp waits for the instance or for the caller.
+
+aiohttp's traces show neither the end of a write, nor a wait for more of a body.
+"""
+
+from functools import lru_cache, partial
+from typing import Any
+
+import aiohttp
+
+from registry.client.calling.call_state import CallState
+from registry.client.integrations.aiohttp_hops import HOP
+from registry.client.integrations.progress import HeadersTimer, pieces
+
+
+@lru_cache
+def watched_requests(base: Any) -> Any:
+    """Extend a session's request class by the policy's timeout, and watched uploads."""
+
+    class Request(base):  # type: ignore[misc]
+        async def send(self, conn: Any) -> Any:
+            hop = HOP.get()
+            if hop and (limit_s := hop.call.timeout_s) and hop.is_here(self.url):
+                text = f"no response within {limit_s:g} s, the policy's timeout_ms"
+                error = aiohttp.SocketTimeoutError(text)
+                expire = partial(conn.protocol.set_exception, error)
+                hop.stop_timer()
+                hop.timer = HeadersTimer(hop.call, limit_s, expire)
+            return await super().send(conn)
+
+        async def write_bytes(self, writer: Any, *args: Any, **more: Any) -> None:
+            if hop := HOP.get():
+                call = hop.call
+                writer = _Writer(writer, call)
+                if self._continue is None:
+                    call.pause()
+                else:
+                    self._continue.add_done_callback(
+                        lambda asked: None if asked.cancelled() else call.pause()
+                    )
+            await super().write_bytes(writer, *args, **more)
+
+    return Request
+
+
+class _Writer:
+    def __init__(self, writer: Any, call: CallState) -> None:
+        vars(self).update(_writer=writer, _call=call)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._writer, name)
+
+    def __setattr__(self, name: str, value: object) -> None:
+        setattr(self._writer, name, value)
+
+    async def write(self, chunk: bytes, **options: Any) -> None:
+        for piece in pieces(chunk, self._call) if chunk else (chunk,):
+            await self._writer.write(piece, **options)
+
+    async def write_eof(self, chunk: bytes = b"") -> None:
+        self._call.resume()
+        await self._writer.write_eof(chunk)
+
+
+def watch_body(body: Any, call: CallState) -> None:
+    """Follow the reads of a response's ``content``, which may be a test's mock."""
+    if isinstance(body, aiohttp.StreamReader):
+        body.on_eof(call.body_ended)
+        if not body.is_eof():
+            body._timer = _Waits(body._timer, call)
+
+
+class _Waits(aiohttp.helpers.BaseTimerContext):
+    """aiohttp enters a body's timer for each wait."""
+
+    def __init__(self, timer: Any, call: CallState) -> None:
+        self._timer, self._call = timer, call
+
+    def assert_timeout(self) -> None:
+        self._timer.assert_timeout()
+
+    def __enter__(self) -> Any:
+        self._timer.__enter__()
+        self._call.read_began()
+
+    def __exit__(self, *error: Any) -> Any:
+        self._call.read_ended(is_given_up=error[0] is not None)
+        return self._timer.__exit__(*error)

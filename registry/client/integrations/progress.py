@@ -1,0 +1,47 @@
+"""Follows an upload, so that a timeout ends only a request that makes no progress."""
+
+import asyncio
+from collections.abc import Callable, Iterable, Iterator
+
+from registry.client.calling.call_state import CallState
+
+# Libraries limit the time of a whole write, so a longer one is split.
+PIECE_BYTES = 64 * 1024
+
+
+def pieces(part: bytes, call: CallState) -> Iterator[bytes]:
+    """Yield a part of an upload. After it, the call waits for its caller."""
+    for at in range(0, len(part), PIECE_BYTES):
+        call.resume()
+        yield part[at : at + PIECE_BYTES]
+    call.pause()
+
+
+def uploaded(parts: Iterable[bytes], call: CallState) -> Iterator[bytes]:
+    """Yield a whole upload."""
+    call.pause()
+    for part in parts:
+        yield from pieces(part, call)
+    call.resume()
+
+
+class HeadersTimer:
+    """Calls ``expire`` when the instance has kept a call waiting for ``limit_s``."""
+
+    def __init__(
+        self, call: CallState, limit_s: float, expire: Callable[[], None]
+    ) -> None:
+        self._call, self._limit_s, self._expire = call, limit_s, expire
+        self._loop = asyncio.get_running_loop()
+        self._timer = self._loop.call_later(limit_s, self._check)
+
+    def cancel(self) -> None:
+        """Stop it, as the response has begun or the try has ended."""
+        self._timer.cancel()
+
+    def _check(self) -> None:
+        waited_s = 0.0 if self._call.waits_for_caller else self._call.took_s
+        if waited_s < self._limit_s:
+            self._timer = self._loop.call_later(self._limit_s - waited_s, self._check)
+        else:
+            self._expire()
