@@ -129,7 +129,13 @@ def publish(
     ]
     lists(registry, {name: listed})
     registry.headers["X-Registry-Policy"] = "7"
-    routing = {"policy": policy or None, "instances": listed}
+    routing = {
+        "breaker_settings": policy.pop("breaker", None),
+        "timeout_ms": policy.pop("timeout_ms", 0),
+        "explicit": policy.pop("explicit", ()),
+        "policy": policy or None,
+        "instances": listed,
+    }
     registry.answers[f"GET /services/{name}/routing"] = (200, routing)
 
 
