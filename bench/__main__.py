@@ -2,7 +2,7 @@
 
 .venv/bin/python -m bench                the usual scenarios, about five minutes
 .venv/bin/python -m bench NAME …         some scenarios
-.venv/bin/python -m bench --all          all of them, about 85 minutes
+.venv/bin/python -m bench --all          all of them, about 90 minutes
 .venv/bin/python -m bench --published    those of the manual, about 25 minutes
 .venv/bin/python -m bench compare A.json B.json    what changed beyond noise
 .venv/bin/python -m bench report A.json  the HTML report of a run
@@ -19,6 +19,7 @@ method.
 import argparse
 import os
 import sys
+from collections.abc import Sequence
 from pathlib import Path
 from typing import NoReturn
 
@@ -52,11 +53,25 @@ def main(arguments: list[str] | None = None) -> int:
         return _command(given)
     choice = _choice(given)
     try:
-        running.run(choice)
+        run = running.run(choice)
     except NotHere as missing:
         print(f"nothing to measure: {missing}")
         return 2
-    return 0
+    return exit_code(run.outcomes)
+
+
+def exit_code(outcomes: Sequence[results.Outcome]) -> int:
+    """Print the limits that strict scenarios have missed; return 1 if there are any."""
+    missed = [
+        figure
+        for outcome in outcomes
+        if SCENARIOS[ALIASES.get(outcome.scenario, outcome.scenario)].is_strict
+        for figure in outcome.figures
+        if figure.verdict == "missed"
+    ]
+    for one in missed:
+        print(f"missed: {one.name}: {results.number(one.value)} {one.unit}")
+    return 1 if missed else 0
 
 
 def _command(given: list[str]) -> int:

@@ -1,6 +1,7 @@
 """Ours: durable replicas, each a process, as anyone would run them."""
 
 import os
+import ssl
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -15,6 +16,7 @@ from bench.load.stream import request
 from bench.peers.peer import SECURED, TEAM, Peer, Server, Setting
 from bench.peers.processes import certificate
 from bench.peers.words import RegistryWords, TokenWords
+from registry.client import AsyncRegistry
 from registry.http.access import token_file
 from registry.http.access.grants import Right
 
@@ -50,19 +52,24 @@ def secured(
     setting: Setting,
     *,
     names: str = f"{TEAM}*",
+    more_rights: Sequence[Right] = (),
     xds_ports: Sequence[int] = (),
     settings: Mapping[str, str] | None = None,
+    tree: Path | None = None,
+    arguments: tuple[str, ...] = (),
 ) -> Iterator[Peer]:
     """Run a cluster that needs TLS and a token for ``names``; it logs at `info`."""
     folder = setting.own_folder(SECURED_FOLDER)
-    tokens, token = _tokens_file(folder, names, with_keys=True)
+    tokens, token = _tokens_file(folder, names, *more_rights, with_keys=True)
     files = certificate(folder)
     tls = {
         "SERVICE_REGISTRY_TLS_CERT_FILE": str(files.cert_file),
         "SERVICE_REGISTRY_TLS_KEY_FILE": str(files.key_file),
     }
     settings = _default_logging() | tokens | tls | dict(settings or {})
-    with starting(folder, settings=settings, xds_ports=xds_ports) as cluster:
+    with starting(
+        folder, tree, settings=settings, xds_ports=xds_ports, arguments=arguments
+    ) as cluster:
         servers = tuple(
             Server(one.url.replace("http:", "https:"), (one.pid,)) for one in cluster
         )
@@ -86,6 +93,16 @@ def login(setting: Setting, peer: Peer) -> dict[str, str]:
     }
 
 
+def library(variables: Mapping[str, str], caller: str) -> AsyncRegistry:
+    """Return a client that uses the variables of ``login``."""
+    return AsyncRegistry(
+        variables["SERVICE_REGISTRY_URL"],
+        token=variables["SERVICE_REGISTRY_TOKEN"],
+        tls=ssl.create_default_context(cafile=variables["SERVICE_REGISTRY_CA_FILE"]),
+        caller=caller,
+    )
+
+
 def _default_logging() -> dict[str, str]:
     return {LOG_LEVEL: os.environ.get(LOG_LEVEL, "info")}
 
@@ -97,6 +114,7 @@ def starting(
     size: int = 3,
     settings: Mapping[str, str] | None = None,
     xds_ports: Sequence[int] = (),
+    arguments: tuple[str, ...] = (),
 ) -> Iterator[ProcessCluster]:
     """Start replicas without waiting for them, so clusters can start together."""
     folder.mkdir(exist_ok=True)
@@ -108,6 +126,7 @@ def starting(
         for replica in cluster:
             if tree is not None:
                 replica.command = serve_command(tree)
+            replica.arguments = arguments
             replica.start()
         yield cluster
 
@@ -145,10 +164,10 @@ def with_token(folder: Path) -> tuple[dict[str, str], TokenWords]:
 
 
 def _tokens_file(
-    folder: Path, names: str, *, with_keys: bool = False
+    folder: Path, names: str, *more_rights: Right, with_keys: bool = False
 ) -> tuple[dict[str, str], str]:
     token, digest = token_file.mint()
-    rights = {Right.REGISTER: [names], Right.DISCOVER: [names]}
+    rights = {one: [names] for one in (Right.REGISTER, Right.DISCOVER, *more_rights)}
     text = ""
     if with_keys:  # They can be written only if some token is for backups.
         rights[Right.WRITE_KEYS] = [names]

@@ -23,12 +23,17 @@ NGINX_LOCATION = """location / {
 
 
 @contextmanager
-def ours(setting: Setting, login: Mapping[str, str]) -> Iterator[Server]:
+def ours(
+    setting: Setting,
+    login: Mapping[str, str],
+    caller: str = "proxy",
+    program: Sequence[str] = REGISTRY,
+) -> Iterator[Server]:
     """Run the proxy; ``login`` has the variables of a client of the replicas."""
     folder = setting.own_folder("proxy")
     with ports(1) as (port,):
         listen = f"{LOOPBACK}:{port}"
-        command = [*REGISTRY, "proxy", "--listen", listen, "--caller", "proxy"]
+        command = [*program, "proxy", "--listen", listen, "--caller", caller]
         command.append("--by-host")  # All proxies get the same requests.
         with process("proxy", command, folder, setting.cores, login) as pid:
             yield Server(f"http://{listen}", (pid,))
@@ -36,30 +41,37 @@ def ours(setting: Setting, login: Mapping[str, str]) -> Iterator[Server]:
 
 @contextmanager
 def envoy(
-    setting: Setting, login: Mapping[str, str], xds_ports: Sequence[int]
+    setting: Setting, login: Mapping[str, str], xds_ports: Sequence[int], *more: str
 ) -> Iterator[Server]:
-    """Run one worker with the file of `registry envoy-config`."""
-    if not is_installed("envoy"):
-        raise NotHere("envoy: `make install-clients` gets it")
-    folder = setting.own_folder("envoy")
-    file = folder / "envoy.json"
+    """Run one worker with the file of `registry envoy-config` and ``more`` options."""
     # The replicas' certificate has this name, but not their advertised address.
     xds = ",".join(f"localhost:{port}" for port in xds_ports)
     with ports(2) as (port, admin):
         listen = f"{LOOPBACK}:{port}"
         options = ("--listen", listen, "--admin-port", str(admin), "--xds", xds)
         bootstrap = subprocess.check_output(
-            [*REGISTRY, "envoy-config", *options],
+            [*REGISTRY, "envoy-config", *options, *more],
             cwd=TOP,
             env=environment(login),
             timeout=READY_S,
         )
-        file.write_bytes(bootstrap)
-        alone = ("--concurrency", "1", "--disable-hot-restart", "--log-level", "warn")
-        command = [str(ENVOY), "-c", str(file), *alone]
-        with process("envoy", command, folder, setting.cores) as pid:
-            wait_answers("envoy", pid, admin, "/ready", folder)
+        with running_envoy(setting, bootstrap, admin) as pid:
             yield Server(f"http://{listen}", (pid,))
+
+
+@contextmanager
+def running_envoy(setting: Setting, bootstrap: bytes, admin: int) -> Iterator[int]:
+    """Run one worker; give its pid once the port ``admin`` says that it is ready."""
+    if not is_installed("envoy"):
+        raise NotHere("envoy: `make install-clients` gets it")
+    folder = setting.own_folder("envoy")
+    file = folder / "envoy.json"
+    file.write_bytes(bootstrap)
+    alone = ("--concurrency", "1", "--disable-hot-restart", "--log-level", "warn")
+    command = [str(ENVOY), "-c", str(file), *alone]
+    with process("envoy", command, folder, setting.cores) as pid:
+        wait_answers("envoy", pid, admin, "/ready", folder)
+        yield pid
 
 
 @contextmanager

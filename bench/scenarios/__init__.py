@@ -18,6 +18,8 @@ class Scenario(NamedTuple):
     peers: tuple[str, ...] = ()
     # Whether it also measures other versions, and other servers with our API.
     takes_any_peer: bool = False
+    # Whether a missed limit fails the run. Such limits hold on any machine.
+    is_strict: bool = False
 
 
 def _comparison(module: str, *peers: str) -> Scenario:
@@ -52,6 +54,7 @@ SCENARIOS = {
     "access-logs": Scenario("access_logs"),
     "routing": Scenario("routing"),
     "proxy": Scenario("proxy", peers=("nginx",)),
+    "sick-instance": Scenario("sick_instance", peers=("nginx",), is_strict=True),
     "watch": Scenario("watch"),
     "dns": Scenario("dns", peers=("coredns",)),
     "eureka": Scenario("eureka"),

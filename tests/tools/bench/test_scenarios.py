@@ -4,10 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from bench.__main__ import main
+from bench.__main__ import exit_code, main
 from bench.launchers.replica import ReplicaProcess
 from bench.running import LEFT_OUT
-from bench.runs.results import load
+from bench.runs.results import Outcome, cost, load
 from bench.scenarios import ALIASES, SCENARIOS
 from tests.support.pages import TOP
 
@@ -53,6 +53,26 @@ def test_both_kinds_of_token_are_compared(tmp_path: Path) -> None:
     assert main(["--quick", "cluster-tokens", "--json", str(path)]) == 0
     (outcome,) = load(path).outcomes
     assert sum(one.name.endswith("cluster / file") for one in outcome.figures) == 2
+
+
+def test_sick_instance_measures_both_callers(tmp_path: Path) -> None:
+    path = tmp_path / "run.json"
+
+    assert main(["--quick", "sick-instance", "--json", str(path)]) == 0
+    (outcome,) = load(path).outcomes
+    found = {one.name: one.value for one in outcome.figures}
+    assert found["library, round_robin: 429"] >= 20
+    assert found["proxy, round_robin, no registry: 429"] >= 20
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "code"),
+    [("sick-instance", 2.5, 0), ("sick-instance", 2.6, 1), ("proxy", 2.6, 0)],
+)
+def test_missed_limit_fails_only_a_strict_scenario(name, value, code) -> None:
+    outcome = Outcome(name, "", figures=(cost("calls", value, "%", 2.5),))
+
+    assert exit_code([outcome]) == code
 
 
 def test_unused_peer_is_reported(tmp_path: Path) -> None:
