@@ -10,8 +10,8 @@ and a fixed penalty for errors, which hides a slow instance if all have some err
 """
 
 from bisect import bisect_right
-from dataclasses import dataclass
-from math import exp
+from dataclasses import dataclass, field
+from math import exp, inf
 
 from registry.balancing.policy import BalancingPolicy, Load, Pool, Random
 
@@ -24,6 +24,9 @@ TOLERANCE = 2.0
 NOISE_S = 0.005
 # An instance gets a trial call after this time, and so many calls to the others.
 TRIAL_AFTER_S, TRIAL_AFTER_CALLS = 12.0, 30
+# A pick without a lease is no known load. So up to this many picks count as calls in
+# flight, until the result of a later one. Their own results may never be reported.
+MAX_UNREPORTED = 32
 
 
 @dataclass(slots=True)
@@ -34,6 +37,8 @@ class _Record:
     at_s: float = 0.0
     at_call: int = 0
     is_on_trial: bool = False
+    # The times of the unreported picks.
+    picked_s: list[float] = field(default_factory=list)
 
 
 class Adaptive(BalancingPolicy):
@@ -55,19 +60,23 @@ class Adaptive(BalancingPolicy):
             self._pool = pool
             self._records = {k: v for k, v in self._records.items() if k in pool.ranks}
         mean_weight = pool.sums[-1] / len(pool.ids)
-        costs = []
+        best, least, factor = 0, inf, 1.0
         for rank in self._draw(pool):
-            record, calls = self._records.get(pool.ids[rank]), load(pool.ids[rank])
-            latency_s, bad = self._usual_s, 0.0
-            if record is not None:
-                if not calls and self._begins_trial(record):
-                    return pool.places[rank]
-                kept = exp((record.at_s - self._now_s) / FADE_S)
-                latency_s, bad = record.latency_s * kept, record.bad * kept
-            queue = 1 + calls * mean_weight / pool.weights[rank] + bad
-            cost = (latency_s + NOISE_S) * queue * queue * queue
-            costs.append((cost * TOLERANCE if costs else cost, len(costs), rank))
-        return pool.places[min(costs)[-1]]
+            record, calls = self._record(pool.ids[rank]), load(pool.ids[rank])
+            if not calls and self._begins_trial(record):
+                best = rank
+                break
+            kept = exp((record.at_s - self._now_s) / FADE_S)
+            recent = record.bad if calls else record.bad + len(record.picked_s)
+            queue = 1 + calls * mean_weight / pool.weights[rank] + recent * kept
+            cost = factor * (record.latency_s * kept + NOISE_S) * queue * queue * queue
+            if cost < least:
+                best, least = rank, cost
+            factor = TOLERANCE
+        picked_s = self._record(pool.ids[best]).picked_s
+        if len(picked_s) < MAX_UNREPORTED:
+            picked_s.append(self._now_s)
+        return pool.places[best]
 
     def measured(
         self, id: str, took_s: float, now_s: float, *, is_good: bool | None
@@ -77,9 +86,9 @@ class Adaptive(BalancingPolicy):
         self._now_s, self._calls = max(self._now_s, now_s), self._calls + 1
         if is_good:
             self._usual_s = took_s
-        record = self._records.get(id)
-        if record is None or (is_good and record.is_on_trial):
-            record = self._records[id] = _Record(self._usual_s, at_s=self._now_s)
+        record = self._record(id)
+        if is_good and record.is_on_trial:
+            record.latency_s, record.bad = took_s, 0.0
         kept = exp((record.at_s - self._now_s) / FADE_S)
         if is_good:  # A quick failure must not attract more calls.
             record.latency_s = kept * record.latency_s + (1 - kept) * took_s
@@ -87,6 +96,12 @@ class Adaptive(BalancingPolicy):
         record.bad = kept * record.bad + (is_good is False)
         record.at_s, record.at_call = self._now_s, self._calls
         record.is_on_trial = False
+        del record.picked_s[: bisect_right(record.picked_s, now_s - took_s) or 1]
+
+    def _record(self, id: str) -> _Record:
+        if (record := self._records.get(id)) is None:
+            record = self._records[id] = _Record(self._usual_s, at_s=self._now_s)
+        return record
 
     def _begins_trial(self, record: _Record) -> bool:
         """A high cost would need minutes to fade. A good trial call replaces it."""

@@ -2,7 +2,8 @@
 
 Callers also give up out of impatience, or because the whole service is overloaded.
 Ejecting instances would make both worse. So a call has *hung* only if it waited far
-longer than the caller's successes take, or if none of its calls succeeds any more.
+longer than the caller's successes take. With a tight timeout no call does, so it has
+also hung if only other instances still succeed, or if none does any more.
 """
 
 from collections import deque
@@ -16,6 +17,8 @@ TIMES_MEDIAN, TIMES_SLOWEST = 10, 2
 ALONE_S = 1.0
 # No call succeeds any more after so many were given up in a row, over this time.
 IN_A_ROW, WITHOUT_SUCCESS_S = 3, 10.0
+# A wait of about this time may be a long poll, which some callers always give up.
+LONG_POLL_S = 20.0
 
 
 class HungCalls:
@@ -34,17 +37,33 @@ class HungCalls:
         self._successes.append((took_s, instance))
         self._given_up = 0
 
-    def has_hung(self, instance: str, waited_s: float, now_s: float) -> bool:
-        """Note a call that was given up, and judge it."""
+    def has_hung(
+        self,
+        instance: str,
+        waited_s: float,
+        now_s: float,
+        *,
+        others_respond: bool = False,
+    ) -> bool:
+        """Note a call that was given up, and judge it.
+
+        ``others_respond``: during its wait, only other instances had successes.
+        """
         if not self._given_up:
             self._given_up_s = now_s
         self._given_up += 1
-        others_s = [took_s for took_s, at in self._successes if at != instance]
+        successes = tuple(self._successes)
+        others_s = [took_s for took_s, at in successes if at != instance]
         if waited_s < (GIVEN_UP_MS / 1_000 if others_s else ALONE_S):
             return False
-        usual_s = sorted(others_s or [took_s for took_s, _ in self._successes] or [0.0])
+        usual_s = sorted(others_s or [took_s for took_s, _ in successes] or [0.0])
+        if waited_s >= 0.95 * LONG_POLL_S and not others_respond:
+            is_known = len(successes) == SUCCESSES
+            return is_known and waited_s >= TIMES_SLOWEST * usual_s[-1]
         median_s = usual_s[len(usual_s) // 2]
         if waited_s >= min(TIMES_MEDIAN * median_s, TIMES_SLOWEST * usual_s[-1]):
+            return True
+        if others_respond and waited_s >= max(ALONE_S, usual_s[-1]):
             return True
         is_long = now_s - self._given_up_s >= WITHOUT_SUCCESS_S
         has_stopped = is_long and self._given_up >= IN_A_ROW

@@ -27,6 +27,8 @@ from registry.selection.sliding_window import SlidingWindow
 MAX_PEERS = 32
 # Peers with a smaller share of bad calls are sound.
 SOUND_SHARE = 0.1
+# With this share at the peers, a sound instance would rarely pass its trial calls.
+FAILING_SHARE = 0.35
 # What is less likely than 1 in 10,000 is not taken for chance.
 SURPRISE = log(10_000)
 # A peer may lack failures only because it has had no calls. That is ruled out when the
@@ -58,7 +60,7 @@ Peers = Callable[[], Sequence[Peer]]
 
 
 class _Suspicion(NamedTuple):
-    cause: BreakerCause
+    kind: BreakerCause
     share: float
     calls: float
     limit: int
@@ -97,7 +99,7 @@ def reason_to_eject(
     for one in _suspicions(settings, window, now_s, overdue):
         if not compares(settings):
             is_sick = True
-        elif one.cause in _ROWS and window.is_row_contradicted(now_s):
+        elif one.kind in _ROWS and window.is_row_contradicted(now_s):
             is_sick = False
         elif is_elected:
             is_sick = _mostly_fails(one, window, now_s)
@@ -105,9 +107,7 @@ def reason_to_eject(
             is_sick = _stands_out(one, peers())
         if is_sick:
             rate, calls = int(100 * one.share + _ROUNDING), int(one.calls + _ROUNDING)
-            return one.cause.format(
-                count=calls, calls=calls, rate=rate, limit=one.limit
-            )
+            return one.kind.format(count=calls, calls=calls, rate=rate, limit=one.limit)
     return None
 
 
@@ -129,7 +129,7 @@ def excuses_trial(
         p.is_alike and max(s) < SOUND_SHARE for p, s in zip(peers, shares, strict=True)
     ):
         return False
-    return _usual(shares) >= (SOUND_SHARE if has_passed else 0.7)
+    return _usual(shares) >= (SOUND_SHARE if has_passed else FAILING_SHARE)
 
 
 _ROWS = (BreakerCause.CONNECT_ERRORS, BreakerCause.ERRORS)
@@ -164,13 +164,13 @@ def _suspicions(
 
 
 def _stands_out(one: _Suspicion, peers: Sequence[Peer]) -> bool:
-    if one.cause is BreakerCause.CONNECT_ERRORS:
+    if one.kind is BreakerCause.CONNECT_ERRORS:
         return not peers or not all(peer.is_unreachable for peer in peers)
-    is_slow = one.cause is BreakerCause.SLOW_RATE
+    is_slow = one.kind is BreakerCause.SLOW_RATE
     usual = _usual([peer.bad if is_slow else peer.failed for peer in peers])
     if usual < SOUND_SHARE or (one.share >= 2 * usual and _exceeds(one, usual)):
         return True
-    return one.cause is BreakerCause.ERRORS and _has_working(peers)
+    return one.kind is BreakerCause.ERRORS and _has_working(peers)
 
 
 def _has_working(peers: Sequence[Peer]) -> bool:
@@ -185,14 +185,14 @@ def _has_working(peers: Sequence[Peer]) -> bool:
 def _mostly_fails(one: _Suspicion, window: SlidingWindow, now_s: float) -> bool:
     """Judge an elected leader. Its successes arrive later than its failures."""
     every = window.total(now_s)
-    if one.cause is BreakerCause.CONNECT_ERRORS and every.calls > every.failures:
+    if one.kind is BreakerCause.CONNECT_ERRORS and every.calls > every.failures:
         return True
-    if one.cause in _ROWS:
+    if one.kind in _ROWS:
         # A short burst does not outweigh the successes before it.
         until_s = now_s if 2 * every.failures > every.calls else window.last_s
         return until_s >= window.row_began_s + REPORTED_S
     is_known = now_s - window.first_s >= REPORTED_S
-    return one.cause is BreakerCause.FAILURE_RATE and is_known and _exceeds(one, 0.5)
+    return one.kind is BreakerCause.FAILURE_RATE and is_known and _exceeds(one, 0.5)
 
 
 def _usual(shares: Sequence[tuple[float, float]]) -> float:

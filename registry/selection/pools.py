@@ -25,7 +25,7 @@ from registry.catalog.policies.policy import DEFAULT
 from registry.catalog.records import instance_key, key_of
 from registry.model import Instance
 from registry.selection.destinations import Callee, Group
-from registry.selection.routes import ordinary_split, points_of
+from registry.selection.routes import is_releasing, points_of
 
 # Pools of one service. Beyond it, the one that was used longest ago is dropped.
 MAX_OF_SERVICE = 64
@@ -267,8 +267,8 @@ class ServicePools:
             name, candidates = WEIGHTED, side.effective_unweighted
         if name == ADAPTIVE:
             # It would hide the errors and the latency that a release is judged by.
-            split, self.is_adaptive = ordinary_split(self.policy.routes), True
-            name = WEIGHTED if split.is_release and len(split.in_use) > 1 else name
+            name = WEIGHTED if is_releasing(self.policy.routes) else name
+            self.is_adaptive = True
         place = (
             side.group.key,
             side.is_far,

@@ -1,16 +1,18 @@
-"""A caller's own circuit breakers: it avoids sick instances without the registry. Pure.
+"""A caller's own circuit breakers: it avoids sick instances without the registry.
 
     used --sick, by ``selection.outliers``--> avoided --the wait ends--> one trial call
       ^                                          ^--------- it fails ----------'|
       '------------------------------------------------------ it passes --------'
 
 A caller may wait long before it gives up. So *overdue* calls count as failures in a
-row, until the instance's next success. They move no routing keys, and are not reported.
+row, until the instance's next success. They are not reported. They move routing keys
+only after one call has really failed, so that a short pause moves none.
 
 The peers of an instance are the others that this caller has called. Without peers, it
 avoids nothing. It forgets an instance while a shared breaker is in charge of it.
 """
 
+import logging
 import math
 from collections.abc import Mapping
 from dataclasses import dataclass, field
@@ -47,6 +49,8 @@ MAX_WAIT_S = 30.0
 CLEARED_S = 0.05
 _EXEMPT = frozenset((*CUT_OFF, BreakerState.DISABLED))
 
+_log = logging.getLogger("registry.client")
+
 
 @dataclass(slots=True, eq=False)
 class _Record:
@@ -58,20 +62,19 @@ class _Record:
     # The running calls that began after the last success, oldest first.
     waiting: dict[CallState, None] = field(default_factory=dict)
     compared_s: float = -math.inf
+    # The end of the last call, if the caller gave it up.
+    given_up_s: float = math.inf
 
-    def overdue(self, now_s: float) -> int:
-        return sum(
-            now_s - call.began_s >= OVERDUE_S
-            for call in islice(self.waiting, MAX_OVERDUE)
-            if not (call.status or call.waits_for_caller)
-        )
+    def overdue(self, now_s: float) -> list[CallState]:
+        oldest = list(islice(self.waiting, MAX_OVERDUE))
+        return [call for call in oldest if call.waited_s(now_s) >= OVERDUE_S]
 
 
 @dataclass(slots=True, eq=False)
 class _Ejection:
     wait_s: float
     until_s: float
-    # False while it depends on overdue calls.
+    # False while it depends on overdue calls alone.
     is_proven: bool
     trial: CallState | None = None
 
@@ -80,10 +83,12 @@ class Avoidance:
     """One for each service. Instances are named by ``key_of``.
 
     Invariant: each instance in ``_ejections`` has a record, and there are at most
-    ``_limit`` of them.
+    ``_limit`` of them. Loops run over copies, since the garbage collector may end an
+    abandoned call at any moment.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, service: str = "") -> None:
+        self._service = service
         self._settings, self._limit = DEFAULT.breaker, 0
         self._entries: Mapping[str, Entry] = {}
         self._records: dict[str, _Record] = {}
@@ -107,18 +112,19 @@ class Avoidance:
             self._limit = max(0, max_ejected(len(states), settings) - ejected)
         self._records = {k: r for k, r in records.items() if self._judges(r.instance)}
         if self._ejections:
-            kept = [one for one in self._ejections.items() if one[0] in self._records]
+            kept = [e for e in self._ejections.copy().items() if e[0] in self._records]
             self._ejections, self.changes_s = dict(kept[: self._limit]), 0.0
 
     def avoided(self, now_s: float) -> dict[str, bool]:
         """Return the instances to avoid, and whether their routing keys move, too."""
-        found = {k: one for k, one in self._ejections.items() if now_s < one.until_s}
+        found = {k: e for k, e in self._ejections.copy().items() if now_s < e.until_s}
         self.changes_s = min((one.until_s for one in found.values()), default=math.inf)
         return {key: one.is_proven for key, one in found.items()}
 
-    def in_a_row(self, key: str) -> int:
-        """Return the failures of an instance since its last success."""
-        return self._records[key].window.consecutive if key in self._records else 0
+    def begins_row(self, key: str) -> bool:
+        """True at the second failure in a row, if that row could eject the instance."""
+        record, has_room = self._records.get(key), len(self._ejections) < self._limit
+        return has_room and record is not None and record.window.consecutive == 2
 
     def began(self, key: str, call: CallState) -> None:
         """Note the start of a call."""
@@ -142,18 +148,26 @@ class Avoidance:
 
         It hangs only if other instances have responded meanwhile, and its own has not.
         """
-        record = self._records.get(key)
-        is_silent = record is None or call in record.waiting
-        if not is_silent or self._passed_s < now_s - waited_s:
+        if not self._others_respond(key, call, now_s - waited_s):
             return False
-        return self._hung_calls.has_hung(key, waited_s, now_s)
+        return self._hung_calls.has_hung(key, waited_s, now_s, others_respond=True)
+
+    def _others_respond(self, key: str, call: CallState, since_s: float) -> bool:
+        if (record := self._records.get(key)) is None:
+            return self._passed_s >= since_s
+        # A caller that makes one call at a time has no successes during a wait.
+        since_s = min(since_s, record.given_up_s)
+        return call in record.waiting and self._passed_s >= since_s
 
     def ended(self, key: str, call: CallState, now_s: float) -> None:
         """Judge a call by its ``meaning``, and set ``has_hung`` and ``is_excused``."""
         is_good = call.meaning in PASSED
         if call.meaning == "given_up":
             waited_s = call.stalled_s or call.took_s
-            call.has_hung = self._hung_calls.has_hung(key, waited_s, now_s)
+            others_respond = self._others_respond(key, call, now_s - waited_s)
+            call.has_hung = self._hung_calls.has_hung(
+                key, waited_s, now_s, others_respond=others_respond
+            )
         elif is_good and call.stalled_s:
             call.has_hung = self.hangs(key, call, call.stalled_s, now_s)
         elif is_good:
@@ -161,17 +175,27 @@ class Avoidance:
             self._passed_s = now_s
         if (record := self._records.get(key)) is None:
             return
+        has_responded = call not in record.waiting
         record.waiting.pop(call, None)
+        is_given_up = call.stalled_s or call.meaning == "given_up"
+        record.given_up_s = now_s if is_given_up else math.inf
         if call.has_hung or call.meaning == "failed":
             if not call.is_reached:
                 return  # ``Unreachable`` avoids it.
             if compares(self._settings):
-                call.is_excused = record.keys.excuses(call.key, now_s)
+                is_busy = has_responded and self._is_overload(key, call, now_s)
+                call.is_excused = is_busy or record.keys.excuses(call.key, now_s)
             if not call.is_excused:
                 record.window.add("", ERROR, now_s)
                 self._after_bad(key, record, call, now_s)
         elif is_good:
             self._after_success(key, record, call, now_s)
+
+    def _is_overload(self, key: str, call: CallState, now_s: float) -> bool:
+        """True for a timeout, if the successes take nearly as long."""
+        if call.outcome != "timeout" or call.status:
+            return False
+        return not self._hung_calls.has_hung(key, call.took_s, now_s)
 
     def _after_success(
         self, key: str, record: _Record, call: CallState, now_s: float
@@ -180,10 +204,11 @@ class Avoidance:
         record.keys.passed(call.key, now_s)
         ejection = self._ejections.get(key)
         is_slow = call.is_slow and self._settings.slow_rate_pct > 0
-        if ejection and (
+        is_over = ejection and (
             not ejection.is_proven or (call is ejection.trial and not is_slow)
-        ):
-            self._readmit(key, record)
+        )
+        if is_over and self._readmit(key):
+            record.window = SlidingWindow(self._settings.window)
         if is_slow:
             record.window.add("", SLOW, now_s)
             self._after_bad(key, record, call, now_s)
@@ -197,8 +222,7 @@ class Avoidance:
         if ejection and call is ejection.trial:
             peers, is_slow = self._peers(record, now_s), not record.window.consecutive
             if excuses_trial(self._settings, peers, is_slow=is_slow):
-                del self._ejections[key]
-                self.changes_s = 0.0
+                self._readmit(key)
                 return
         if ejection is None or not ejection.is_proven:
             self._judge(key, record, now_s)
@@ -209,23 +233,29 @@ class Avoidance:
         if is_full or now_s < record.compared_s + CLEARED_S:
             return
         rule, overdue = (self._settings, record.window, now_s), record.overdue(now_s)
-        if not reason_to_eject(*rule, overdue=overdue):
+        if not reason_to_eject(*rule, overdue=len(overdue)):
             return  # It is no suspect, which is far cheaper to find out.
         peers, record.compared_s = self._peers(record, now_s), now_s
-        if peers and reason_to_eject(*rule, lambda: peers, overdue=overdue):
-            wait_s = self._settings.open_ms / 1_000
-            ejection = ejection or _Ejection(wait_s, now_s + wait_s, is_proven=False)
-            ejection.is_proven = bool(reason_to_eject(*rule, lambda: peers))
-            self._ejections[key], self.changes_s = ejection, 0.0
+        if not (peers and reason_to_eject(*rule, lambda: peers, overdue=len(overdue))):
+            return
+        wait_s = self._settings.open_ms / 1_000
+        ejection = ejection or _Ejection(wait_s, now_s + wait_s, is_proven=False)
+        self._ejections[key], self.changes_s = ejection, 0.0
+        keys = {str(call.key) for call in overdue if record.window.consecutive}
+        if reason := reason_to_eject(*rule, lambda: peers, overdue=len(keys - {""})):
+            ejection.is_proven = True
+            _log.warning("Avoiding %s of %s: %s", key, self._service, reason)
 
-    def _readmit(self, key: str, record: _Record) -> None:
-        if self._ejections.pop(key).is_proven:
-            record.window = SlidingWindow(self._settings.window)
-        self.changes_s = 0.0
+    def _readmit(self, key: str) -> bool:
+        """End an ejection. Return whether it was proven."""
+        ejection, self.changes_s = self._ejections.pop(key, None), 0.0
+        if is_proven := bool(ejection and ejection.is_proven):
+            _log.info("Calling %s of %s again", key, self._service)
+        return is_proven
 
     def _peers(self, suspect: _Record, now_s: float) -> list[Peer]:
         called = (
-            peer_of(one.window, now_s, one.overdue(now_s))._replace(
+            peer_of(one.window, now_s, len(one.overdue(now_s)))._replace(
                 is_alike=one.instance.version == suspect.instance.version
             )
             for key, one in self._records.items()

@@ -325,7 +325,7 @@ class Router:
             for pools in (self._pools, self._retry_pools):
                 pools.measured(key, call.took_s, now_s, is_good=good)
         has_failed = call.has_hung or call.meaning == "failed"
-        if has_failed and self._avoidance.in_a_row(key) == 2:
+        if has_failed and self._avoidance.begins_row(key):
             self._skip_turn(key)
 
     def _skip_turn(self, key: str) -> None:

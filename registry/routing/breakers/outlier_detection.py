@@ -287,12 +287,12 @@ class _Leadership:
                 await self._wait()
 
     async def _wait(self) -> None:
-        if self._ready:
-            await self._lane.pause()
-            return
         next_s = self._due.next_s()
         left_s = math.inf if next_s is None else next_s - self._clock.now_s()
-        await wait_for_event(self._wake, left_s)
+        if self._ready or left_s <= 0:
+            await self._lane.pause()
+        else:
+            await wait_for_event(self._wake, left_s)
 
     async def _read_updates(self) -> None:
         # Reports name an epoch of the breaker, so the catalog must be followed first,

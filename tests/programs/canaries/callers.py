@@ -21,6 +21,7 @@ from registry.client.watching.view import Freshness, View
 from registry.errors import NoAvailableInstance, UnknownService
 from registry.node.routing import Routing
 from registry.routing.picks.request import PickRequest
+from registry.selection.results import key_hash_of
 from tests.programs.canaries.replicas import post
 from tests.programs.canaries.scenario import SERVICE, Reporting, Request, Scenario, Try
 
@@ -30,6 +31,9 @@ _RELEASED_FIELDS = {"service", "instance", "sample_ms", *_RELEASED_COUNTS}
 
 class Caller:
     """One process. ``serve`` says how a host will answer a request."""
+
+    # Whether its reports of picks have the optional field.
+    sends_key_hash = False
 
     def __init__(
         self,
@@ -110,6 +114,8 @@ class Caller:
         body["outcome"] = failure or "success"
         if picked.lease:
             body["pick"] = picked.lease.pick
+        if key and self.sends_key_hash:
+            body["key_hash"] = key_hash_of(key)
         if not failure:
             body["status"] = answer.status
         if self._reporting is Reporting.SINGLE:

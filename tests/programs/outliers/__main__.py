@@ -1,5 +1,6 @@
 """Prints the mean results of some cases."""
 
+import logging
 from dataclasses import replace
 from statistics import fmean
 
@@ -18,6 +19,7 @@ from tests.support.seeds import run_seed
 @click.argument("words", nargs=-1)
 def main(seeds, breaker, verbose, words):
     """Run the cases whose names have all these words. `a,b` means either."""
+    logging.disable()
     first, say = run_seed(), click.echo if verbose else lambda _: None
     click.echo(f"{f'SEED={first}':36} % bad  % ejected")
     for name, case in CASES.items():

@@ -31,6 +31,7 @@ fails, hangs = _sets(status=500), _sets(takes_s=lambda _: inf)
 
 SICK = {
     "hangs": Case(hangs, sick=1),
+    "hangs-of-slow": Case(hangs, sick=1, least_s=1.5, too_slow_s=1.9),
     "500": Case(fails, sick=1),
     "slower": Case(_sets(takes_s=lambda call: call.takes_s + 1), sick=1),
     "30%": Case(_sets(_share(0.3), status=500), sick=1),
@@ -49,7 +50,10 @@ HARMLESS = {
     "every-2nd": Case(_sets(lambda call: call.number % 2, status=500)),
     "every-5th": Case(_sets(lambda call: not call.number % 5, status=500)),
     "key": Case(
-        _sets(lambda c: c.key == "user-0", status=500), keys=500, policy=HASHED
+        _sets(lambda c: c.key == "user-0", status=500),
+        keys=500,
+        has_hot_key=True,
+        policy=HASHED,
     ),
     "dependency": Case(fails),
     "all-hang": Case(hangs),
@@ -69,6 +73,7 @@ OVERLOADED = {
 }
 CALLERS = {
     "busy": {},
+    "timeouts": {"gives_up": False},
     "quiet": {"callers": 50},
     "picks": {"callers": 3, "reporting": Reporting.SINGLE},
 }
@@ -88,6 +93,9 @@ def _all():
                     )
         for name, case in (SICK | HARMLESS).items():
             yield f"{name} {kind} elected", replace(case, has_leader=True, **callers)
+        for name in ("hangs", "500"):
+            case = replace(SICK[name], keys=500, policy=HASHED, **callers)
+            yield f"{name} {kind} hashed of-5", case
         yield f"three-of-four {kind}", Case(fails, sick=3, instances=4, **callers)
 
 

@@ -50,6 +50,8 @@ class Case:
     broken_per_s: float = 0.0
     has_one_address: bool = False
     keys: int = 0
+    # If True, the first key makes half of the calls.
+    has_hot_key: bool = False
     reporting: Reporting = Reporting.LIBRARY
     policy: dict = field(default_factory=dict)
     has_registry: bool = True
@@ -57,7 +59,11 @@ class Case:
     has_leader: bool = False
     # If True, an instance works on one call at a time.
     has_queues: bool = False
+    # Each call takes at least this time.
+    least_s: float = 0.0
     patience_s: float = 2.0
+    # False: the HTTP library has the timeout, so the call is reported as failed.
+    gives_up: bool = True
     too_slow_s: float = 0.7
     lasts_s: float = 60.0
     after_s: float = 0.0
@@ -92,7 +98,7 @@ class _World:
         habits = SimpleNamespace(
             callers=[case.reporting] * (case.callers + 1),
             patience_s=case.patience_s,
-            gives_up=True,
+            gives_up=case.gives_up,
         )
         *self._callers, self._broken = (
             Caller(
@@ -103,6 +109,8 @@ class _World:
             )
             for n in range(case.callers + 1)
         )
+        for caller in self._callers:
+            caller.sends_key_hash = True
         self._served, self._back_s = [], inf
 
     def _now_s(self):
@@ -168,11 +176,11 @@ class _World:
 
     async def _call(self, callers, per_s):
         random, keys = self._random, self._case.keys
+        least = -keys if self._case.has_hot_key else 0
         for number in count():
             await asyncio.sleep(random.expovariate(per_s))
             caller = random.choice(callers)
-            # The first key makes half of the calls.
-            key = f"user-{max(0, random.randrange(-keys, keys))}" if keys else ""
+            key = f"user-{max(0, random.randrange(least, keys))}" if keys else ""
             call = Served(number, key, caller is self._broken, random)
             if 0 <= self._now_s() < self._case.lasts_s and not call.is_broken_caller:
                 self._served.append(call)
@@ -181,7 +189,7 @@ class _World:
     def _serve(self, call, host):
         case, now_s = self._case, self._now_s()
         call.instance, call.status, call.error = self._numbers[host], 200, None
-        call.takes_s = MEDIAN_S * self._random.lognormvariate(0, 0.4)
+        call.takes_s = MEDIAN_S * self._random.lognormvariate(0, 0.4) + case.least_s
         if 0 <= now_s < case.lasts_s and call.instance < (case.sick or case.instances):
             case.trouble(call)
         if case.has_queues:

@@ -10,6 +10,7 @@ def test_the_table_names_the_policies_of_the_api() -> None:
         "least_connections",
         "weighted",
         "p2c",
+        "adaptive",
         "consistent_hash",
     }
 

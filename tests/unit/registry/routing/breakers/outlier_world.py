@@ -26,7 +26,7 @@ from registry.catalog.outcomes import Outcome
 from registry.catalog.policies.policy import BreakerSettings, Policy
 from registry.model import Breaker, BreakerState, ServiceId, ServiceName
 from registry.ports import Applied, ClusterView, MemberView
-from registry.routing.breakers.outlier_detection import OutlierDetection
+from registry.routing.breakers.outlier_detection import SUCCESSES_S, OutlierDetection
 from tests.support.registrations import register_command
 from tests.unit.registry.routing.recorder import Recorder
 
@@ -155,6 +155,11 @@ class World:
         """Report calls of the present epoch through another replica."""
         await self.tell_of([key_of(port, name)], counts)
 
+    async def fail(self, port: int = 1, counts: Counts = FAILED) -> None:
+        """Report failures, and wait until the leader has judged them."""
+        await self.tell(counts, port)
+        await judged()
+
     async def tell_of(self, keys: list[Key], counts: Counts = FAILED) -> None:
         """Report the same calls of several instances in one command."""
         items = []
@@ -183,6 +188,12 @@ class World:
 
     def _check_soon(self, key: Key) -> None:
         self.checked_soon.append((asyncio.get_running_loop().time(), key))
+
+
+async def judged() -> None:
+    """Wait as long as the leader waits for the successes at other replicas."""
+    await asyncio.sleep(SUCCESSES_S)
+    await settle()
 
 
 async def settle() -> None:

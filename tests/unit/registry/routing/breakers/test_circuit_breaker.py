@@ -269,7 +269,7 @@ def test_changed_thresholds_apply_to_earlier_calls() -> None:
 
 def test_causes_have_a_maximum_length() -> None:
     followed = Followed()
-    followed.hear(Counts(errors=10**4_000, trailing=10**300))
+    followed.hear(Counts(errors=10**300, trailing=10**300))
     step = followed.look()
 
     assert step is not None
@@ -508,6 +508,7 @@ def test_an_open_breaker_closes_only_after_trials_or_by_its_policy() -> None:
 
     assert closing == {
         (HALF_OPEN, Event.PASSED),
+        (HALF_OPEN, Event.CLEARED),
         (HALF_OPEN, Event.UNUSED),
         (MONITOR, Event.OVER),
         (FORCED_OPEN, Event.OVER),

@@ -15,6 +15,7 @@ from registry.catalog.policies.policy import (
 from registry.model import Breaker, BreakerState
 from registry.routing.breakers.circuit_breaker import UNUSED_ROUNDS, CircuitBreaker
 from registry.routing.breakers.transitions import AFTER, Event, Step
+from registry.selection.outliers import Peer
 from tests.support.examples import examples
 
 CLOSED, OPEN, HALF_OPEN = BreakerState.CLOSED, BreakerState.OPEN, BreakerState.HALF_OPEN
@@ -86,7 +87,15 @@ class NewLeader:
     """Another leader starts with the record alone."""
 
 
+@dataclass(frozen=True)
+class Peers:
+    """From now on, this share of the other instances' calls fails."""
+
+    failed: float
+
+
 ACTIONS = st.one_of(
+    st.builds(Peers, st.sampled_from([0.0, 0.3, 1.0])),
     st.builds(Hear, COUNTS, st.sampled_from([True, True, True, False])),
     st.builds(Wait, st.one_of(st.none(), st.floats(0.0, 30.0))),
     st.builds(Wait, st.none()),
@@ -103,6 +112,7 @@ class Model:
         self.settings = settings
         self._random = random
         self.now_s = 500.0
+        self.peer = Peer()
         self.record: Breaker | None = None
         self.breaker = CircuitBreaker(settings, None, self.now_s)
         # When the record was made, by any leader.
@@ -129,6 +139,8 @@ class Model:
                 self._wait_until_due()
             case Wait(float(seconds)):
                 self.now_s += seconds
+            case Peers(failed):
+                self.peer = Peer((failed, failed), (failed, failed))
             case Check():
                 self.breaker.check_passed(self.now_s)
             case Look(is_taken):
@@ -163,7 +175,9 @@ class Model:
             self._take(step)
 
     def _look(self) -> Step | None:
-        step = self.breaker.next_step(self.now_s, lambda: self._random)
+        step = self.breaker.next_step(
+            self.now_s, lambda: self._random, peers=lambda: [self.peer]
+        )
         if step is None:
             due_s = self.breaker.due_s()
             assert due_s is None or due_s > self.now_s
@@ -182,6 +196,9 @@ class Model:
         if step.event is Event.PASSED:
             assert self.passed >= settings.half_open_successes
             assert not self.failed
+        if step.event is Event.CLEARED:
+            assert self.is_used
+            assert self.peer != Peer()
         if step.event is Event.UNUSED:
             assert not self.is_used
             assert self.unused + 1 >= UNUSED_ROUNDS
@@ -226,9 +243,9 @@ class Model:
 def test_invariants_hold_for_random_calls_and_times(
     settings: BreakerSettings, random: float, actions: list[object]
 ) -> None:
-    """It is never open for less than ``open_ms``. Only passed trial calls or unused
-    rounds close it. A round deals exactly its permits, and rounds never overlap. Each
-    time that is due leads to a step or to a later time.
+    """It is never open for less than ``open_ms``. Only passed trial calls, failing
+    peers or unused rounds close it. A round deals exactly its permits, and rounds never
+    overlap. Each time that is due leads to a step or to a later time.
     """
     model = Model(settings, random)
     for action in actions:
@@ -241,6 +258,7 @@ def test_the_model_reaches_every_transition_of_the_leader() -> None:
     lives = (
         (*trip, Wait(None), Hear(Counts(ok=5), True), Look(True)),
         (*trip, Wait(None), *trip),
+        (*trip, Wait(None), Peers(1.0), *trip),
         (*trip, *[Wait(None)] * 4),
         (*trip, Wait(6.0), Check(), Look(True)),
     )

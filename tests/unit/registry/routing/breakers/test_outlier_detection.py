@@ -19,15 +19,18 @@ from registry.ports import MemberView
 from registry.routing.breakers.circuit_breaker import CircuitBreaker
 from registry.routing.breakers.outlier_detection import (
     IN_FLIGHT,
+    SUCCESSES_S,
     Judged,
     JudgedInstances,
     present,
     shared_out,
 )
+from registry.selection.outliers import REPORTED_S
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.routing.breakers.outlier_world import (
     FAILED,
     World,
+    judged,
     key_of,
     settle,
 )
@@ -39,11 +42,11 @@ ONE_MORE = Counts(errors=1, trailing=1)
 
 
 @virtually
-async def test_a_failing_instance_is_cut_off_at_once() -> None:
+async def test_a_failing_instance_is_ejected_if_its_peers_are_silent() -> None:
     world = World()
     world.register(*PORTS)
     async with world.leading():
-        await world.tell(FAILED)
+        await world.fail()
 
         record = world.breaker()
         assert record is not None
@@ -62,6 +65,7 @@ async def test_reports_from_just_before_the_leadership_count() -> None:
     await world.tell(FAILED, 2)
     await asyncio.sleep(0.5)
     async with world.leading():
+        await judged()
         assert (world.state(1), world.state(2)) == (CLOSED, OPEN)
 
 
@@ -70,7 +74,7 @@ async def test_it_closes_when_its_trial_calls_pass() -> None:
     world = World()
     world.register(*PORTS)
     async with world.leading():
-        await world.tell(FAILED)
+        await world.fail()
         await asyncio.sleep(4.9)
         assert world.state() is OPEN
         await asyncio.sleep(0.2)
@@ -115,7 +119,7 @@ async def test_a_single_permit_goes_to_the_replicas_in_turn() -> None:
     world.connected = ["a", "c"]
     world.set_policy(BreakerSettings(half_open_permits=1, half_open_successes=1))
     async with world.leading():
-        await world.tell(FAILED)
+        await world.fail()
         await asyncio.sleep(5.1)
         dealt = []
         for _ in range(4):
@@ -144,14 +148,14 @@ async def test_a_forced_breaker_is_left_alone() -> None:
     world = World()
     world.register(*PORTS)
     async with world.leading():
-        await world.tell(Counts(errors=4, trailing=4))
+        await world.fail(1, Counts(errors=4, trailing=4))
         world.set_breaker(FORCED_OPEN)
         await settle()
         await world.tell(FAILED)
         assert world.state() is FORCED_OPEN
         world.set_breaker(CLOSED)
         await settle()
-        await world.tell(Counts(errors=4, trailing=4))
+        await world.fail(1, Counts(errors=4, trailing=4))
         assert world.state() is CLOSED
         await world.tell(Counts(errors=1, trailing=1))
 
@@ -190,7 +194,7 @@ def test_a_policy_can_switch_breakers_on_where_they_are_off(
         world.register(*PORTS)
         world.set_policy(BreakerSettings(mode=mode))
         async with world.leading():
-            await world.tell(FAILED)
+            await world.fail()
 
             assert world.state() is after
 
@@ -234,7 +238,7 @@ async def test_the_ejection_limit_keeps_a_breaker_closed() -> None:
     world.register(1, 2, 3, 4)
     async with world.leading():
         for port in (1, 2, 3):
-            await world.tell(FAILED, port)
+            await world.fail(port)
 
         assert [world.state(port) for port in (1, 2, 3)] == [OPEN, OPEN, CLOSED]
         counters = world.detection.counters()
@@ -266,8 +270,8 @@ async def test_another_instance_can_be_cut_off_when_one_returns() -> None:
     world = World()
     world.register(1, 2)
     async with world.leading():
-        await world.tell(FAILED, 1)
-        await world.tell(FAILED, 2)
+        await world.fail(1)
+        await world.fail(2)
         assert world.state(2) is CLOSED
         world.set_breaker(CLOSED, 1)
         await asyncio.sleep(1.1)
@@ -281,7 +285,7 @@ async def test_a_higher_ejection_limit_applies_at_once() -> None:
     world = World()
     world.register(1)
     async with world.leading():
-        await world.tell(FAILED)
+        await world.fail()
         assert world.state() is CLOSED
         world.set_policy(BreakerSettings(max_ejection_pct=100, min_healthy=0))
         await settle()
@@ -303,7 +307,7 @@ async def test_nothing_is_proposed_if_the_catalog_has_changed_meanwhile() -> Non
     async with world.leading():
         await world.tell(ONE_MORE)
         is_armed = True
-        await world.tell(FAILED)
+        await world.fail()
 
         assert world.state() is BreakerState.DISABLED
         assert world.proposed == []
@@ -316,7 +320,7 @@ async def test_an_instance_has_one_proposal_in_flight() -> None:
     async with world.leading():
         world.consensus.hold()
         for _ in range(5):
-            await world.tell(FAILED)
+            await world.fail()
         assert len(world.proposed) == 1
         world.consensus.release()
         await settle()
@@ -335,6 +339,7 @@ async def test_proposals_in_flight_are_bounded() -> None:
         world.consensus.hold()
         for name in names:
             await world.tell(FAILED, name=name)
+        await judged()
         assert len(world.proposed) == IN_FLIGHT
         world.consensus.release()
         await asyncio.sleep(0.1)
@@ -354,6 +359,7 @@ async def test_a_transition_that_waits_for_room_is_decided_when_it_is_proposed()
         world.consensus.hold()
         for name in names:
             await world.tell(FAILED, name=name)
+        await judged()
         world.set_policy(BreakerSettings(mode=BreakerMode.DISABLED), name=names[-1])
         await settle()
         world.consensus.release()
@@ -385,7 +391,7 @@ async def test_a_lost_answer_causes_no_second_transition() -> None:
     world.register(1, 2)
     async with world.leading():
         world.consensus.loses_answers = True
-        await world.tell(FAILED)
+        await world.fail()
         world.consensus.loses_answers = False
         await asyncio.sleep(4.0)
 
@@ -399,7 +405,7 @@ async def test_a_late_transition_is_refused() -> None:
     world.register(1, 2)
     async with world.leading():
         world.consensus.hold()
-        await world.tell(FAILED)
+        await world.fail()
         world.set_breaker(BreakerState.DISABLED)
         world.consensus.release()
         await asyncio.sleep(5.0)
@@ -415,7 +421,7 @@ async def test_a_transition_is_repeated_for_a_new_registration() -> None:
     world.register(1, 2)
     async with world.leading():
         world.consensus.hold()
-        await world.tell(FAILED)
+        await world.fail()
         world.register(1)
         world.consensus.release()
         await settle()
@@ -475,6 +481,7 @@ async def test_nothing_is_polled() -> None:
     world.register(*PORTS)
     async with world.leading():
         await world.tell(Counts(ok=10, errors=1, trailing=1))
+        await asyncio.sleep(REPORTED_S + 1)
         asked = world.clock.asked
         await asyncio.sleep(3_600.0)
         assert world.clock.asked <= asked + 5
@@ -508,7 +515,7 @@ async def test_a_new_leader_starts_from_the_records() -> None:
     world = World()
     world.register(*PORTS)
     async with world.leading():
-        await world.tell(FAILED)
+        await world.fail()
         await world.tell(Counts(errors=4, trailing=4), 2)
         await asyncio.sleep(4.0)
     async with world.leading():
@@ -598,7 +605,7 @@ async def test_the_counts_end_with_the_instance() -> None:
         assert world.detection.counters()["registry_breaker_watched"] == 0.0
         await world.tell(FAILED)
         world.register(1)
-        await world.tell(Counts(errors=1, trailing=1))
+        await world.fail(1, ONE_MORE)
 
         assert world.state() is CLOSED
 
@@ -643,8 +650,13 @@ async def test_many_outcomes_do_not_block_the_loop() -> None:
     for name in names:
         world.register(1, 2, name=name)
     async with world.leading():
-        await world.tell_of([key_of(port, name) for name in names for port in (1, 2)])
-        assert len(world.observer.transitions) < 700
+        await world.tell_of([key_of(1, name) for name in names])
+        await asyncio.sleep(SUCCESSES_S)
+        counts = []
+        for _ in range(20):
+            counts.append(len(world.observer.transitions))
+            await asyncio.sleep(0)
+        assert any(0 < count < 700 for count in counts)
         await asyncio.sleep(0.1)
 
         assert all(world.state(1, name) is OPEN for name in names)
