@@ -337,7 +337,10 @@ def test_the_codes_of_keys_keep_their_numbers():
 
 
 def test_the_rows_of_instances_keep_their_meaning():
-    assert instance_rows.packed("v2", [("h:80", V2_CALLS)]) == V2_ROWS
+    rows = instance_rows.packed("v2", [("h:80", V2_CALLS)])
+    # Schema 14 has appended a column, which older versions ignore.
+    assert msgspec.msgpack.decode(rows) == [*msgspec.msgpack.decode(V2_ROWS), []]
+    assert instance_rows.unpacked(V2_ROWS) == instance_rows.unpacked(rows)
     assert instance_rows.unpacked(zlib.compress(V2_ROWS)).addresses == ["h:80"]
 
 
