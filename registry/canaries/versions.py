@@ -225,5 +225,6 @@ def _total(rounds: list[Counted]) -> Totals:
     for _, counts in rounds:
         total.calls += counts.calls
         total.errors += counts.errors
+        total.given_up += counts.given_up
         add_latencies(total.latencies, counts.latencies)
     return total

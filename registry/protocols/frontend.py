@@ -120,10 +120,13 @@ def _traffic_of(context: Context, client: Client) -> AddTraffic:
         errors: int,
         sample: Sequence[float],
         server_errors: int,
+        given_up: int,
+        hung: int,
+        timeouts: int,
     ) -> None:
         # A client that picks from its own list sends nothing but reports.
         context.lookups.note_found((service, PICK, said, token), address)
-        if errors < calls:
+        if errors + given_up < calls:
             context.reports.note_success(service, client)
         context.traffic.add(
             service,
@@ -132,6 +135,9 @@ def _traffic_of(context: Context, client: Client) -> AddTraffic:
             errors=errors,
             latencies_ms=sample,
             server_errors=server_errors,
+            given_up=given_up,
+            hung=hung,
+            timeouts=timeouts,
         )
 
     return add

@@ -203,10 +203,10 @@ class Dependencies:
         name = verdict.name
         if not verdict.problems:
             return [], len(self._of(name))
-        if not verdict.calls.errors:
+        if not verdict.calls.bad:
             return self._first(name)
         return self._first(
-            name, lambda one: -self._versions.traffic.failed(name, [one.key]).errors
+            name, lambda one: -self._versions.traffic.failed(name, [one.key]).bad
         )
 
     def _advice(self, verdict: ServiceVerdict) -> str:

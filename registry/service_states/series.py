@@ -45,11 +45,13 @@ _Sample = tuple[str, tuple[str, ...], float]
 _OF_SERVICE = (
     "registry_service_calls_per_second",
     "registry_service_error_ratio",
+    "registry_service_given_up_ratio",
     "registry_service_latency_seconds",
 )
 _OF_VERSION = (
     "registry_version_calls_per_second",
     "registry_version_error_ratio",
+    "registry_version_given_up_ratio",
     "registry_version_latency_seconds",
 )
 _COUNTED = [health for health in HealthState if health is not HealthState.UNKNOWN]
@@ -276,14 +278,13 @@ def _of_version(one: VersionTraffic) -> Iterable[_Sample]:
     yield from _of_calls(one.traffic, _OF_VERSION)
 
 
-def _of_calls(
-    traffic: Traffic | None, metrics: tuple[str, str, str]
-) -> Iterable[_Sample]:
+def _of_calls(traffic: Traffic | None, metrics: tuple[str, ...]) -> Iterable[_Sample]:
     if traffic is None:
         return
-    rate, errors, latency = metrics
+    rate, errors, given_up, latency = metrics
     yield rate, (), traffic.calls_per_second
     yield errors, (), traffic.error_ratio
+    yield given_up, (), traffic.given_up_ratio
     latencies = {"50": traffic.p50_ms, "95": traffic.p95_ms, "99": traffic.p99_ms}
     for percentile, ms in latencies.items():
         if ms is not None:

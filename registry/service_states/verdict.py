@@ -46,6 +46,8 @@ from registry.wire.states import HealthState, ProblemCode
 
 # Calls fail if at least this share, and so many, of the last minute's have failed.
 FAILING_SHARE, MIN_ERRORS = 0.05, 3
+# The same for hung calls. Some hedged calls look like them, so it takes more.
+HANGING_SHARE, MIN_HUNG = 0.25, 10
 
 
 class Problem(Struct, frozen=True, gc=False):
@@ -439,7 +441,9 @@ class _Judge:
     def _of_calls(self) -> Iterator[Problem]:
         if self._cut_off and is_replaced(self._catalog, self._name):
             return
-        if self._calls.errors >= max(MIN_ERRORS, FAILING_SHARE * self._calls.total):
+        calls = self._calls
+        many_hang = calls.hung >= max(MIN_HUNG, HANGING_SHARE * calls.total)
+        if many_hang or calls.errors >= max(MIN_ERRORS, FAILING_SHARE * calls.total):
             yield Problem(ProblemCode.CALLS_FAIL)
 
     def _fails(self, gap: Gap) -> bool:

@@ -93,13 +93,17 @@ def text_of(problem: Problem, verdict: ServiceVerdict, catalog: Catalog) -> str:
         case ProblemCode.NO_LEADER:
             return "it holds elections, but has no leader"
         case ProblemCode.CALLS_FAIL:
+            calls = verdict.calls
             if is_down:
+                how = ": they hang until their callers give up" * calls.mostly_hang
                 is_here = reach_of(catalog, verdict.name).taken_by == verdict.name
                 if is_here and not verdict.failed_over_to:
-                    return "instances are listed, but nearly all reported calls fail"
-                return "its failover takes the calls, but nearly all of them fail there"
-            share = verdict.calls.errors / verdict.calls.total
-            return f"{100 * share:.0f} % of the reported calls fail"
+                    text = "instances are listed, but nearly all reported calls fail"
+                    return text + how
+                text = "its failover takes the calls, but nearly all of them fail there"
+                return text + how
+            text = f"{100 * calls.bad / calls.total:.0f} % of the reported calls fail"
+            return text + " or hang" * bool(calls.hung)
         case ProblemCode.FAILED_OVER:
             text = f"failed over to {verdict.failed_over_to}: {_trouble_here(verdict)}"
             risk = "; the link is not current, so the instances from there may be dead"

@@ -81,6 +81,9 @@ GROUPS: dict[str, dict[str, Row]] = {
             " the last minute", "service_name"),
         "registry_service_error_ratio": (GAUGE, "Share of a service's calls that"
             " failed, from 0 to 1", "service_name"),
+        "registry_service_given_up_ratio": (GAUGE, "Share of a service's calls that"
+            " their callers gave up, from 0 to 1; not among the errors",
+            "service_name"),
         "registry_service_latency_seconds": (GAUGE, "Latency of a service at"
             " percentiles 50, 95 and 99, within 10%", "service_name percentile"),
         "registry_service_contact": (GAUGE, "1 if a service names an owner or a"
@@ -94,6 +97,8 @@ GROUPS: dict[str, dict[str, Row]] = {
             " the last minute", "service_name version"),
         "registry_version_error_ratio": (GAUGE, "Share of a version's calls that"
             " failed, from 0 to 1", "service_name version"),
+        "registry_version_given_up_ratio": (GAUGE, "Share of a version's calls that"
+            " their callers gave up, from 0 to 1", "service_name version"),
         "registry_version_latency_seconds": (GAUGE, "Latency of a version at"
             " percentiles 50, 95 and 99, within 10%",
             "service_name version percentile"),

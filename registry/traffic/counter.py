@@ -174,6 +174,7 @@ class CallCounter:
         errors: int,
         sample_ms: Sequence[float],
         first: Sequence[Tries] | None = None,
+        given_up: int = 0,
     ) -> None:
         """Count calls to an instance. ``sample_ms`` has the latencies of some.
 
@@ -191,7 +192,7 @@ class CallCounter:
                 total = VersionTries(version, TryCounts())
                 pending.first_tries[version] = total
             self._add_first(total, key, pending.step_ms, first)
-        if not calls:
+        if not (calls or given_up):
             return
         instances = self._instances.get(key[0])
         row = instances and instances.counts.get((key, version))
@@ -201,6 +202,9 @@ class CallCounter:
         if errors:
             own.errors += errors
             row.errors += errors
+        if given_up:
+            own.given_up += given_up
+            row.given_up += given_up
         if sample_ms:
             weight = calls / len(sample_ms) if calls > len(sample_ms) else 1
             own.squares += calls * weight
@@ -414,7 +418,7 @@ class CallCounter:
         has_room = len(first) <= MAX_WITH_KEY_LATENCIES
         for group in (group for one in first for group in one.by_key.values()):
             group.latencies = in_whole_calls(group.latencies) if has_room else {}
-        called = tuple([one for one in kept if one.calls])
+        called = tuple([one for one in kept if one.calls or one.given_up])
         if called or (first and self._catalog.rules.rounds_without_calls):
             span_ms, late_ms = self._times_ms(pending)
             step_ms = pending.step_ms
@@ -427,7 +431,10 @@ class CallCounter:
         kept = list(pending.counts.items())
         limit = 0 if self._is_too_old(pending) else MAX_INSTANCES
         if len(kept) > limit:
-            kept.sort(key=lambda one: (one[1].errors, one[1].calls), reverse=True)
+            kept.sort(
+                key=lambda one: (one[1].errors + one[1].given_up, one[1].calls),
+                reverse=True,
+            )
             self._dropped_of_instances += sum([one.calls for _, one in kept[limit:]])
         by_version = defaultdict(list)
         for ((_, host, port), version), counts in kept[:limit]:

@@ -31,6 +31,8 @@ class InstanceRows(Addresses, gc=False, array_like=True):
     errors: list[int]
     # See ``latencies_in``.
     latencies: list[msgspec.Raw]
+    # Further calls. It is empty if there are none.
+    given_up: list[int] = []
 
 
 _encode = msgspec.msgpack.Encoder().encode
@@ -41,12 +43,14 @@ latencies_in = msgspec.msgpack.Decoder(Latencies).decode
 
 def packed(version: str, instances: Sequence[tuple[str, VersionCounts]]) -> bytes:
     """Encode the calls of instances, each given with its address."""
+    given_up = [counts.given_up for _, counts in instances]
     rows = InstanceRows(
         version,
         [address for address, _ in instances],
         [counts.calls for _, counts in instances],
         [counts.errors for _, counts in instances],
         [msgspec.Raw(_encode(in_whole_calls(c.latencies))) for _, c in instances],
+        given_up if any(given_up) else [],
     )
     plain = _encode(rows)
     return plain if len(plain) < COMPRESSED_FROM_BYTES else zlib.compress(plain, 1)
@@ -54,7 +58,9 @@ def packed(version: str, instances: Sequence[tuple[str, VersionCounts]]) -> byte
 
 def unpacked(rows: bytes) -> InstanceRows:
     """Decode the result of ``packed``."""
-    return _decode(_plain(rows))
+    found = _decode(_plain(rows))
+    found.given_up = found.given_up or [0] * len(found.calls)
+    return found
 
 
 def addresses_in(rows: bytes) -> Addresses:

@@ -27,7 +27,7 @@ from registry.traffic.instance_rows import (
     latencies_in,
     unpacked,
 )
-from registry.traffic.latencies import Latencies, add_latencies
+from registry.traffic.latencies import add_latencies
 from registry.traffic.meter import WINDOW_MS, Counted, recent_ms, traffic_of, weights_of
 from registry.wire.traffic import InstanceTraffic
 
@@ -141,14 +141,14 @@ class LastMinute(Listener):
         for at_ms, encoded in self._versions.since(service, self._since_ms()):
             item = _versions_in(encoded)
             for one in item.versions:
-                counts = CallCounts(
-                    _NO_KEY, item.span_ms, one.calls, one.errors, one.latencies
-                )
+                calls = one.calls + one.given_up
+                counts = CallCounts(_NO_KEY, item.span_ms, calls, one.errors)
+                counts.latencies, counts.given_up = one.latencies, one.given_up
                 found[one.version].append(Counted(at_ms, counts))
         return dict(found)
 
     async def of_instances(self, service: str, limit: int) -> Instances:
-        """Return the instances with the most errors, and then by their address."""
+        """Return the instances with most failed or given-up calls, then by address."""
         if not limit:
             return Instances([], await self._count_instances(service))
         lane, now_ms = self._pacer.lane("traffic"), self._clock.wall_ms()
@@ -165,10 +165,11 @@ class LastMinute(Listener):
                 Counted(at_ms, CallCounts(_NO_KEY, item.span_ms))
             )
             failed = errors[rows.version]
-            for address, count in zip(rows.addresses, rows.errors, strict=True):
-                failed[address] = failed.get(address, 0) + count
+            columns = zip(rows.addresses, rows.errors, rows.given_up, strict=True)
+            for address, count, given_up in columns:
+                failed[address] = failed.get(address, 0) + count + given_up
         ranked = [(-n, a, v) for v, failed in errors.items() for a, n in failed.items()]
-        sums = {(a, v): _Sum(-minus_n, {}) for minus_n, a, v in sorted(ranked)[:limit]}
+        sums = {(a, v): _Sum(_NO_KEY) for _, a, v in sorted(ranked)[:limit]}
         # The window is that of the version, as an instance may be called seldom.
         weighted = (
             each
@@ -189,26 +190,27 @@ class LastMinute(Listener):
         return sum(map(len, by_version.values()))
 
 
-class _Sum(msgspec.Struct, gc=False):
-    errors: int
-    latencies: Latencies
-    calls: int = 0
+class _Sum(CallCounts, gc=False):
     per_second: float = 0.0
 
 
 def _add_rows(
     sums: dict[tuple[str, str], _Sum], rows: InstanceRows, weight: float
 ) -> None:
-    each = zip(rows.addresses, rows.calls, rows.latencies, strict=True)
-    for address, calls, latencies in each:
+    columns = rows.addresses, rows.calls, rows.errors, rows.given_up, rows.latencies
+    for address, calls, errors, given_up, latencies in zip(*columns, strict=True):
         if (own := sums.get((address, rows.version))) is not None:
-            own.calls += calls
-            own.per_second += calls * weight
+            own.calls += calls + given_up
+            own.errors += errors
+            own.given_up += given_up
+            own.per_second += (calls + given_up) * weight
             add_latencies(own.latencies, latencies_in(latencies))
 
 
 def _shown(address: str, version: str, own: _Sum) -> InstanceTraffic:
     # Its first calls may all be newer than the window.
     rate = own.per_second or 1000 * own.calls / WINDOW_MS
-    traffic = traffic_of(rate, own.errors / own.calls, own.latencies)
-    return InstanceTraffic(address, version, own.calls, own.errors, traffic)
+    traffic = traffic_of(rate, own)
+    return InstanceTraffic(
+        address, version, own.calls, own.errors, traffic, own.given_up
+    )

@@ -25,7 +25,6 @@ from registry.replication.context import ReplicaContext
 from registry.replication.proposals import encode
 from registry.traffic.failing_calls import FailingCalls
 from registry.traffic.latencies import (
-    Latencies,
     add_latencies,
     add_sample,
     percentile_ms,
@@ -49,6 +48,19 @@ class Calls(NamedTuple):
 
     total: int = 0
     errors: int = 0
+    # Hung calls are not among the errors, but timeouts are.
+    hung: int = 0
+    timeouts: int = 0
+
+    @property
+    def bad(self) -> int:
+        """The calls that failed or hung."""
+        return self.errors + self.hung
+
+    @property
+    def mostly_hang(self) -> bool:
+        """True if most bad calls got no response in time."""
+        return 2 * (self.hung + self.timeouts) > self.bad
 
 
 class Counted(NamedTuple):
@@ -77,7 +89,7 @@ class TrafficMeter(Listener):
         self._kept: deque[tuple[int, list[list[Counted]]]] = deque()
         self._kept_counts = 0
         self._heard: dict[str, dict[DependencyKey, list[Counted]]] = {}
-        # The errors in ``_heard``, by service. No entry is 0.
+        # The errors and hung calls in ``_heard``, by service. No entry is 0.
         self._errors: dict[str, int] = {}
         self.failing = FailingCalls()
         context.listen(self)
@@ -91,6 +103,9 @@ class TrafficMeter(Listener):
         errors: int,
         latencies_ms: Sequence[float] = (),
         server_errors: int = 0,
+        given_up: int = 0,
+        hung: int = 0,
+        timeouts: int = 0,
     ) -> None:
         """Count calls that have just ended. ``latencies_ms`` is a sample of them."""
         if (counts := self._pending.get((service, client))) is None:
@@ -100,7 +115,10 @@ class TrafficMeter(Listener):
         counts.calls += calls
         counts.errors += errors
         counts.server_errors += server_errors
-        add_sample(counts.latencies, calls, latencies_ms)
+        counts.given_up += given_up
+        counts.hung += hung
+        counts.timeouts += timeouts
+        add_sample(counts.latencies, calls - given_up or calls, latencies_ms)
 
     async def run(self) -> None:
         """Report until cancelled."""
@@ -160,8 +178,8 @@ class TrafficMeter(Listener):
             callers = self._heard.setdefault(counts.key[0], {})
             added.append(rounds := callers.setdefault(counts.key, []))
             rounds.append(Counted(command.at_ms, counts))
-            if counts.errors:
-                self._add_errors(counts.key[0], counts.errors)
+            if bad := counts.errors + counts.hung:
+                self._add_errors(counts.key[0], bad)
         self._kept.append((command.at_ms, added))
         self._kept_counts += len(added)
         while len(self._kept) > MAX_KEPT or self._kept[0][0] not in recent:
@@ -174,7 +192,7 @@ class TrafficMeter(Listener):
         failing.expire(command.at_ms)
         for counts in command.items:
             name = counts.key[0]
-            if not counts.errors and name not in failing.streaks:
+            if not (counts.errors or counts.hung) and name not in failing.streaks:
                 continue
             if catalog.counts(name)[1] and not is_replaced(catalog, name):
                 failing.add(command.at_ms, counts, self._heard[name].values())
@@ -185,8 +203,8 @@ class TrafficMeter(Listener):
         counts = rounds.pop(0).counts
         service = counts.key[0]
         self._kept_counts -= 1
-        if counts.errors:
-            self._add_errors(service, -counts.errors)
+        if bad := counts.errors + counts.hung:
+            self._add_errors(service, -bad)
         if not rounds:
             del self._heard[service][counts.key]
             if not self._heard[service]:
@@ -224,7 +242,12 @@ class TrafficMeter(Listener):
         if service not in self._errors:
             return Calls()
         found = [one.counts for one in self._found(service, keys)]
-        return Calls(sum([c.calls for c in found]), sum([c.errors for c in found]))
+        return Calls(
+            sum([c.calls for c in found]),
+            sum([c.errors for c in found]),
+            sum([c.hung for c in found]),
+            sum([c.timeouts for c in found]),
+        )
 
     def _found(
         self, service: str, keys: Iterable[DependencyKey] | None
@@ -256,20 +279,23 @@ def summed(found: list[Counted], now_ms: int) -> Traffic | None:
     total = CallCounts(("", "", ""))
     for one in found:
         _add_to(total, one.counts)
-    rate = per_second(found, now_ms)
-    return traffic_of(rate, total.errors / total.calls, total.latencies)
+    return traffic_of(per_second(found, now_ms), total)
 
 
-def traffic_of(rate: float, error_ratio: float, latencies: Latencies) -> Traffic:
+def traffic_of(rate: float, total: CallCounts) -> Traffic:
     """Return these figures rounded, with the percentiles of the latencies."""
-    p50, p95, p99 = (percentile_ms(latencies, share) for share in (0.5, 0.95, 0.99))
-    return Traffic(short(rate), short(error_ratio), p50_ms=p50, p95_ms=p95, p99_ms=p99)
+    p50, p95, p99 = (percentile_ms(total.latencies, p) for p in (0.5, 0.95, 0.99))
+    errors, given_up = total.errors / total.calls, total.given_up / total.calls
+    return Traffic(short(rate), short(errors), p50, p95, p99, short(given_up))
 
 
 def _add_to(total: CallCounts, counts: CallCounts) -> None:
     total.calls += counts.calls
     total.errors += counts.errors
     total.server_errors += counts.server_errors
+    total.given_up += counts.given_up
+    total.hung += counts.hung
+    total.timeouts += counts.timeouts
     add_latencies(total.latencies, counts.latencies)
 
 

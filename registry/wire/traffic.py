@@ -21,13 +21,18 @@ Protocol = Literal["consul", "eureka", "dns"]
 
 
 class Traffic(Struct, frozen=True):
-    """The reported calls of the last minute. Latencies are null if none was given."""
+    """The reported calls of the last minute. Latencies are null if none was given.
+
+    `given_up_ratio` is the share of calls that their callers gave up. They are not
+    among the errors.
+    """
 
     calls_per_second: Essential[float]
     error_ratio: Essential[float]
     p50_ms: float | None
     p95_ms: float | None
     p99_ms: float | None
+    given_up_ratio: float = 0.0
 
 
 class InstanceTraffic(Struct):
@@ -38,6 +43,7 @@ class InstanceTraffic(Struct):
     calls: Essential[int]
     errors: Essential[int]
     traffic: Essential[Traffic]
+    given_up: int = 0
 
 
 class VersionVerdict(StrEnum):
@@ -202,6 +208,7 @@ class VersionSeries(Struct):
     calls_per_second: list[float | None]
     error_ratio: list[float | None]
     p95_ms: list[float | None]
+    given_up_ratio: list[float | None] = []
 
 
 class TrafficHistory(Struct):

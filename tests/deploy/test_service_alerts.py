@@ -369,6 +369,17 @@ async def test_calls_that_all_get_5xx_are_one_page_in_three_minutes(at, is_faile
     at.check()
 
 
+async def test_calls_that_all_hang_are_a_page_in_three_minutes(at):
+    hang = partial(at.call, 2, 0, given_up=2, hung=2)
+    at.up()
+    await at.passes(MINUTE, fires=[], each=partial(at.call, 2, 0))
+    await at.passes(2 * MINUTE, each=hang)
+    await at.passes(MINUTE, fires=[DOWN], each=hang)
+    down = "is down: its instances are listed, but nearly all calls fail"
+    at.says(DOWN, f"The service shop {down}; callers give up 100% of them", WHY)
+    at.check()
+
+
 async def test_a_worse_version_is_a_ticket_and_no_page(at):
     at.up(version="v1")
     at.up(one="b", version="v2")

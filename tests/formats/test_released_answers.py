@@ -1,12 +1,16 @@
-"""Today's commands read the answers of each released replica."""
+"""Today's commands read the answers of each released replica, which takes reports."""
 
 import json
 
+import httpx
+import msgspec
 import pytest
 
 from bench.launchers.cluster import process_cluster
+from bench.launchers.http import metric
 from bench.launchers.other_version import serve_command
 from bench.launchers.releases import RELEASES
+from registry.client.calling.reporter import Tally
 from tests.formats.asking import send
 from tests.formats.data_directories import NO_CHECKS, unpack_disks
 from tests.support.command_line import run
@@ -40,6 +44,23 @@ COMMANDS = (
 )
 
 
+def _takes_todays_reports(url):
+    send(url, "POST /register", name="called", host="127.0.0.1", port=1, service_id="c")
+    tally, reports = Tally(), []
+    call = {"took_s": 1, "is_slow": False, "is_excused": True, "key": "ann"}
+    for outcomes in ("hung", "given_up", "success given_up hung timeout"):
+        for outcome in outcomes.split():
+            tally.count("called", "c", outcome, 0, **call)
+        reports += tally.take()
+    body = msgspec.to_builtins({"reports": reports})
+    answer = httpx.post(f"{url}/report", json=body, timeout=30, trust_env=False)
+
+    assert answer.json()["accepted"] == len(reports) == 4
+    assert "warning" not in f"{answer.headers}{answer.text}"
+    for outcome in ("success", "timeout"):
+        assert metric(url, f'registry_reported_calls_total{{outcome="{outcome}"}}') == 1
+
+
 @pytest.mark.parametrize("release", RELEASES)
 def test_commands_show_what_a_released_cluster_holds(
     release, tmp_path, tmp_path_factory
@@ -52,6 +73,7 @@ def test_commands_show_what_a_released_cluster_holds(
         three.start()
         urls = ",".join(three.urls)
         send(three.urls[0], "PUT /services/audited/policy", failover=["shop"])
+        _takes_todays_reports(three.urls[0])
 
         for line, first_release, word in COMMANDS:
             if release >= first_release:

@@ -133,10 +133,10 @@ class Platform(CatalogDriver):
             NoteCallers, replica="a", expected=0, steady_ms=0, dependencies=(caller,)
         )
 
-    def call(self, calls, errors, name="shop", server_errors=0):
+    def call(self, calls, errors, name="shop", **kinds):
         """Report the calls of five seconds, each of 38.3 ms."""
         key = (name, "itself", "web")
-        counts = CallCounts(key, 5000, calls, errors, {20: calls}, server_errors)
+        counts = CallCounts(key, 5000, calls, errors, {20: calls}, **kinds)
         self._now(NoteTraffic, items=(counts,))
 
     def call_versions(self, errors_by_version, name="shop"):

@@ -267,6 +267,8 @@ groups:
             was down, and is back; this alert resolves if it stays up for three minutes
             {{- else if query (printf "registry_service_problem{job=%q, service_name=%q, state='down', problem='calls_fail'}" $labels.job $labels.service_name) -}}
             is down: its instances are listed, but nearly all calls fail
+            {{- range query (printf "topk(1, registry_service_given_up_ratio{job=%q, service_name=%q} >= 0.05 and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
+            ; callers give up {{ humanizePercentage .Value }} of them{{ end }}
             {{- else if query (printf "registry_service_problem{job=%q, service_name=%q, problem='crashing'} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) -}}
             keeps crashing
             {{- else if query (printf "registry_service_problem{job=%q, service_name=%q, problem='unrouted'} and on (job, instance) registry:chosen_replica" $labels.job $labels.service_name) -}}
@@ -338,6 +340,8 @@ groups:
             Calls to the service {{ $labels.service_name }} keep failing
             {{- range query (printf "topk(1, registry_service_error_ratio{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
             : {{ humanizePercentage .Value }} in the last minute{{ end }}
+            {{- range query (printf "topk(1, registry_service_given_up_ratio{job=%q, service_name=%q} >= 0.05 and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
+            , and callers give up another {{ humanizePercentage .Value }}{{ end }}
           try: "`registry why {{ $labels.service_name }}` names the callers with the most errors."
           runbook: docs/operations/on-call.md#calls-to-a-service-fail
           service_runbook: >-

@@ -206,7 +206,7 @@ class Comparison:
 
 def _first_tries(item: ServiceCounts) -> Iterator[tuple[VersionTries, Totals]]:
     """Yield those of each version, and their sum with the latencies."""
-    counts = {one.version: one for one in item.versions}
+    counts = {one.version: one for one in item.versions if one.calls}
     each = {one.version: one for one in item.first_tries}
     for version in counts | each:
         one = counts.get(version) or VersionCounts(version)

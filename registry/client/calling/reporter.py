@@ -24,7 +24,7 @@ from registry.client.calling.picking import key_of
 from registry.client.errors import Refused, RegistryError
 from registry.client.instance import Instance
 from registry.names.addresses import NO_INSTANCE
-from registry.selection.results import Meaning
+from registry.selection.results import Meaning, key_hash_of
 
 # A report is due this long after the first call, or after an instance's failure.
 SUCCESS_S = 5.0
@@ -99,6 +99,8 @@ class Counts(msgspec.Struct, omit_defaults=True):
     given_up: int = 0
     hung: int = 0
     excused: int = 0
+    # Not 0 if all these calls had the same routing key.
+    key_hash: int = 0
     sample_ms: list[float] = []
     # Never empty, which would mean that all calls were first tries.
     first_tries: tuple[FirstTries, ...] = msgspec.field(
@@ -125,6 +127,9 @@ class _InstanceCounts:
     """
 
     before: Counts
+    # The routing key of all calls, and that of all in ``since``; empty if they differ.
+    key: str
+    since_key: str = ""
     since: Counts | None = None
     calls: int = 0
     ignored: int = 0
@@ -163,6 +168,9 @@ class _InstanceCounts:
             counts.sample_ms.append(round(min(took_s, MAX_LATENCY_S) * 1000, 2))
             if key_hash:
                 self.by_key[key_hash].sample_ms.append(counts.sample_ms[-1])
+        before.key_hash = key_hash_of(self.key)
+        if since:
+            since.key_hash = key_hash_of(self.since_key)
         found = [before, since] if before.ok and since else [since or before]
         found[0].ignored, found[0].given_up = self.ignored, self.given_up
         if self.by_key:
@@ -195,6 +203,7 @@ class Tally:
         is_slow: bool,
         first: FirstTry | None = None,
         is_excused: bool = False,
+        key: str = "",
     ) -> bool:
         """Count one call; return True if the report is now due earlier."""
         name = _FIELDS.get(outcome)
@@ -206,8 +215,10 @@ class Tally:
             if len(self._entries) >= MAX_WAITING_INSTANCES:
                 self.dropped += 1
                 return False
-            entry = _InstanceCounts(Counts(service, instance))
+            entry = _InstanceCounts(Counts(service, instance), key)
             self._entries[service, instance] = entry
+        elif key != entry.key:
+            entry.key = ""
         usual_s = FAILURE_S if len(self._entries) > MAX_INSTANCES else SUCCESS_S
         if first is not None:
             entry.add_first(first)
@@ -228,7 +239,9 @@ class Tally:
             return self._is_sooner(now_s + usual_s)
         is_single_error = name in ("error", "hung") and entry.since is None
         if entry.since is None:
-            entry.since = Counts(service, instance)
+            entry.since, entry.since_key = Counts(service, instance), key
+        elif key != entry.since_key:
+            entry.since_key = ""
         setattr(entry.since, name, getattr(entry.since, name) + 1)
         entry.since.unanswered += outcome == RESET
         entry.since.excused += is_excused
@@ -284,6 +297,7 @@ class Reporter:
         is_slow: bool = False,
         first: FirstTry | None = None,
         is_excused: bool = False,
+        key: str = "",
     ) -> None:
         """Count one call, without blocking."""
         with self._lock:
@@ -296,6 +310,7 @@ class Reporter:
                 is_slow=is_slow,
                 first=first,
                 is_excused=is_excused,
+                key=key,
             )
         if is_sooner and self._loop is not None:
             with suppress(RuntimeError):  # Closed: the last report has been sent.

@@ -37,7 +37,7 @@ STATES = {
     "idle": "has no listed instance, and no caller misses it",
     "unknown": "is unknown: no service had this name",
 }
-OPTIONAL_COLUMNS = ("errors", "calls/s", "p95 ms", "asks by", "address")
+OPTIONAL_COLUMNS = ("errors", "given up", "calls/s", "p95 ms", "asks by", "address")
 
 
 @click.command()
@@ -70,6 +70,8 @@ def callers(name: str, url: str, output: str, *, wide: bool) -> None:
         _say_released_state(name, found)
     if found.traffic:
         say(f"  last minute: {_traffic_text(found.traffic)}")
+        if (share := _given_up(found.traffic)) and not is_terminal():
+            note(f"{share} of the calls were given up by their callers")
     if not found.count:
         say("  no caller was seen in the last day")
     exact = wide or not is_terminal()
@@ -112,8 +114,14 @@ def _use(one: Caller | Called, *, exact: bool) -> dict[str, object]:
         "last seen": one.last_seen if exact else ago(one.last_seen),
         "calls/s": traffic and _number(traffic.calls_per_second),
         "errors": traffic and f"{_number(traffic.error_ratio * 100)}%",
+        **({"given up": traffic and _given_up(traffic)} if is_terminal() else {}),
         "p95 ms": traffic and _number(traffic.p95_ms),
     }
+
+
+def _given_up(traffic: Traffic) -> str:
+    share = traffic.given_up_ratio
+    return f"{_number(share * 100)}%" if share else ""
 
 
 def _number(value: float | None) -> str:
@@ -129,12 +137,14 @@ def _latency(ms: float) -> str:
 
 def _traffic_text(traffic: Traffic) -> str:
     times = {"p50": traffic.p50_ms, "p95": traffic.p95_ms, "p99": traffic.p99_ms}
+    given_up = _given_up(traffic) if is_terminal() else ""
     parts = (
         f"{_number(traffic.calls_per_second)} calls/s",
         f"{_number(traffic.error_ratio * 100)}% errors",
+        given_up and f"{given_up} given up",
         *(f"{name} {_latency(ms)}" for name, ms in times.items() if ms is not None),
     )
-    return ", ".join(parts)
+    return ", ".join(filter(None, parts))
 
 
 def _notes(found: ServiceCallers) -> Iterator[str]:

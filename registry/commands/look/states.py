@@ -194,7 +194,10 @@ def count_line(states: HealthList, health: HealthState) -> str:
 def _label(state: ServiceHealth) -> str:
     there = state.failed_over_to
     if not there:
-        return state.service_name
+        # All its instances may look healthy, so the name alone would puzzle.
+        calls_fail = bool(state.problems) and state.problems[0].code == "calls_fail"
+        cause = " (calls fail or hang)" if calls_fail and is_terminal() else ""
+        return state.service_name + cause
     is_broken = (
         state.health == HealthState.DOWN and state.problems[0].code == "failed_over"
     )

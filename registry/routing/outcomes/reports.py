@@ -48,12 +48,12 @@ from registry.routing.outcomes.gatherer import ON_TRIAL, OutcomeGatherer, Target
 from registry.routing.outcomes.stand_ins import StandIns
 from registry.routing.picks.leases import ENDED_KEPT, REMOTE_EPOCH, PickLeases, epoch_of
 from registry.selection.bad_keys import BadKeys
+from registry.selection.hung_calls import ALONE_S, LONG_POLL_S
 from registry.selection.outliers import compares
 from registry.selection.pools import address_of
 from registry.selection.results import (
     FIRST_ERROR_STATUS,
     OK,
-    PASSED,
     Meaning,
     is_good,
     meaning_of,
@@ -74,8 +74,8 @@ MAX_TARGETS = 20_000
 MAX_KEYED = 10_000
 
 # Takes a service, the numbers of calls and of errors, a sample of latencies in ms, and
-# the number of 5xx answers among the errors.
-AddTraffic = Callable[[str, int, int, Sequence[float], int], None]
+# ``server_errors``, ``given_up``, ``hung`` and ``timeouts`` as in ``CallCounts``.
+AddTraffic = Callable[[str, int, int, Sequence[float], int, int, int, int], None]
 # The time of its arrival, the instance as it was then, the reporter, where its
 # traffic goes, its latency in ms, and its status.
 _Success = tuple[float, Target, str, AddTraffic | None, float, int]
@@ -100,7 +100,7 @@ class Report:
     status: int = 0
     latency_ms: float = 0.0
     retry: bool = False
-    # 0: the call had no key.
+    # 0: the call had no key, or the counted calls had different ones.
     key_hash: int = 0
     ok: int = 0
     error: int = 0
@@ -136,6 +136,13 @@ class Report:
             return int(self.status >= 500 and self.outcome in (_SUCCESS, _ERROR))
         is_made = self.instance != NO_INSTANCE
         return max(0, self.error - self.unanswered) if is_made else 0
+
+    @property
+    def timeouts(self) -> int:
+        """How many calls timed out, and were neither impatient nor long polls."""
+        count = self.timeout - self.excused + (self.outcome == CallOutcome.TIMEOUT)
+        waited_s = max(self.sample_ms, default=self.latency_ms) / 1_000
+        return max(0, count) if ALONE_S <= waited_s < 0.95 * LONG_POLL_S else 0
 
 
 class Reports(Listener):
@@ -306,7 +313,9 @@ class Reports(Listener):
                 groups[add, target.key[0], latency_ms > 0].append(latency_ms)
                 count(target.key, target.version, latency_ms, status > 0)
         for (add, name, is_timed), latencies_ms in groups.items():
-            add(name, len(latencies_ms), 0, latencies_ms if is_timed else (), 0)
+            add(
+                name, len(latencies_ms), 0, latencies_ms if is_timed else (), 0, 0, 0, 0
+            )
         self._context.observer.observe_report(_SUCCESS, len(waiting))
 
     def service_of(self, report: Report) -> str | None:
@@ -358,11 +367,14 @@ class Reports(Listener):
                 self._in_traffic.popitem(last=False)
         called = self._called(report, service, named)
         is_telling, share, first = True, 1.0, report.first_tries
+        has_given_up = self._catalog.rules.given_up_calls
         if report.outcome:
             settings, latency_ms = self._gatherer.settings(service), report.latency_ms
             meaning = meaning_of(report.outcome, report.status, latency_ms, settings)
             is_telling = meaning in ("ok", "client_error", "failed")
-            total, errors = 1, int(meaning == "failed")
+            errors, hung = int(meaning == "failed"), 0
+            given_up = int(has_given_up and meaning == "given_up")
+            total = 1 - given_up
             sample_ms: Sequence[float] = (latency_ms,) if latency_ms else ()
             first = self._first_try(report, meaning, sample_ms if is_telling else ())
             if called and meaning != "ok":
@@ -371,16 +383,20 @@ class Reports(Listener):
             share = TRAFFIC_WINDOW_MS / max(TRAFFIC_WINDOW_MS, report.window_ms)
             failed = report.error + report.timeout + report.connect_error
             total, errors = round((report.ok + failed) * share), round(failed * share)
+            hung = round(report.hung * share) * has_given_up
+            given_up = round(report.given_up * share) * has_given_up + hung
             sample_ms = report.sample_ms
             if share < 1:
                 first = None  # Only a share of these calls counts.
-        if every := total + round(report.ignored * share):
+        if every := total + given_up + round(report.ignored * share):
             server_errors = errors and round(report.server_errors * share)
-            add(service, every, errors, sample_ms, server_errors)
+            timeouts = errors and round(report.timeouts * share) * has_given_up
+            kinds = server_errors, given_up, hung, timeouts
+            add(service, every, errors, sample_ms, *kinds)
         if called and total and is_telling:
-            self._counter.add(*called, total, errors, sample_ms, first)
-        elif called and first:
-            self._counter.add(*called, 0, 0, (), first)
+            self._counter.add(*called, total, errors, sample_ms, first, given_up)
+        elif called and (first or given_up):
+            self._counter.add(*called, 0, 0, (), first or (), given_up)
 
     def _first_try(
         self, report: Report, meaning: Meaning, sample_ms: Sequence[float]
@@ -478,15 +494,17 @@ class Reports(Listener):
         """Learn from the calls to an instance; return what its breaker counts."""
         settings, now_s = self._gatherer.settings(key[0]), self._now_s()
         counts = self._counts(report, settings)
-        if not report.outcome:
-            return counts
-        meaning = meaning_of(report.outcome, report.status, report.latency_ms, settings)
-        self.measured(key, report.latency_ms, now_s, is_good(meaning))
+        if report.outcome:
+            latency_ms = report.latency_ms
+            meaning = meaning_of(report.outcome, report.status, latency_ms, settings)
+            self.measured(key, latency_ms, now_s, is_good(meaning))
         if (keys := self._keys.get(key)) is None and key_hash:
             self._keys.put(key, keys := BadKeys(), 1)
-        if keys and meaning in PASSED:
+        if keys and counts.ok:
             keys.passed(key_hash, now_s)
-        elif keys and counts.errors and compares(settings):
+        elif (
+            keys and counts.errors and not counts.connect_errors and compares(settings)
+        ):
             return NOTHING if keys.excuses(key_hash, now_s) else counts
         return counts
 
@@ -504,7 +522,9 @@ class Reports(Listener):
             # Calls that ended before the window began must not count.
             share = window.size / report.window_ms
         ok = int(report.ok * share)
-        failed = report.error + report.timeout + report.hung - report.excused
+        # A leader of 0.5.0 would judge hung calls without comparing instances.
+        hung = report.hung * self._catalog.rules.given_up_calls
+        failed = report.error + report.timeout + hung - report.excused
         errors = int(max(0, failed) * share)
         connect_errors = int(report.connect_error * share)
         if not (ok or errors or connect_errors):
@@ -528,6 +548,7 @@ def _count(report: Report, ended: Counter[str]) -> None:
         (CallOutcome.ERROR, report.error),
         (CallOutcome.TIMEOUT, report.timeout),
         (CallOutcome.CONNECT_ERROR, report.connect_error),
+        (CallOutcome.CANCELLED, report.given_up + report.hung),
     ):
         if count:
             ended[outcome.value] += count

@@ -36,7 +36,7 @@ LOOK_EACH_MS, FORGET_EACH_MS = 10_000, 300_000
 # The most versions kept for one service, and in total. A canary is always kept.
 MAX_VERSIONS, MAX_KEPT = 16, 50_000
 # A version with calls takes about so much memory.
-VERSION_BYTES = 1_800
+VERSION_BYTES = 2_050
 # The commands that wait to be added. Only a replay of the log brings more.
 MAX_WAITING = 200
 # The rate of the current minute is averaged over at least this time.
@@ -281,6 +281,7 @@ class LastHour(Listener):
                     ],
                     [one and one.error_ratio for one in calls],
                     [one and one.p95_ms for one in calls],
+                    [one and one.given_up_ratio for one in calls],
                 )
             )
             first_ms = version.first_ms or now.first_ms

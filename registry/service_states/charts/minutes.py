@@ -1,4 +1,4 @@
-"""The calls of one version in each minute of the last hour, in about 1 KiB. Pure.
+"""The calls of one version in each minute of the last hour, in under 2 KiB. Pure.
 
 Only the newest minute has a histogram of latencies; the others keep one percentile.
 All times are those of the log, so replicas that hear the same counts keep the same.
@@ -16,7 +16,7 @@ MINUTE_MS, MINUTES = 60_000, 60
 # Another replica's clock may be in the next minute already.
 _SLOTS = MINUTES + 2
 # Where each column begins. A latency of 0 is unknown.
-_CALLS, _ERRORS, _P95, _HISTOGRAM = range(0, 4 * _SLOTS, _SLOTS)
+_CALLS, _ERRORS, _GIVEN_UP, _P95, _HISTOGRAM = range(0, 5 * _SLOTS, _SLOTS)
 _NO_LATENCIES = array("f", [0] * len(BUCKETS))
 _EMPTY = array("f", [0] * _HISTOGRAM) + _NO_LATENCIES
 _BUCKET_0 = _HISTOGRAM - BUCKETS.start
@@ -28,6 +28,7 @@ class Minute(NamedTuple):
     calls: float
     error_ratio: float
     p95_ms: float | None
+    given_up_ratio: float = 0.0
 
 
 class Minutes(msgspec.Struct, gc=False):
@@ -48,7 +49,8 @@ class Minutes(msgspec.Struct, gc=False):
             slot, start_ms = minute % _SLOTS, minute * MINUTE_MS
             inside_ms = min(end_ms, start_ms + MINUTE_MS) - max(from_ms, start_ms)
             share = max(0, inside_ms) / (end_ms - begin_ms)
-            values[_CALLS + slot] += share * counts.calls
+            values[_CALLS + slot] += share * (counts.calls + counts.given_up)
+            values[_GIVEN_UP + slot] += share * counts.given_up
             values[_ERRORS + slot] += share * counts.errors
             if minute == self.newest:
                 for bucket, calls in counts.latencies.items():
@@ -63,7 +65,7 @@ class Minutes(msgspec.Struct, gc=False):
             values[_P95 + self.newest % _SLOTS] = self._newest_p95_ms()
             values[_HISTOGRAM:] = _NO_LATENCIES
             for minute in range(max(self.newest, newest - _SLOTS) + 1, newest + 1):
-                for column in (_CALLS, _ERRORS, _P95):
+                for column in (_CALLS, _ERRORS, _GIVEN_UP, _P95):
                     values[column + minute % _SLOTS] = 0
         self.newest = newest
 
@@ -78,6 +80,5 @@ class Minutes(msgspec.Struct, gc=False):
         if not calls or not 0 <= self.newest - minute < _SLOTS:
             return None
         p95_ms = self._newest_p95_ms() if minute == self.newest else values[_P95 + slot]
-        return Minute(
-            calls, short(values[_ERRORS + slot] / calls), short(p95_ms) or None
-        )
+        errors, given_up = (values[at + slot] / calls for at in (_ERRORS, _GIVEN_UP))
+        return Minute(calls, short(errors), short(p95_ms) or None, short(given_up))

@@ -65,6 +65,8 @@ def print_instances(traffic: ServiceTraffic) -> None:
         for one in traffic.instances
     ]
     print_table(INSTANCE_COLUMNS, rows, keep_empty=True)
+    for one in [one for one in traffic.instances if one.given_up][:MAX_NAMED]:
+        note(f"{one.address}: {_share(one.given_up, one.calls)} of its calls given up")
     if traffic.instances_left_out:
         note(f"{traffic.instances_left_out} instances with fewer errors are not shown")
 

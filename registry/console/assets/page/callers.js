@@ -44,9 +44,14 @@ export function healthOf(name, told) {
 const rate = (traffic) => perSecond(traffic.calls_per_second);
 const errors = (traffic) => percent(traffic.error_ratio);
 
+// Older replicas do not count given-up calls.
+export const hasGivenUp = (traffic) => traffic?.given_up_ratio > 0;
+export const givenUp = (traffic) => hasGivenUp(traffic) ? percent(traffic.given_up_ratio) : "–";
+export const andGivenUp = (traffic) => hasGivenUp(traffic) ? ` · ${givenUp(traffic)} given up` : "";
+
 export const hasManyErrors = (traffic) => traffic?.error_ratio >= MANY_ERRORS;
 export const trafficText = (traffic) =>
-  `${rate(traffic)} · ${errors(traffic)} errors${traffic.p95_ms === null ? "" : ` · p95 ${latency(traffic.p95_ms)}`}`;
+  `${rate(traffic)} · ${errors(traffic)} errors${andGivenUp(traffic)}${traffic.p95_ms === null ? "" : ` · p95 ${latency(traffic.p95_ms)}`}`;
 
 const Errors = ({ traffic }) => hasManyErrors(traffic) ? html`<b class="refused">${errors(traffic)}</b>` : errors(traffic);
 
@@ -59,6 +64,7 @@ export const ReportedCalls = ({ traffic }) => html`
     <dl>
       <div><dt>Rate</dt><dd>${rate(traffic)}</dd></div>
       <div><dt>Errors</dt><dd><${Errors} traffic=${traffic} /></dd></div>
+      ${hasGivenUp(traffic) && html`<div><dt>Given up by callers</dt><dd>${givenUp(traffic)}</dd></div>`}
       <div><dt>Median latency</dt><dd>${latency(traffic.p50_ms)}</dd></div>
       <div><dt>p95 latency</dt><dd>${latency(traffic.p95_ms)}</dd></div>
       <div><dt>p99 latency</dt><dd>${latency(traffic.p99_ms)}</dd></div>
@@ -101,8 +107,8 @@ function namedBy(caller) {
 
 // rows: callers or calls. titles and cells(row): the first two columns.
 function Table({ titles, rows, cells }) {
-  const hasTraffic = rows.some((row) => row.traffic);
-  const columns = [...titles, "Looks up by", "Last seen", ...(hasTraffic ? ["Rate", "Errors", "p95"] : [])];
+  const hasTraffic = rows.some((row) => row.traffic), showsGivenUp = rows.some((row) => hasGivenUp(row.traffic));
+  const columns = [...titles, "Looks up by", "Last seen", ...(hasTraffic ? ["Rate", "Errors", "p95"] : []), ...(showsGivenUp ? ["Given up"] : [])];
   return html`
     <div class="usage scrolls"><table>
       <thead><tr>${columns.map((title) => html`<th scope="col">${title}</th>`)}</tr></thead>
@@ -112,6 +118,7 @@ function Table({ titles, rows, cells }) {
           <td class="dim">${row.ways.join(", ").replace("dns", "DNS")}</td>
           <td class="dim"><${Since} time=${row.last_seen} /> ago</td>
           ${hasTraffic && figures(row.traffic).map((cell) => html`<td>${cell}</td>`)}
+          ${showsGivenUp && html`<td>${givenUp(row.traffic)}</td>`}
         </tr>`)}</tbody>
     </table></div>`;
 }

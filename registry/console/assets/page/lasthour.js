@@ -21,6 +21,7 @@ const OF_CALLS = [
   { field: "error_ratio", title: "Errors", least: 0.01, format: percent },
   { field: "p95_ms", title: "p95 latency", least: 1, format: latency },
 ];
+const GIVEN_UP = { field: "given_up_ratio", title: "Given up", least: 0.01, format: percent };
 
 export const useLastHour = (name, changes) =>
   useAnswer(name && path("services", name, "traffic", "history"), changes, ASK_EACH_MS, { isCostly: true });
@@ -79,7 +80,7 @@ export function LastHour({ answer, charted, styleOf }) {
   const point = (next) => look(next === null ? null : timeOf(next));
   const shared = { everySeconds, timeOf, place, point, marks, leastSamples: LEAST_STEPS, isFresh: !trouble };
   const isCalled = (step) => charted.some((series) => hasCalls(series, step));
-  const hasAnyCalls = steps.some(isCalled);
+  const hasAnyCalls = steps.some(isCalled), hasGivenUp = charted.some((series) => series.given_up_ratio?.some(Boolean));
   // The first few calls of a step say little, so they are left out until half of it is over.
   const ageMs = (Date.parse(answer.headers.get("Date")) || answer.heardAt) - timeOf(count - 1);
   const isTooYoung = ageMs < stepMs / 2 && isCalled(steps.length - 2);
@@ -101,7 +102,7 @@ export function LastHour({ answer, charted, styleOf }) {
     <section class="card last-hour" aria-label="The last hour">
       <h2>The last hour</h2>
       ${trouble && html`<p class="refused">${capitalized(trouble)}, so the charts may be out of date.</p>`}
-      <div class="graphs">${graph(LISTED)}${hasAnyCalls && OF_CALLS.map(graph)}</div>
+      <div class="graphs">${graph(LISTED)}${hasAnyCalls && OF_CALLS.map(graph)}${hasGivenUp && graph(GIVEN_UP)}</div>
       ${marks.length > 0 && html`<${Marks} marks=${marks} place=${place} />`}
       ${notes.length > 0 && html`<p class="usage-notes">${notes.join(" ")}</p>`}
     </section>`;

@@ -4,7 +4,7 @@
 // A box is as wide as its label needs, or its longWords: the usual changes of state must not move it.
 
 import { useAnswer } from "./answer.js";
-import { ASK_EACH_MS, Notes, alphabetically, hasManyErrors, healthOf, isRemoteService, isServiceName, isUnnamed, trafficText, useCallers, whyUnknown } from "./callers.js";
+import { ASK_EACH_MS, Notes, alphabetically, givenUp, hasGivenUp, hasManyErrors, healthOf, isRemoteService, isServiceName, isUnnamed, trafficText, useCallers, whyUnknown } from "./callers.js";
 import { catalog, useCatalog } from "./catalog.js";
 import { Copyable } from "./copy.js";
 import { html, useEffect, useLayoutEffect, useMemo, useRef, useState } from "./dom.js";
@@ -31,8 +31,8 @@ const around = (name) => link(["map", name]);
 // The reported calls of all rows that one arrow stands for. Percentiles cannot be added up.
 function callsOf(rows) {
   const reported = rows.filter((one) => one.traffic), sum = (value) => reported.reduce((total, one) => total + value(one), 0);
-  const rate = sum(rateOf), errors = sum((one) => rateOf(one) * one.traffic.error_ratio);
-  const traffic = reported.length > 1 ? { calls_per_second: rate, error_ratio: rate && errors / rate, p95_ms: null } : reported[0]?.traffic;
+  const rate = sum(rateOf), mean = (field) => rate && sum((one) => rateOf(one) * (one.traffic[field] ?? 0)) / rate;
+  const traffic = reported.length > 1 ? { calls_per_second: rate, error_ratio: mean("error_ratio"), given_up_ratio: mean("given_up_ratio"), p95_ms: null } : reported[0]?.traffic;
   return { traffic, hasErrors: rows.some((one) => one.hasErrors || hasManyErrors(one.traffic)) };
 }
 
@@ -127,7 +127,8 @@ function Drawing({ nodes, edges, place, titles }) {
     <div class=${`map-figures ${active && !touches(edge) ? "faded" : ""}`} style=${{ left: `${labels[index].x}px`, top: `${labels[index].y}px` }}
       title=${`${byId.get(edge.from).label} → ${byId.get(edge.to).label}: ${trafficText(edge.traffic)}`}>
       <span>${perSecond(rateOf(edge))}</span> <span class=${edge.hasErrors ? "refused" : "dim"}>${percent(edge.traffic.error_ratio)}</span>
-      ${titles && edge.traffic.p95_ms !== null && html`<span class="dim">p95 ${latency(edge.traffic.p95_ms)}</span>`}
+      ${hasGivenUp(edge.traffic) ? html`<span class="dim">${givenUp(edge.traffic)} given up</span>`
+        : titles && edge.traffic.p95_ms !== null && html`<span class="dim">p95 ${latency(edge.traffic.p95_ms)}</span>`}
     </div>`;
   const box = (node) => {
     const { x, y, ...size } = boxes.get(node.id);

@@ -4,7 +4,7 @@ import { DismissButton, OBSTACLES } from "./actions.js";
 import { useAnswer } from "./answer.js";
 import { path } from "./api.js";
 import { useBreakers } from "./breakers.js";
-import { CallerNames, Callers, Calls, ReportedCalls, figures, isRemoteService, isServiceName, useCallers } from "./callers.js";
+import { CallerNames, Callers, Calls, ReportedCalls, andGivenUp, figures, givenUp, hasGivenUp, isRemoteService, isServiceName, useCallers } from "./callers.js";
 import { useCatalog } from "./catalog.js";
 import { Copyable } from "./copy.js";
 import { html, useMemo } from "./dom.js";
@@ -99,10 +99,11 @@ export function Instances({ name, instances, query, traffic, styleOf }) {
   const breakerOf = useBreakers(name, state, sorted.some((one) => one.breaker));
   const heartbeatOf = useHeartbeats(name, isNarrow || isRemote(name) ? 0 : instances.size);
   const hasCalls = Boolean(traffic?.versions.some((one) => one.traffic));
+  const titles = !hasCalls ? [] : traffic.versions.some((one) => hasGivenUp(one.traffic)) ? [...FIGURES, "Given up"] : FIGURES;
   const trafficOf = useInstanceTraffic(name, hasCalls);
   const hasBrief = isNarrow && (hasCalls || extras.some(([title]) => title === "Version"));
   // The figures take the room of the cause, which then gets a line of its own.
-  const widths = ["minmax(11rem, 2fr) 7.5rem", hasCalls ? "" : "minmax(8rem, 3fr)", "4rem", ...extras.map(([, , width]) => width), hasCalls ? "4.5rem 4.5rem 4.5rem" : "", "5.5rem"];
+  const widths = ["minmax(11rem, 2fr) 7.5rem", hasCalls ? "" : "minmax(8rem, 3fr)", "4rem", ...extras.map(([, , width]) => width), ...titles.map(() => "4.5rem"), "5.5rem"];
   const grid = isNarrow ? {} : { gridTemplateColumns: widths.join(" ") };
   const height = hasBrief ? 80 : isNarrow ? 64 : hasCalls ? 56 : 40, box = useKeptScroll(height);
   const changed = (next) => {
@@ -122,11 +123,11 @@ export function Instances({ name, instances, query, traffic, styleOf }) {
         ${hasBrief && html`
           <span class="brief">
             <${Cell} title="Version" class="version">${versionOf(one)}<//>
-            ${calls && html`<span class="dim">${rate} · ${errors} errors · ${p95}</span>`}
+            ${calls && html`<span class="dim">${rate} · ${errors} errors${andGivenUp(calls) || ` · ${p95}`}</span>`}
           </span>`}
         ${!isNarrow && html`
           ${extras.map(([title, of]) => html`<${Cell} title=${title} class="dim">${title === "Version" ? versionOf(one) : of(one)}<//>`)}
-          ${hasCalls && [rate, errors, p95].map((figure, place) => html`<${Cell} title=${FIGURES[place]}>${figure}<//>`)}
+          ${titles.map((title, place) => html`<${Cell} title=${title}>${[rate, errors, p95, givenUp(calls)][place]}<//>`)}
           <${Cell} title="Heartbeat" class="dim">${heartbeatOf(one.service_id)}<//>`}
       </a>`;
   };
@@ -145,7 +146,7 @@ export function Instances({ name, instances, query, traffic, styleOf }) {
       <div class=${hasCalls && !isNarrow ? "table scrolls two-lines" : "table scrolls"} ...${box}>
         ${!isNarrow && shown.length > 0 && html`
           <div class="columns" style=${grid} aria-hidden="true">
-            ${["Address", "State", ...(hasCalls ? [] : ["Why"]), "Since", ...extras.map(([title]) => title), ...(hasCalls ? FIGURES : []), "Heartbeat"].map((title) => html`<span>${title}</span>`)}
+            ${["Address", "State", ...(hasCalls ? [] : ["Why"]), "Since", ...extras.map(([title]) => title), ...titles, "Heartbeat"].map((title) => html`<span>${title}</span>`)}
           </div>`}
         <${LongList} items=${shown} height=${height} keyOf=${address} label="Instances" draw=${row} />
       </div>

@@ -2,7 +2,7 @@
 
 import { OBSTACLES } from "./actions.js";
 import { useAnswer } from "./answer.js";
-import { figures } from "./callers.js";
+import { figures, givenUp, hasGivenUp } from "./callers.js";
 import { useCatalog } from "./catalog.js";
 import { html, useMemo, useState } from "./dom.js";
 import { Explanation } from "./explanation.js";
@@ -86,6 +86,9 @@ const COLUMNS = [
     ? html`<${StateMark} state=${state} />` : html`<${Mark} level=${level}>${health}<//>` },
   { id: "instances", title: "Instances", width: "minmax(13.5rem, 1fr)", isCount: true, sortKey: (row) => row.instances.total, draw: Instances },
   ...FIGURES,
+  { id: "given-up", title: "Given up", width: "5.5rem", isCount: true,
+    sortKey: (row) => ranking.get(row.name)?.traffic?.given_up_ratio ?? "",
+    draw: (row) => hasGivenUp(row.traffic) && html`<span>${givenUp(row.traffic)}</span>` },
   listColumn("version", "Versions", "minmax(6rem, 1fr)", (row) => row.instances.versions),
   listColumn("tag", "Tags", "minmax(0, 1.3fr)", (row) => row.instances.tags),
   listColumn("source", "Source", "minmax(4rem, .5fr)", (row) => row.instances.sources, 1),
@@ -131,8 +134,10 @@ export function Services({ query }) {
   const matches = useMemo(() => filterOf(query), [text]);
   const { level, sort, ...kept } = Object.fromEntries(query);
   const sortedBy = sort?.replace(/^-/, ""), isNarrow = useNarrow(NARROW), isCramped = useNarrow(CRAMPED) && !isNarrow;
-  const columns = COLUMNS.filter(({ id }) => !isCramped || !OPTIONAL.includes(id) || id === sortedBy);
   const calls = useAllTraffic();
+  const showsGivenUp = [...calls.byName.values()].some((one) => hasGivenUp(one.traffic));
+  const hidden = [...(isCramped ? OPTIONAL : []), ...(showsGivenUp ? [] : ["given-up"])];
+  const columns = COLUMNS.filter(({ id }) => !hidden.includes(id) || id === sortedBy);
   updateRanking(calls.byName);
   const names = catalog.sorted(), all = [], { knowsStates } = catalog;
   for (const name of names) {

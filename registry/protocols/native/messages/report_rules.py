@@ -2,8 +2,8 @@
 
 It is one object, a list, ``{"reports": [...]}``, or one object per line (NDJSON). Each
 object reports one call (``outcome``) or several (``ok``, ``error``, ``timeout``,
-``connect_error``, ``slow``). Unknown fields are ignored. Null, an empty text and 0 mean
-absent, since serializers write them for fields that are not set.
+``connect_error``, and so on). Unknown fields are ignored. Null, an empty text and 0
+mean absent, since serializers write them for fields that are not set.
 """
 
 from codecs import BOM_UTF8
@@ -64,7 +64,8 @@ MAX_FIRST_TRIES = GROUPS + 1
 MIN_STATUS, MAX_STATUS = 100, 599
 
 COUNTED = ("ok", "error", "timeout", "connect_error", "slow")
-_COUNTED = frozenset(COUNTED)
+# Version 0.5.0 ignored the last two in the report of one call, so they stay allowed.
+_COUNTED = frozenset((*COUNTED, "given_up", "hung"))
 UNKNOWN_REPORTER = "unknown"
 NDJSON = "application/x-ndjson"
 
@@ -188,6 +189,7 @@ _MANY_CALLS: Table = (
     Field("hung", _COUNT, "Further given-up calls, which took far longer than usual"),
     Field("excused", _COUNT, "How many failed or hung calls breakers should ignore"),
     Field("window_ms", integer(1, MAX_WINDOW_MS), unset=_EMPTY),
+    Field("key_hash", _KEY_HASH.kind, "If all these calls had one key", unset=_EMPTY),
     _SAMPLE,
     Field(
         "first_tries",
@@ -314,7 +316,7 @@ def _report(sent: Fields) -> Report:
     found = reading.values(_BY_PICK if sent.get("pick") else _BY_NAME)
     if not _COUNTED.isdisjoint(sent):
         is_single = "pick" in found or sent.get("outcome")
-        if not is_single and any(sent.get(name) is not None for name in COUNTED):
+        if not is_single and any(sent.get(name) is not None for name in _COUNTED):
             return Report(**reading.values(_MANY_CALLS_CHECKED))
         if given := [name for name in COUNTED if sent.get(name)]:
             rule = "is not possible with pick or outcome, which are about one call"

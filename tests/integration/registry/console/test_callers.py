@@ -162,3 +162,26 @@ async def test_during_an_upgrade_callers_are_unknown_and_a_drain_works() -> None
         await page.until_has("dialog", "callers of shop: not known")
         await page.click("dialog button.main")
         await page.until_has("#said", "is drained")
+
+
+async def test_given_up_calls_show_beside_the_errors() -> None:
+    async with running() as harness, browsing() as page:
+        await harness.add("shop", host="10.0.0.1", port=80, service_id="shop")
+        await note_callers(harness, [("web", "shop")])
+        sent = {"service": "shop", "instance": "shop", "ok": 20, "hung": 20}
+        headers = {"X-Registry-Caller": "web"}
+        await harness.request("POST", "/report", body=sent, headers=headers)
+        await harness.context.traffic.report()
+        await harness.context.reports._counter.report()
+
+        await page.open(f"{harness.url}/#/services")
+        await page.until_has("main", "Given up", "50 %")
+        await page.open(f"{harness.url}/#/services/shop")
+        await page.until_has("#state", "50 % of the reported calls fail or hang")
+        await page.until_has(".reported", "Given up by callers", "50 %")
+        await page.until_has(".row.instance", "50 %")
+        await page.until_has(".last-hour", "Given up")
+        await page.until_has("tr", "web", "50 %")
+        await page.click("a", "Show on the map")
+        await page.until_has("main", "50 % given up")
+        assert page.complaints == []

@@ -1,18 +1,23 @@
 """A service whose checks pass while its calls fail, as all answers show it."""
 
+import asyncio
+
 import pytest
 
 from registry.catalog.commands import CallCounts, NoteTraffic, SetBreaker
+from registry.commands.look.states import Headlines
 from registry.model import BreakerState
+from tests.integration.registry.commands.invoking import doctor
 from tests.support.api.links import Link
 from tests.support.api.outages import bed
 
 pytestmark = pytest.mark.slow
 
 
-async def fail_for_a_minute(at, name="shop"):
+async def fail_for_a_minute(at, name="shop", **kinds):
+    kinds = kinds or {"errors": 9, "server_errors": 9}
     now_ms = at.api.context.clock.wall_ms()
-    counts = CallCounts((name, "itself", "web"), 10_000, 9, 9, server_errors=9)
+    counts = CallCounts((name, "itself", "web"), 10_000, 9, **kinds)
     for at_ms in range(now_ms - 60_000, now_ms + 1, 10_000):
         await at.api.cases.propose(NoteTraffic(items=(counts,), at_ms=at_ms))
 
@@ -128,3 +133,39 @@ async def test_a_policy_that_replaces_cut_off_instances_needs_its_link():
         at.api.context.lookups.note(("shop", "dns", "", ""), "10.0.0.9")
         await at.report()
         assert b"registry_panic 1" in (await at.send("GET", "/metrics")).body
+
+
+async def test_the_answers_say_that_calls_hang(monkeypatch):
+    async with bed() as at:
+        await at.start("shop")
+        await fail_for_a_minute(at, given_up=9, hung=9)
+
+        assert await judged(at) == "down calls_fail"
+        monkeypatch.setattr("registry.commands.look.states.is_terminal", lambda: True)
+        status = await asyncio.to_thread(Headlines(30).ask, [at.api.url])
+        assert status.text.endswith("down: shop (calls fail or hang)")
+        for text in (str(await at.get("/why?q=shop")), await doctor(at)):
+            words = " ".join(text.split())
+            assert "they hang until their callers give up" in words, text
+
+
+@pytest.mark.parametrize(
+    ("hung", "state"), [(1, "healthy"), (4, "degraded calls_fail")]
+)
+async def test_only_many_hung_calls_degrade_a_service(hung, state):
+    async with bed() as at:
+        await at.start("shop")
+        await fail_for_a_minute(at, given_up=5, hung=hung)
+
+        assert await judged(at) == state
+
+
+async def test_a_report_may_have_only_given_up_calls():
+    async with bed() as at:
+        named = {"service": "shop", "instance": await at.start("shop")}
+        reports = [named | {count: 1} for count in ("ok", "error", "given_up", "hung")]
+        assert (await at.send("POST", "/report", reports)).json["accepted"] == 4
+        await at.api.context.traffic.report()
+
+        traffic = (await at.get("/services/shop/traffic"))["traffic"]
+        assert (traffic["error_ratio"], traffic["given_up_ratio"]) == (0.25, 0.5)

@@ -147,6 +147,7 @@ async def test_each_version_shows_its_instances_share_calls_and_verdict():
         "share_ratio{}": 0.25,
         "calls_per_second{}": 100,
         "error_ratio{}": 0.2,
+        "given_up_ratio{}": 0,
         **{f'latency_seconds{{,percentile="{p}"}}': 0.0383 for p in (50, 95, 99)},
         'verdict{,verdict="worse"}': 1,
     }

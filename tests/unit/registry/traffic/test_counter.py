@@ -6,6 +6,7 @@ import pytest
 
 from registry.canaries.versions import MAX_SHOWN
 from registry.errors import NoLeader
+from registry.routing.outcomes.reports import Report
 from registry.traffic import counter
 from registry.traffic.counter import CallCounter
 from registry.traffic.first_tries import Tries
@@ -245,3 +246,19 @@ async def test_first_tries_need_two_versions_and_releases_keep_their_keys(monkey
             for item in command.versions
         }
         assert keys == {"alone": [], early: [1], late: [0], "shop": [1]}
+
+
+async def test_an_instance_whose_calls_are_all_given_up_is_shown_first():
+    world = World()
+    await world.start("a", "v1")
+    await world.start("b", "v2")
+    good = Report(service="shop", instance="shop-a", ok=3, given_up=1)
+    hanging = Report(service="shop", instance="shop-b", hung=4)
+    await world.run(70, lambda: world.a.report(good, hanging))
+
+    first, second = (await world.last.instances()).shown
+    assert (first.address, first.given_up, first.errors) == ("b:80", first.calls, 0)
+    assert first.traffic.calls_per_second == second.traffic.calls_per_second
+    versions, hour = world.last.versions.versions("shop"), await world.last.hour()
+    assert [one.traffic.given_up_ratio for one in versions] == [0.25, 1]
+    assert [one.given_up_ratio[-2] for one in hour.versions] == [0.25, 1]

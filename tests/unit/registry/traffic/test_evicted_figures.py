@@ -51,7 +51,7 @@ async def test_releases_verdicts_and_failing_calls_keep_their_figures():
         assert short.versions.versions(name) == other.versions.versions(name)
     assert await short.hour() == await other.hour()
     assert short.last_hour.names() == ["shop"]
-    assert short.traffic.failed("failing") == (100, 90)
+    assert short.traffic.failed("failing")[:2] == (100, 90)
     assert short.traffic.of("plain") is None
     assert "ended" in other.versions.comparisons.names()
     assert "ended" not in short.versions.comparisons.names()

@@ -5,6 +5,7 @@ from typing import NamedTuple
 
 import pytest
 
+from tests.support.seeds import run_seed
 from tests.unit.registry.callers.world import World
 
 pytestmark = pytest.mark.slow
@@ -18,12 +19,15 @@ class Caller(NamedTuple):
     per_minute: float
     failing: float = 1.0
     is_5xx: bool = True
+    # If not empty, its bad calls are "hung", "given_up" or "timeouts".
+    kind: str = ""
 
 
 class Traffic(World):
     def __init__(self):
         super().__init__()
         self._random, self._second = random.Random(1), 0
+        self.log = []
 
     async def calls(self, seconds, *callers):
         """Return the start of the outage as seen in each second, or 0 without one."""
@@ -48,10 +52,17 @@ class Traffic(World):
         rate, second = caller.per_minute / 60, self._second + 17 * number
         calls = int(second * rate) - int((second - 1) * rate)
         errors = sum(self._random.random() < caller.failing for _ in range(calls))
+        kinds = {
+            "": {"errors": errors, "server_errors": errors * caller.is_5xx},
+            "hung": {"errors": 0, "given_up": errors, "hung": errors},
+            "given_up": {"errors": 0, "given_up": errors},
+            "timeouts": {"errors": errors, "timeouts": errors},
+        }
+        self.log += [(self._second, caller.kind)] * errors
+        self.log += [(self._second, "ok")] * (calls > errors)
         self._random.choice(self.replicas).traffic.add(
-            "web", (f"caller-{number}", "", ""), calls=calls, errors=errors,
-            server_errors=errors * caller.is_5xx,
-        )  # fmt: skip
+            "web", (f"caller-{number}", "", ""), calls=calls, **kinds[caller.kind]
+        )
 
 
 def working(callers):
@@ -65,15 +76,23 @@ OUTAGES = {
     "time-outs of two callers": [Caller(600, is_5xx=False), Caller(6, is_5xx=False)],
     "many quiet callers": [Caller(1, 0.97, is_5xx=False)] * 100,
     "a busy and a rare caller": [Caller(600), Caller(0.2)],
+    "a sole caller's calls hang": [Caller(20, kind="hung")],
+    "a sole caller waits for its timeout": [Caller(20, kind="timeouts")],
+    "calls hang or fail": [Caller(60, kind="hung"), Caller(60)],
+    "beside early hang-ups": [Caller(60, kind="hung"), Caller(600, kind="given_up")],
 }
 NO_OUTAGES = {
-    "time-outs of a sole caller": [Caller(600, is_5xx=False)],
+    "resets of a sole caller": [Caller(600, is_5xx=False)],
     "half of the calls": [Caller(600, 0.5)] * 3,
     "a busy broken caller": [Caller(6_000), Caller(1, 0)],
     "the working caller is often silent": [Caller(600), Caller(0.4, 0)],
     "two broken callers": [Caller(600), Caller(600), Caller(6, 0)],
     "quiet broken callers": [Caller(6_000, 0), *[Caller(6)] * 20],
     "rare calls": [Caller(0.25)],
+    "early hang-ups": [Caller(600, kind="given_up")] * 2,
+    "an impatient caller": [Caller(600, kind="hung"), Caller(1, 0)],
+    "hedged calls": [Caller(600, 0.5, kind="hung")] * 2,
+    "long polls with rare events": [Caller(600, 0.97, kind="hung")] * 2,
 }
 
 
@@ -156,3 +175,26 @@ async def test_calls_without_an_instance_do_not_count_against_the_next_one():
     await world.start()
 
     assert not any(await world.calls(60))
+
+
+@pytest.mark.parametrize("number", range(6))
+async def test_hanging_agrees_with_a_naive_model(number):
+    """The model sees each call, and demands nothing while rounds are under way."""
+    seed = run_seed() + number
+    world, chance, found = Traffic(), random.Random(seed), []
+    await world.start()
+    rates = chance.choices((12, 20, 120), k=chance.randint(1, 3))
+    for _ in range(8):
+        kind = chance.choice(("hung", "hung", "given_up"))
+        shares = chance.choice(((1,), (1,), (0, 1), (0, 0.5, 0.95)))
+        callers = [Caller(rate, chance.choice(shares), kind=kind) for rate in rates]
+        found += await world.calls(chance.choice((20, 45, 150)), *callers)
+
+    for now in range(10, len(found), 10):
+        ok = [now - at for at, kind in world.log if at <= now and kind == "ok"]
+        hung = [now - at for at, kind in world.log if at <= now and kind == "hung"]
+        if len(hung) < 10 or any(25 <= age <= 45 for age in ok):
+            assert not found[now - 1], (seed, now)
+        has_no_pause = {age // 10 for age in hung} >= set(range(DOWN_WITHIN_S // 10))
+        if has_no_pause and all(age > DOWN_WITHIN_S for age in ok):
+            assert found[now - 1], (seed, now)

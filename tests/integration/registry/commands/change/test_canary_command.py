@@ -229,6 +229,7 @@ def answer(calls=0, **fields):
         {"version": "v2", "listed": 1, "traffic": traffic},
     ]
     instance = {"address": "a:1", "version": "v2", "calls": 8, "errors": 2}
+    instance["given_up"] = 4
     usual = {"service_name": "shop", "policy_etag": "e", "versions": versions}
     usual["instances"] = [instance | {"traffic": traffic}]
     return 200, json.dumps(usual | fields)
@@ -238,6 +239,7 @@ def test_instances_have_rows_of_their_own():
     with web_server(lambda *_: answer()) as url:
         done = run(url, "canary", "shop", "--instances")
     assert rows(done)[1:] == [["a:1", "v2", "8", "25.0%", "12ms"]]
+    assert "a:1: 50.0% of its calls given up" in done.stderr
 
 
 def test_a_version_that_takes_calls_after_a_promotion_is_named():

@@ -21,6 +21,7 @@ from tests.support.why_answers import NOTHING_FOUND, why_answer
 
 AT = "2026-01-22T23:54:00Z"
 TRAFFIC = {"calls_per_second": 12.4, "error_ratio": 0.0002, "p95_ms": 8.25}
+TRAFFIC["given_up_ratio"] = 0.5
 SHOP = {"name": "shop", "named_by": "itself", "ways": ["watch"], "last_seen": AT}
 CHECKOUT = {
     "service_name": "checkout", "since": AT, "reason": "ended", "address": "h:80",
@@ -174,6 +175,15 @@ def test_callers_says_what_is_known_and_what_is_not(server: CannedServer) -> Non
         assert part in words
     assert too_old.exit_code == 1
     assert "too old" in too_old.stderr
+
+
+def test_given_up_calls_show_without_changing_piped_output(server, monkeypatch) -> None:
+    piped = run(server.url, "callers", "checkout")
+    monkeypatch.setattr("registry.commands.look.callers.is_terminal", lambda: True)
+
+    assert "given up" not in piped.stdout.lower()
+    assert "50% of the calls were given up" in piped.stderr
+    assert "errors, 50% given up" in run(server.url, "callers", "checkout").stdout
 
 
 def test_a_refused_dismissal_does_not_stop_the_others(server: CannedServer) -> None:

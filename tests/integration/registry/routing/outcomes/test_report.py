@@ -97,6 +97,9 @@ async def test_calls_count_as_traffic_of_their_caller() -> None:
         errors=1,
         latencies_ms=(7,),
         server_errors=1,
+        given_up=0,
+        hung=0,
+        timeouts=0,
     )
 
 

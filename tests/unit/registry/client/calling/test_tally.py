@@ -17,6 +17,7 @@ from registry.client.calling.reporter import (
 )
 from registry.routing.outcomes.counting import aggregated
 from registry.selection.outliers import reason_to_eject
+from registry.selection.results import key_hash_of
 from registry.selection.sliding_window import SlidingWindow
 
 A = "10.0.0.1:80"
@@ -161,3 +162,16 @@ def test_sample_is_small_and_covers_early_and_late_calls() -> None:
         late += counts.sample_ms.count(1000)
 
     assert 0.4 < late / (100 * MAX_SAMPLE) < 0.6  # 12 standard deviations
+
+
+def test_entry_has_a_key_hash_only_if_all_its_calls_had_that_key() -> None:
+    def hashes(*calls: tuple[str, str]) -> list[int]:
+        tally = Tally()
+        for outcome, key in calls:
+            tally.count("web", "a:80", outcome, 0, took_s=0, is_slow=False, key=key)
+        return [one.key_hash for one in tally.take()]
+
+    ann = key_hash_of("ann")
+    assert hashes(("success", "ann")) == [ann]
+    assert hashes(("success", "bob"), ("error", "ann"), ("hung", "ann")) == [0, ann]
+    assert hashes(("error", "ann"), ("error", "bob"), ("error", "ann")) == [0]

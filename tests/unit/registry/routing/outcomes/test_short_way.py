@@ -42,7 +42,7 @@ async def history(seed, *, has_short_way):
     random, world = Random(seed), World(LoopClock())
     shown, traffic, short = [], Counter(), 0
 
-    def add(service, calls, errors, sample, server_errors):
+    def add(service, calls, errors, sample, server_errors, *_):
         traffic.update({"calls": calls, "errors": errors, "5xx": server_errors})
         for latency_ms in sample:
             traffic[latency_ms] += calls / len(sample)

@@ -6,15 +6,18 @@ from registry.catalog.commands import Deregister
 from registry.catalog.policies.policy import BreakerSettings
 from registry.model import BreakerState, ServiceId
 from registry.routing.outcomes.reports import Report
+from tests.support.until import until
 from tests.unit.registry.routing.outcomes.outcomes_world import ANN, World
 
 SUMS = Report(service="web", instance="id-80", ok=7, timeout=3, sample_ms=(4, 9))
 
 
-def traffic(world: World, *reports: Report) -> list[tuple[object, ...]]:
+def traffic(
+    world: World, *reports: Report, part: slice = slice(5)
+) -> list[tuple[object, ...]]:
     added: list[tuple[object, ...]] = []
     world.reports.report(reports, reporter=ANN, add_traffic=lambda *a: added.append(a))
-    return added
+    return [one[part] for one in added]
 
 
 def test_calls_count_without_breakers_and_for_cut_off_or_vanished_instances() -> None:
@@ -83,3 +86,42 @@ def test_the_outcome_rejected_is_no_error_under_any_policy() -> None:
     world.set_policy(BreakerSettings(error_statuses=("4xx",)))
     report = Report(service="web", instance="id-80", outcome="rejected", status=429)
     assert traffic(world, report) == [("web", 1, 0, (), 0)]
+
+
+@pytest.mark.parametrize(
+    ("fields", "given_up", "hung", "timeouts"),
+    [
+        ({"outcome": "cancelled", "latency_ms": 3_000}, 1, 0, 0),
+        ({"outcome": "cancelled"}, 0, 0, 0),
+        ({"given_up": 2, "hung": 3, "excused": 1}, 5, 3, 0),
+        ({"given_up": 2, "hung": 4, "window_ms": 120_000}, 3, 2, 0),
+        ({"outcome": "timeout", "latency_ms": 3_000}, 0, 0, 1),
+        ({"timeout": 3, "excused": 1, "sample_ms": (3_000,)}, 0, 0, 2),
+        ({"timeout": 3, "sample_ms": (200,)}, 0, 0, 0),
+        ({"timeout": 3, "sample_ms": (30_000,)}, 0, 0, 0),
+    ],
+)
+def test_calls_without_a_response_are_told_apart(fields, given_up, hung, timeouts):
+    report = Report(service="web", instance="id-80", **fields)
+    assert traffic(World(), report, part=slice(5, 8)) == [(given_up, hung, timeouts)]
+
+
+@pytest.mark.parametrize(("schema", "calls", "errors"), [(13, 1, 1), (14, 7, 5)])
+async def test_given_up_calls_count_only_from_schema_14(schema, calls, errors):
+    world = World()
+    world.machine.agreed(schema)
+    report = Report(service="web", instance="id-80", error=1, given_up=2, hung=4)
+    assert traffic(world, report, part=slice(1, 3)) == [(calls, 1)]
+    async with world.running():
+        await until(lambda: world.items)
+    assert world.items[0].counts.errors == errors
+
+
+async def test_one_key_that_fails_for_many_callers_counts_once_for_the_breaker():
+    world, named = World(), {"service": "web", "instance": "id-80"}
+    world.report(Report(**named, ok=1, key_hash=1))
+    for _ in range(9):
+        world.report(Report(**named, error=1, key_hash=2))
+    async with world.running():
+        await until(lambda: world.items)
+    assert world.items[0].counts.errors == 1
