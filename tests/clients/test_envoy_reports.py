@@ -21,9 +21,8 @@ from registry.http.access import token_file
 from registry.names.addresses import NO_INSTANCE
 from registry.protocols.xds.grpc import access_logs
 from registry.protocols.xds.grpc.log_entries import call_in
-from registry.protocols.xds.log_config import access_log, router_logs
 from registry.selection.results import key_hash_of
-from tests.clients.xds_callers import FAILED, Document, Envoy, Registry, envoy_config
+from tests.clients.xds_callers import FAILED, Envoy, Registry, reporting_config
 from tests.clients.xds_site import XdsSite
 from tests.integration.registry.protocols.xds.grpc.serving import serving
 from tests.support.until import until
@@ -57,18 +56,6 @@ CALLS = {
     "/failover": ("away", "", f"200 OK\r\n{EMPTY}", [("success", 200)]),
     "/nobody": ("empty", "", "", [("error", 0)]),
 }
-
-
-def _reporting(registry: Registry) -> Document:
-    config = envoy_config("ads", registry)
-    config["node"]["metadata"] = {"registry_envoy_config": True}
-    (service,) = config["dynamic_resources"]["ads_config"]["grpc_services"]
-    (listener,) = config["static_resources"]["listeners"]
-    manager = listener["filter_chains"][0]["filters"][0]["typed_config"]
-    manager["access_log"] = access_log(service)
-    manager["upgrade_configs"] = [{"upgrade_type": "websocket"}]
-    manager["http_filters"][-1]["typed_config"] |= router_logs(service)
-    return config
 
 
 @pytest.mark.gate
@@ -121,7 +108,7 @@ async def test_each_kind_of_call(
                     "PUT", f"/services/{name}/policy", body={"failover": [other]}
                 )
             registry = Registry([], [LOOPBACK] * 3, xds.frontend.port, "", "")
-            envoy = Envoy("envoy", tmp_path, ports, _reporting(registry))
+            envoy = Envoy("envoy", tmp_path, ports, reporting_config(registry))
             stack.callback(envoy.kill)
             await asyncio.to_thread(
                 wait_until, lambda: "LIVE" in envoy.admin("/ready"), "Envoy's start"
@@ -158,7 +145,9 @@ def _cut_off(site: XdsSite) -> int:
 @pytest.mark.realtime
 def test_failing_instances_leave_some_endpoints_and_come_back(site: XdsSite) -> None:
     instances = [site.add(name, host="localhost") for name in ("one", "two")]
-    envoy = site.envoy("envoy", _reporting(site.registry))
+    # Otherwise instances that fail alike are not ejected.
+    site.ask("PUT", "/services/web/policy", {"breaker": {"compare": False}})
+    envoy = site.envoy("envoy", reporting_config(site.registry))
     site.expect("one", "two")
     for each in instances:
         each.status = 500
@@ -180,7 +169,7 @@ def test_failing_instances_leave_some_endpoints_and_come_back(site: XdsSite) -> 
 def test_plain_upstream_log_opens_a_breaker(site: XdsSite) -> None:
     site.add("good")
     site.add("bad").status = 500
-    config = _reporting(site.registry)
+    config = reporting_config(site.registry)
     (listener,) = config["static_resources"]["listeners"]
     manager = listener["filter_chains"][0]["filters"][0]["typed_config"]
     router = manager["http_filters"][-1]["typed_config"]
@@ -200,7 +189,7 @@ def test_plain_upstream_log_opens_a_breaker(site: XdsSite) -> None:
 def test_grpc_statuses_open_a_breaker(site: XdsSite) -> None:
     site.add("good", tags=["grpc"])
     site.add("bad", tags=["grpc"]).status = 503
-    envoy = site.envoy("envoy", _reporting(site.registry))
+    envoy = site.envoy("envoy", reporting_config(site.registry))
     options = [*OPTIONS, ("grpc.default_authority", "shop")]
     with grpc.insecure_channel(envoy.url.removeprefix("http://"), options) as channel:
 

@@ -19,6 +19,7 @@ import yaml
 from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK, ReservedPorts
 from bench.launchers.programs import END_S
+from registry.protocols.xds.log_config import access_log, router_logs
 from tests.clients.running import installed
 from tests.support.pages import TOP, block_with, replaced
 
@@ -223,4 +224,17 @@ def _bootstrap(registry: Registry) -> Document:
         config["node"] |= block("TOKEN", {"TOKEN": registry.token})
     if registry.ca_file:
         config["xds_servers"][0] |= block("ca.pem", {"ca.pem": str(registry.ca_file)})
+    return config
+
+
+def reporting_config(registry: Registry) -> Document:
+    """Return the configuration of an Envoy that reports its calls."""
+    config = envoy_config("ads", registry)
+    config["node"]["metadata"] = {"registry_envoy_config": True}
+    (service,) = config["dynamic_resources"]["ads_config"]["grpc_services"]
+    (listener,) = config["static_resources"]["listeners"]
+    manager = listener["filter_chains"][0]["filters"][0]["typed_config"]
+    manager["access_log"] = access_log(service)
+    manager["upgrade_configs"] = [{"upgrade_type": "websocket"}]
+    manager["http_filters"][-1]["typed_config"] |= router_logs(service)
     return config

@@ -14,6 +14,8 @@ KEY_HEADER = "x-registry-key"
 # The router's log tells a retry from a first try only by this header.
 ATTEMPT_HEADER = "x-envoy-attempt-count"
 GRPC_STATUS = "grpc-status"
+# A response with a length is no stream, so it must end.
+LENGTH_HEADER = "content-length"
 LABEL = "instance"
 # A call without an instance has no cluster in the log. Its route names the service.
 ROUTE_PREFIX = "registry/"
@@ -56,7 +58,7 @@ def _logger(grpc_service: Document) -> Document:
         "reports",
         "access_loggers.grpc.v3.HttpGrpcAccessLogConfig",
         additional_request_headers_to_log=[ATTEMPT_HEADER, KEY_HEADER],
-        additional_response_headers_to_log=[GRPC_STATUS],
+        additional_response_headers_to_log=[GRPC_STATUS, LENGTH_HEADER],
         additional_response_trailers_to_log=[GRPC_STATUS],
         common_config={
             "log_name": _NAMESPACE,

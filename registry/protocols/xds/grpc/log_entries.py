@@ -9,6 +9,8 @@ instance that loses patience with them has not failed. So:
 3. A broken answer is a failure only if it breaks promptly.
 4. Other bad ends are suspect. They count only when versions are compared, as slow
    callers hit all versions alike.
+5. A call that was given up has waited for its instance only if the request was
+   complete, and too little of the response had come for a slow reader to hold it up.
 
 Entries have paths, queries and keys. Never log them.
 """
@@ -27,6 +29,7 @@ from registry.protocols.xds.log_config import (
     IN_FLIGHT_S,
     KEY_HEADER,
     LABEL,
+    LENGTH_HEADER,
     ROUTE_PREFIX,
 )
 from registry.selection.results import FIRST_ERROR_STATUS, key_hash_of
@@ -34,7 +37,10 @@ from registry.selection.results import FIRST_ERROR_STATUS, key_hash_of
 # The outcome of a call that hangs, or whose caller may have made it fail.
 SUSPECT = "suspect"
 PROMPT_MS = 1_000.0
+# Envoy may stop reading a response once so much of it waits for the caller.
+BUFFER_BYTES = 32_000
 _UPGRADED = 101
+_MAX_PATH_CHARS = 128
 _MAX_LABEL_CHARS = 1_024
 # Calls that share their names are faster to group and to keep.
 _parts = lru_cache(1_024)(str.partition)
@@ -55,7 +61,7 @@ _HTTP_STATUSES = {
 
 
 class LoggedCall(Struct, gc=False):
-    """The fields of a ``Report`` of one call, which takes far longer to build."""
+    """One call. A ``Report`` takes far longer to build."""
 
     service: str
     instance: str
@@ -64,6 +70,15 @@ class LoggedCall(Struct, gc=False):
     latency_ms: float = 0.0
     retry: bool = False
     key_hash: int = 0
+    method: int = 0
+    path: str = ""
+    # True if the response had not ended, and nothing had broken it.
+    is_unfinished: bool = False
+    # How long it waited for the whole response; 0 if its caller may be the cause.
+    waited_s: float = 0.0
+    # For a failure: breakers ignore it, and it does not blame the service either.
+    is_excused: bool = False
+    is_bad_path: bool = False
 
 
 def logged_s(entry: Any) -> int:
@@ -99,8 +114,9 @@ def call_in(
         if not label or abs(now_s - logged_s(entry)) >= IN_FLIGHT_S / 2:
             return None  # Only its first entry counts.
         common.duration.seconds = IN_FLIGHT_S
-    status, took_s = _status(entry.response), common.duration.seconds
-    if took_s or not status or common.HasField("response_flags"):
+    status, duration = _status(entry.response), common.duration
+    took_s, has_flags = duration.seconds, common.HasField("response_flags")
+    if took_s or not status or has_flags:
         outcome, waited_ms = _result(common, status)
     else:  # The same for the usual call. Reading fields is most of our work.
         until_ns = common.time_to_first_upstream_rx_byte.nanos
@@ -109,7 +125,8 @@ def call_in(
         waited_ms = (waited_ns if waited_ns > 0 else abs(until_ns)) / 1e6
     if not outcome:
         return None
-    headers = entry.request.request_headers
+    request = entry.request
+    headers = request.request_headers
     is_retry = headers[ATTEMPT_HEADER] not in ("", "1")
     key_hash = key_hash_of(headers[KEY_HEADER]) if KEY_HEADER in headers else 0
     if kind == UpstreamPeriodic and not status:
@@ -120,7 +137,22 @@ def call_in(
             return None
         # As in the library, a call that has hung is compared again only if it fails.
         is_retry |= is_fine or (not status and outcome in ("cancelled", SUSPECT))
-    return LoggedCall(service, instance, outcome, status, waited_ms, is_retry, key_hash)
+    call = LoggedCall(service, instance, outcome, status, waited_ms, is_retry, key_hash)
+    call.method, call.path = request.request_method, request.path[:_MAX_PATH_CHARS]
+    if status and common.HasField("time_to_last_upstream_rx_byte"):
+        call.waited_s = _waited_s(common) if took_s else duration.nanos / 1e9
+    elif not has_flags and status < FIRST_ERROR_STATUS and status != _UPGRADED:
+        call.is_unfinished = True
+        if common.upstream_wire_bytes_received < BUFFER_BYTES:
+            call.waited_s = _waited_s(common)
+        if kind == UpstreamEnd and LENGTH_HEADER in entry.response.response_headers:
+            call.outcome = "cancelled"
+    return call
+
+
+def _waited_s(common: Any) -> float:
+    sent_ms = _ms(common.time_to_last_upstream_tx_byte)
+    return sent_ms and max(0.0, _ms(common.duration) - sent_ms) / 1_000
 
 
 def _without_instance(common: Any) -> LoggedCall | None:

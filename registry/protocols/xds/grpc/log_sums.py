@@ -9,14 +9,20 @@ import asyncio
 import random
 from collections import Counter, defaultdict
 
-from msgspec.structs import asdict
-
+from registry.budgets.cache import Cache
 from registry.budgets.pacer import Lane
 from registry.names.addresses import NO_INSTANCE
 from registry.protocols.frontend import Context
+from registry.protocols.xds.grpc.log_blame import INSTANCE_BYTES, Blame
 from registry.protocols.xds.grpc.log_entries import SUSPECT, LoggedCall
 from registry.routing.outcomes.reports import Report
-from registry.selection.results import FIRST_ERROR_STATUS, meaning_of
+from registry.selection.outliers import compares
+from registry.selection.results import (
+    FIRST_ERROR_STATUS,
+    GIVEN_UP_MS,
+    PASSED,
+    meaning_of,
+)
 from registry.traffic.first_tries import Tries
 
 ROUND_S = 2.0
@@ -24,7 +30,8 @@ ROUND_S = 2.0
 SAMPLE, MAX_CALLS = 16, 1_000
 # For one instance and round: after so many failures, the others are summed.
 MAX_SINGLES = 16
-_GOOD = ("ok", "client_error")
+_HUNG = "hung"
+MAX_BLAME_BYTES = 16 * 1024**2
 
 # Its own name (None: it is no caller), its token's name, and its address.
 Envoy = tuple[str | None, str, str]
@@ -38,10 +45,22 @@ class LogSums:
         self._lane = lane
         self._kept: dict[_Key, list[LoggedCall]] = defaultdict(list)
         self._singles: Counter[_Key] = Counter()
+        self._blames: Cache[str, Blame] = Cache(
+            MAX_BLAME_BYTES, overhead=INSTANCE_BYTES, unit_bytes=0
+        )
 
     async def add(self, envoy: Envoy, service: str, calls: list[LoggedCall]) -> None:
         """Take calls to one service, in the order of their ends."""
-        settings = self._context.catalog.policies.in_force(service).breaker
+        context = self._context
+        policy, now_s = (
+            context.catalog.policies.in_force(service),
+            context.clock.now_s(),
+        )
+        settings, blame = policy.breaker, self._blames.get(service) or Blame()
+        self._blames.put(service, blame, blame.memory_bytes)
+        strategy = policy.balancing.policy or context.config.load_balancing.strategy
+        excuses = compares(settings)
+        excuses_keys = excuses and strategy == "consistent_hash"
         usual = meaning_of("success", 200, 0, settings)
         for call in calls:
             kept = self._kept[key := (envoy, service, call.instance)]
@@ -51,18 +70,33 @@ class LogSums:
                 if is_usual
                 else meaning_of(call.outcome, call.status, 0, settings)
             )
-            if meaning == "failed":
+            is_chosen, can_wait = excuses_keys and call.key_hash > 0, False
+            if call.is_unfinished and blame.has_hung(call, now_s):
+                call.outcome = _HUNG
+                call.is_excused = is_chosen and blame.serves_others(call, now_s)
+            elif meaning == "failed":
                 call.outcome = "error" if call.outcome == "success" else call.outcome
-                can_wait = self._singles[key] >= MAX_SINGLES or _ends_well(kept)
-            else:
-                can_wait = meaning in _GOOD and call.latency_ms <= settings.slow_ms
-            if can_wait and len(kept) < MAX_CALLS:
+                if excuses and call.path and call.outcome != "connect_error":
+                    call.is_excused = call.is_bad_path = blame.is_bad_path(call, now_s)
+                    call.is_excused |= is_chosen and blame.serves_others(call, now_s)
+                is_enough = call.is_excused or self._singles[key] >= MAX_SINGLES
+                can_wait = is_enough or _ends_well(kept)
+            elif meaning in PASSED:
+                is_slow = call.latency_ms > settings.slow_ms
+                # A sum has no slow calls.
+                can_wait = not is_slow or (is_chosen and blame.is_quick(call, now_s))
+                if not call.is_unfinished:
+                    blame.passed(call, now_s, is_slow=is_slow)
+            call.path = ""
+            if can_wait:
                 kept.append(call)
-                continue
+                if len(kept) < MAX_CALLS:
+                    continue
             await self._lane.pause()
-            self._singles[key] += meaning == "failed"
             self._flush(key)
-            self._report(envoy, _single(call))
+            if not can_wait:
+                self._singles[key] += meaning == "failed"
+                self._report(envoy, _single(call))
 
     async def run(self) -> None:
         """Report the sums, until cancelled."""
@@ -98,6 +132,7 @@ def _sum(calls: list[LoggedCall]) -> Report:
     failed = [call for call in calls if call.outcome != "success"]
     outcomes = Counter([call.outcome for call in failed])
     errors = outcomes["error"] + outcomes["reset"]
+    with_5xx = [c for c in failed if c.outcome == "error" and c.status >= 500]
     first = [call for call in calls if not call.retry]
     bad = Counter([call.key_hash for call in failed if not call.retry])
     refused = Counter(
@@ -112,8 +147,8 @@ def _sum(calls: list[LoggedCall]) -> Report:
         instance=calls[0].instance,
         ok=len(calls) - len(failed),
         error=errors,
-        unanswered=errors
-        - sum(c.outcome == "error" and c.status >= 500 for c in failed),
+        unanswered=errors - sum(not call.is_bad_path for call in with_5xx),
+        excused=sum(call.is_excused for call in failed),
         timeout=outcomes["timeout"],
         connect_error=outcomes["connect_error"],
         sample_ms=tuple(call.latency_ms for call in sample),
@@ -127,12 +162,25 @@ def _sum(calls: list[LoggedCall]) -> Report:
 def _single(call: LoggedCall) -> Report:
     if call.instance == NO_INSTANCE:
         return Report(service=call.service, instance=NO_INSTANCE, error=1)
-    if call.outcome != SUSPECT:
-        return Report(**asdict(call))
+    if call.outcome not in (SUSPECT, _HUNG, "cancelled"):
+        return Report(
+            service=call.service,
+            instance=call.instance,
+            outcome=call.outcome,
+            status=call.status,
+            latency_ms=call.latency_ms,
+            retry=call.retry,
+            key_hash=call.key_hash,
+        )
+    is_given_up = call.outcome == "cancelled"
+    is_early = is_given_up and max(call.latency_ms, 1_000 * call.waited_s) < GIVEN_UP_MS
     first = Tries(1, given_up=1, key_hash=call.key_hash or None)
     return Report(
         service=call.service,
         instance=call.instance,
-        ok=int(0 < call.status < FIRST_ERROR_STATUS),
-        first_tries=[] if call.retry else [first],
+        ok=int(call.outcome == SUSPECT and 0 < call.status < FIRST_ERROR_STATUS),
+        given_up=int(is_given_up),
+        hung=int(call.outcome == _HUNG),
+        excused=int(call.is_excused),
+        first_tries=[] if call.retry or is_early else [first],
     )

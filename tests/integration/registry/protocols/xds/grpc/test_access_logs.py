@@ -9,6 +9,7 @@ import pytest
 from structlog.testing import capture_logs
 
 from bench.fakes.access_logs import METHOD, entry, message
+from bench.fakes.clock import FakeClock
 from bench.launchers.issuer import CLUSTER, LIFE_S, trusting
 from registry.budgets.pacer import Pacer
 from registry.catalog.policies.policy import Policy
@@ -117,7 +118,8 @@ async def test_broken_or_huge_message_ends_its_stream() -> None:
 
 
 async def test_good_calls_are_summed_and_count_before_a_later_failure() -> None:
-    context = Mock(**{"catalog.policies.in_force.return_value": Policy()})
+    context = Mock(clock=FakeClock())
+    context.catalog.policies.in_force.return_value = Policy()
     entries = [entry(SHOP, status, "ann") for status in (200, 404, 500)]
     entries.append(_in_flight(0))
     sums = LogSums(context, Pacer().lane("test"))
@@ -174,7 +176,8 @@ async def test_entries_without_labels_count_by_address_or_cause_one_warning() ->
 
 
 async def test_lone_and_endless_failures_are_summed_and_rows_stay_whole() -> None:
-    context = Mock(**{"catalog.policies.in_force.return_value": Policy()})
+    context = Mock(clock=FakeClock())
+    context.catalog.policies.in_force.return_value = Policy()
     statuses = [200] * 20 + [500] + [200] * 20 + [500] * 100 + [0]
     calls = [call_in(entry(SHOP, status), 0) for status in statuses]
     await LogSums(context, Pacer().lane("test")).add(("gateway", "", ""), "shop", calls)

@@ -1,0 +1,122 @@
+"""Whether an instance is to blame for a bad call through Envoy. Pure.
+
+At the edge, strangers choose the path, the routing key, and when to give up. So:
+
+1. A given-up call has hung only if its instance has answered nobody meanwhile, and it
+   waited far longer than successes of the *same path* take.
+2. A path that has never worked, while others do, shows nothing about an instance.
+3. If keys choose the instance, its peers get other calls and cannot clear it. Then bad
+   calls count only once its good calls have stopped.
+
+Paths that differ only in ids are one path. Only their hashes are kept.
+"""
+
+import re
+from math import inf
+
+from msgspec import Struct
+
+from registry.protocols.xds.grpc.log_entries import LoggedCall
+from registry.selection.hung_calls import ALONE_S, HungCalls
+from registry.selection.results import FIRST_ERROR_STATUS
+
+# All further paths of a service count as one, as its ids may have no digits.
+MAX_PATHS, _OTHER_PATHS = 64, 0
+MAX_INSTANCES = 10_000
+# Learning a path is costly, so only so many successes of each second are used.
+LEARNED_PER_S = 32
+# The shortest wait that counts for a service that has had no success at all.
+UNKNOWN_S = 2.5
+# How long a success excuses other paths and slow calls.
+WORKS_FOR_S = 60.0
+# It excuses failures with chosen keys for so many gaps between successes, or this time.
+GAPS, MIN_WORKS_FOR_S = 5, 10.0
+# A path takes about so much memory, and an instance.
+PATH_BYTES, INSTANCE_BYTES = 2_200, 400
+
+_without_ids = re.compile(r"/[^/?\d]*\d[^/?]*|(?<=\?).*").sub
+
+
+class _Instance(Struct, gc=False):
+    # Its last success, and the last one that was quick.
+    passed_s: float = -inf
+    quick_s: float = -inf
+    # Until then, failures with chosen keys do not count.
+    works_until_s: float = -inf
+
+
+class Blame:
+    """What this replica has seen of one service, through all Envoys."""
+
+    def __init__(self) -> None:
+        self._paths: dict[int, HungCalls] = {}
+        self._instances: dict[str, _Instance] = {}
+        self._passed_s = -inf
+        self._second = self._learned = 0
+
+    @property
+    def memory_bytes(self) -> int:
+        return PATH_BYTES * len(self._paths) + INSTANCE_BYTES * len(self._instances)
+
+    def passed(self, call: LoggedCall, now_s: float, *, is_slow: bool) -> None:
+        """Note a complete response that was no failure."""
+        if (one := self._instances.get(call.instance)) is None:
+            if len(self._instances) >= MAX_INSTANCES:
+                del self._instances[next(iter(self._instances))]
+            one = _Instance(now_s, works_until_s=now_s + MIN_WORKS_FOR_S)
+            self._instances[call.instance] = one
+        if gap_s := now_s - one.passed_s:
+            for_s = min(max(MIN_WORKS_FOR_S, GAPS * gap_s), WORKS_FOR_S)
+            one.passed_s = now_s
+            one.works_until_s = max(one.works_until_s, now_s + for_s)
+        if not is_slow:
+            one.quick_s = now_s
+        if call.status >= FIRST_ERROR_STATUS:
+            return  # Any path can be refused quickly.
+        self._passed_s = now_s
+        if self._second != int(now_s):
+            self._second, self._learned = int(now_s), 0
+        if self._learned < LEARNED_PER_S:
+            self._learned += 1
+            if (path := self._path_of(call)) not in self._paths:
+                self._paths[path] = HungCalls()
+            self._paths[path].passed("", call.waited_s)
+
+    def has_hung(self, call: LoggedCall, now_s: float) -> bool:
+        """Judge a call whose response was not complete."""
+        waited_s, passed_s = call.waited_s, self._of(call).passed_s
+        if waited_s < ALONE_S or passed_s > now_s - waited_s:
+            return False
+        # A stream or a long poll hangs only if other instances respond meanwhile.
+        others_respond = self._passed_s > now_s - waited_s
+        if call.outcome != "cancelled" and not others_respond:
+            return False
+        if not self._paths:
+            return waited_s >= UNKNOWN_S and HungCalls().has_hung("", waited_s, now_s)
+        usual = self._paths.get(self._path_of(call))
+        return usual is not None and usual.has_hung(
+            "", waited_s, now_s, others_respond=others_respond
+        )
+
+    def is_bad_path(self, call: LoggedCall, now_s: float) -> bool:
+        """True if a failed call's path has never worked, although the service does."""
+        if not self._paths or self._path_of(call) in self._paths:
+            return False
+        return call.outcome == "timeout" or now_s - self._passed_s < WORKS_FOR_S
+
+    def serves_others(self, call: LoggedCall, now_s: float) -> bool:
+        """True if a failure with a chosen key is no reason to eject its instance."""
+        is_strange = bool(self._paths) and self._path_of(call) not in self._paths
+        return is_strange or now_s < self._of(call).works_until_s
+
+    def is_quick(self, call: LoggedCall, now_s: float) -> bool:
+        """True if the call's instance has responded quickly of late."""
+        return now_s - self._of(call).quick_s < WORKS_FOR_S
+
+    def _of(self, call: LoggedCall) -> _Instance:
+        return self._instances.get(call.instance) or _Instance()
+
+    def _path_of(self, call: LoggedCall) -> int:
+        path = hash((call.method, _without_ids("/0", call.path)))
+        has_room = len(self._paths) < MAX_PATHS
+        return path if has_room or path in self._paths else _OTHER_PATHS
