@@ -82,6 +82,7 @@ class HttpRelay:
             request.headers,
             connect_s=CONNECT_S,
             answer_s=self.timeout_s,
+            path=target.path,
             has_stream=body is None,
             tags=target.name.tags,
         )
@@ -148,7 +149,7 @@ class HttpRelay:
         self.counters.answers[answer.code // 100] += 1
         head = answer_head(answer, request, target, call.instance)
         kind = answer.headers.get("Content-Type", "")
-        attempts.expect_body((call.service, target.path), answer.headers)
+        attempts.expect_body(answer.headers)
         trial = None
         if is_upgraded or kind.startswith(EVENT_STREAM):
             # It may last for days, and its end at a deployment is no failure.

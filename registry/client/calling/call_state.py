@@ -24,6 +24,8 @@ class CallState:
 
     # The routing key.
     key = ""
+    # The path and query of an HTTP request; empty for a ``with`` block.
+    path = ""
     outcome, status = "", 0
     answered_s = 0.0
     # True while the instance waits for more of the request.

@@ -209,6 +209,7 @@ class ServiceSession:
             effective,
             connect_s=connect_s,
             answer_s=answer_s,
+            path=target.path,
             has_stream=has_stream,
             tags=target.name.tags,
             hint=target.name.hint,
@@ -246,7 +247,7 @@ class ServiceSession:
                         answer.close()
                         continue
                     if not hop.is_redirected or hop.is_here(answer.url):
-                        attempts.expect_body((owner, target.path), answer.headers)
+                        attempts.expect_body(answer.headers)
                         watch_body(answer.content, call)
                 else:
                     call.answered(HTTPStatus.SWITCHING_PROTOCOLS)

@@ -227,6 +227,7 @@ def _attempts(
         request.headers,
         connect_s=timeout.get("connect"),
         answer_s=timeout.get("read"),
+        path=request.url.raw_path.decode("ascii"),
         has_stream=not isinstance(request.stream, httpx.ByteStream),
         tags=name.tags,
         hint=name.hint,
@@ -282,7 +283,7 @@ def _answered(
     cookies: ServiceCookies,
 ) -> None:
     """Prepare for the body. Let redirects and cookies belong to the service."""
-    attempts.expect_body(request.url, response.headers)
+    attempts.expect_body(response.headers)
     # The policy's timeout ends here. httpcore looks this up again for the body.
     if attempts.call.timeout_s:
         own_s = request.extensions.get("timeout", {}).get("read")

@@ -147,6 +147,7 @@ class RegistryAdapter(BaseAdapter):
             request.headers,
             connect_s=connect_s,
             answer_s=read_s,
+            path=url[3],
             has_stream=has_stream,
             tags=name.tags,
             hint=name.hint,
@@ -190,7 +191,7 @@ class RegistryAdapter(BaseAdapter):
                 if getattr(response.raw, "connection", None) is not None:
                     if call.timeout_s:
                         _limit_reads(response.raw, attempts.answer_s(read_s))
-                    attempts.expect_body(url[0], response.headers)
+                    attempts.expect_body(response.headers)
                     _end_with_body(response.raw, call, attempts.detach())
                 return response
 

@@ -12,7 +12,7 @@ All integrations treat a request to such a URL in the same way:
 import math
 import re
 import time
-from collections.abc import Hashable, Mapping
+from collections.abc import Mapping
 from contextlib import ExitStack
 from typing import Any, Self, TypedDict, cast
 
@@ -103,6 +103,7 @@ class Attempts:
         *,
         connect_s: float | None,
         answer_s: float | None,
+        path: str = "",
         has_stream: bool = False,
         tags: Tags = (),
         hint: str = "",
@@ -115,7 +116,7 @@ class Attempts:
         """
         self._calls = calls
         self._view = view
-        self._hint, self._method = hint, method
+        self._hint, self._method, self._path = hint, method, path
         self._retry = view.retry
         retry = view.retry_rules
         self._tried = Tried()
@@ -175,9 +176,10 @@ class Attempts:
         self._end.close()
         self._end.callback(self.call.view.ended, self.call.instance)
 
-    def expect_body(self, url: Hashable, headers: Mapping[str, str]) -> None:
+    def expect_body(self, headers: Mapping[str, str]) -> None:
         """Record the headers of the response that the caller gets."""
-        self._calls.bodies.began(self.call, (self._method, url), headers)
+        request = self.call.service, self._method, self._path
+        self._calls.bodies.began(self.call, request, headers)
 
     def limited_s(self, limit_s: float | None) -> float | None:
         """Shorten the limit of a step before the headers to the policy's timeout."""
@@ -273,6 +275,7 @@ class Attempts:
         former, end = self._end, ExitStack()
         made = self._calls.made(self._view, wait_s, **self._choice)
         self.call = end.enter_context(made)
+        self.call.path = self._path
         self._end = end
         former.close()
 

@@ -233,6 +233,7 @@ async def test_hanging_body_counts_although_its_caller_still_waits(kind):
         task = asyncio.create_task(bed.call(SICK))
         await until(lambda: any(call.reading_s for call in running(bed)))
         (call,) = running(bed)
+        assert call.path == "/"
         await bed.call(GOOD)
         call.reading_s -= calls.HANGS_S
         bed.calls._next_look_s = 0
