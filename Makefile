@@ -28,7 +28,7 @@ LOCKS := deploy/locks
   test-tools test-lowest test-hana test-clients install-clients install-slow-clients install-hana install-podman \
   install-lowest test-browser test-docker test-kubernetes check check-js format-js simulate chaos fuzz soak bench \
   bench-gate wheel image chart-files metrics settings lock audit docs docs-serve install-docs pictures \
-  page-libraries canaries clean dist version install-build install-release-tools
+  page-libraries canaries outliers clean dist version install-build install-release-tools
 
 help:
 	@echo "make run              run a local cluster of three durable replicas, in a terminal view"
@@ -63,6 +63,7 @@ help:
 	@echo "make format-js        format the JavaScript files that Biome checks"
 	@echo "make simulate SEEDS=n simulate whole clusters under faults, once for each of n seeds (SEED=s is the first)"
 	@echo "make canaries SEEDS=n simulate n releases of each kind, and count the wrong verdicts (ARGS=--help)"
+	@echo "make outliers         simulate sick instances and harmless troubles, and judge the ejections (ARGS=--help)"
 	@echo "make chaos MINUTES=n  test real replicas under real faults, and write a page about it (SEED=s repeats a run)"
 	@echo "make fuzz MINUTES=n   test requests, frames and files that are changed at random (SEED=s repeats a run)"
 	@echo "make soak             run the long tests (docs/internals/development.md describes them)"
@@ -268,6 +269,9 @@ simulate: $(VENV)/.installed-dev
 
 canaries: $(VENV)/.installed-dev
 	$(PY) -m tests.programs.canaries --seeds $(SEEDS) $(if $(SEED),--start $(SEED)) --jobs $(JOBS) $(ARGS)
+
+outliers: $(VENV)/.installed-dev
+	$(PY) -m tests.programs.outliers --jobs $(JOBS) $(ARGS)
 
 chaos: $(VENV)/.installed-dev
 	$(PY) -m tests.programs.chaos --minutes $(MINUTES) $(if $(SEED),--seed $(SEED)) $(ARGS)

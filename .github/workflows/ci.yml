@@ -58,7 +58,7 @@ jobs:
           - {minutes: 180, sections: clients}
           - {minutes: 180, sections: tools benchmarks}
           - {minutes: 120, sections: bare lowest newest}
-          - {minutes: 120, sections: simulation canaries}
+          - {minutes: 150, sections: simulation canaries}
           - {minutes: 90, sections: kubernetes}
           - {minutes: 360, sections: soak}
     uses: ./.github/workflows/sections.yml

@@ -6,6 +6,7 @@ longer than the caller's successes take. With a tight timeout no call does, so i
 also hung if only other instances still succeed, or if none does any more.
 """
 
+import re
 from collections import deque
 
 from registry.selection.results import GIVEN_UP_MS
@@ -13,12 +14,21 @@ from registry.selection.results import GIVEN_UP_MS
 SUCCESSES = 16
 # "Far longer" is one of these: times the median of the successes, or their slowest.
 TIMES_MEDIAN, TIMES_SLOWEST = 10, 2
+# This suffices if only other instances succeed. In an overload, successes come closer.
+TIMES_TIGHT = 1.25
 # The shortest wait that counts without successes at other instances.
 ALONE_S = 1.0
 # No call succeeds any more after so many were given up in a row, over this time.
 IN_A_ROW, WITHOUT_SUCCESS_S = 3, 10.0
 # A wait of about this time may be a long poll, which some callers always give up.
 LONG_POLL_S = 20.0
+
+_IDS = re.compile(r"/[^/?\d]*\d[^/?]*|(?<=\?).*")
+
+
+def without_ids(path: str) -> str:
+    """Return the same text for paths that differ only in ids, or in their queries."""
+    return _IDS.sub("/0", path)
 
 
 class HungCalls:
@@ -27,14 +37,14 @@ class HungCalls:
     __slots__ = ("_given_up", "_given_up_s", "_successes")
 
     def __init__(self) -> None:
-        # Their latencies and instances.
-        self._successes: deque[tuple[float, str]] = deque(maxlen=SUCCESSES)
+        # Their latencies, instances and paths.
+        self._successes: deque[tuple[float, str, str]] = deque(maxlen=SUCCESSES)
         # The calls that were given up since the last success, and the first one's time.
         self._given_up, self._given_up_s = 0, 0.0
 
-    def passed(self, instance: str, took_s: float) -> None:
+    def passed(self, instance: str, took_s: float, path: str = "") -> None:
         """Note a success."""
-        self._successes.append((took_s, instance))
+        self._successes.append((took_s, instance, path))
         self._given_up = 0
 
     def has_hung(
@@ -42,6 +52,7 @@ class HungCalls:
         instance: str,
         waited_s: float,
         now_s: float,
+        path: str = "",
         *,
         others_respond: bool = False,
     ) -> bool:
@@ -53,17 +64,18 @@ class HungCalls:
             self._given_up_s = now_s
         self._given_up += 1
         successes = tuple(self._successes)
-        others_s = [took_s for took_s, at in successes if at != instance]
+        others_s = [took_s for took_s, at, _ in successes if at != instance]
         if waited_s < (GIVEN_UP_MS / 1_000 if others_s else ALONE_S):
             return False
-        usual_s = sorted(others_s or [took_s for took_s, _ in successes] or [0.0])
+        usual_s = sorted(others_s or [took_s for took_s, *_ in successes] or [0.0])
         if waited_s >= 0.95 * LONG_POLL_S and not others_respond:
-            is_known = len(successes) == SUCCESSES
+            paths = (without_ids(one) for *_, one in successes)
+            is_known = len(successes) == SUCCESSES and without_ids(path) in paths
             return is_known and waited_s >= TIMES_SLOWEST * usual_s[-1]
         median_s = usual_s[len(usual_s) // 2]
         if waited_s >= min(TIMES_MEDIAN * median_s, TIMES_SLOWEST * usual_s[-1]):
             return True
-        if others_respond and waited_s >= max(ALONE_S, usual_s[-1]):
+        if others_respond and waited_s >= max(ALONE_S, TIMES_TIGHT * usual_s[-1]):
             return True
         is_long = now_s - self._given_up_s >= WITHOUT_SUCCESS_S
         has_stopped = is_long and self._given_up >= IN_A_ROW

@@ -34,6 +34,9 @@ SURPRISE = log(10_000)
 # A peer may lack failures only because it has had no calls. That is ruled out when the
 # chance is below 1 in 100.
 IDLE_SURPRISE = log(100)
+# Failures are reported sooner than successes, which makes false rows. So a shorter row
+# counts only if the suspect's window, too, is twice as bad as those of its peers.
+LONG_ROW = 20
 # All successes have been reported after this time. The library collects them for 5 s.
 REPORTED_S = 8.0
 # The latest calls of a peer count for this time, even if its window is shorter.
@@ -104,7 +107,9 @@ def reason_to_eject(
         elif is_elected:
             is_sick = _mostly_fails(one, window, now_s)
         else:
-            is_sick = _stands_out(one, peers())
+            total = window.total(now_s)
+            failed = (total.failures + overdue) / (total.calls + overdue)
+            is_sick = _stands_out(one, failed, peers())
         if is_sick:
             rate, calls = int(100 * one.share + _ROUNDING), int(one.calls + _ROUNDING)
             return one.kind.format(count=calls, calls=calls, rate=rate, limit=one.limit)
@@ -163,14 +168,19 @@ def _suspicions(
             yield _Suspicion(cause, share, every.calls, limit)
 
 
-def _stands_out(one: _Suspicion, peers: Sequence[Peer]) -> bool:
+def _stands_out(one: _Suspicion, failed: float, peers: Sequence[Peer]) -> bool:
+    """``failed``: the share of failures in the suspect's whole window."""
     if one.kind is BreakerCause.CONNECT_ERRORS:
         return not peers or not all(peer.is_unreachable for peer in peers)
+    if one.kind is BreakerCause.ERRORS:
+        if _has_working(peers):
+            return True
+        is_typical = failed * len(peers) < 2 * sum(peer.failed[0] for peer in peers)
+        if is_typical and one.calls < LONG_ROW:
+            return False
     is_slow = one.kind is BreakerCause.SLOW_RATE
     usual = _usual([peer.bad if is_slow else peer.failed for peer in peers])
-    if usual < SOUND_SHARE or (one.share >= 2 * usual and _exceeds(one, usual)):
-        return True
-    return one.kind is BreakerCause.ERRORS and _has_working(peers)
+    return usual < SOUND_SHARE or (one.share >= 2 * usual and _exceeds(one, usual))
 
 
 def _has_working(peers: Sequence[Peer]) -> bool:

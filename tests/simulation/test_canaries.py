@@ -6,6 +6,7 @@ from math import comb
 import pytest
 
 from registry.canaries.verdicts import measures
+from registry.selection import outliers
 from tests.programs.canaries.kinds import EQUAL, scenario_of
 from tests.programs.canaries.release import Ending, release
 from tests.programs.canaries.results import (
@@ -55,7 +56,11 @@ def replayed(name, seed):
 
 
 @pytest.mark.parametrize(("part", "seed"), [("some", 106), ("all", 165)])
-def test_an_outage_that_ejects_old_instances_does_not_stop_an_equal_version(part, seed):
+def test_an_outage_that_ejects_old_instances_does_not_stop_an_equal_version(
+    part, seed, monkeypatch
+):
+    # Only breakers that do not compare are likely to open in a common outage.
+    monkeypatch.setattr(outliers, "compares", lambda _: False)
     ending, log = replayed("dependency", seed)
     assert ending.is_promoted
     assert f"{part} old instances are ejected, but the canary is not" in log
@@ -84,7 +89,6 @@ def test_a_seed_repeats_each_verdict_and_each_trial_of_a_breaker():
 PROMOTED = Ending(True, False, "", ())
 WORSE = Ending(False, True, "", ())
 UNDECIDED = Ending(False, False, "", ())
-EJECTED = Ending(False, False, "not judged within 10m: breakers have cut off v1", ())
 
 
 def scripted(name, size, wrong, wrong_seeds):
@@ -101,9 +105,7 @@ def scripted(name, size, wrong, wrong_seeds):
     [
         ("plain", WORSE, 22),
         ("plain", UNDECIDED, 56),
-        ("plain", EJECTED, 56),
         ("fix", UNDECIDED, 56),
-        ("fix", EJECTED, 123),
         ("fails", PROMOTED, 22),
         ("slow-3x", WORSE._replace(steps=2), 91),
         ("untimed", PROMOTED, 0),

@@ -86,6 +86,7 @@ class BreakerCause(StrEnum):
     CLEARED = "the other instances do no better"
     TOO_FEW_TRIALS = "{count} of {needed} trial calls passed; waiting for more"
     UNTRIED = "no caller has tried this instance yet; waiting for a trial call"
+    NOT_TRIED = "no caller has tried this instance in one round"
     NEVER_TRIED = "no caller has tried this instance in {rounds} rounds"
     MODE = "the policy's mode is {mode}"
     # An operator's orders; see ``with_reason``.

@@ -87,7 +87,7 @@ class Avoidance:
     abandoned call at any moment.
     """
 
-    def __init__(self, service: str = "") -> None:
+    def __init__(self, service: str) -> None:
         self._service = service
         self._settings, self._limit = DEFAULT.breaker, 0
         self._entries: Mapping[str, Entry] = {}
@@ -166,12 +166,12 @@ class Avoidance:
             waited_s = call.stalled_s or call.took_s
             others_respond = self._others_respond(key, call, now_s - waited_s)
             call.has_hung = self._hung_calls.has_hung(
-                key, waited_s, now_s, others_respond=others_respond
+                key, waited_s, now_s, call.path, others_respond=others_respond
             )
         elif is_good and call.stalled_s:
             call.has_hung = self.hangs(key, call, call.stalled_s, now_s)
         elif is_good:
-            self._hung_calls.passed(key, call.took_s)
+            self._hung_calls.passed(key, call.took_s, call.path)
             self._passed_s = now_s
         if (record := self._records.get(key)) is None:
             return
@@ -195,7 +195,7 @@ class Avoidance:
         """True for a timeout, if the successes take nearly as long."""
         if call.outcome != "timeout" or call.status:
             return False
-        return not self._hung_calls.has_hung(key, call.took_s, now_s)
+        return not self._hung_calls.has_hung(key, call.took_s, now_s, call.path)
 
     def _after_success(
         self, key: str, record: _Record, call: CallState, now_s: float

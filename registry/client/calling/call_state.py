@@ -50,7 +50,7 @@ class CallState:
     meaning: Meaning = "ignored"
     is_slow = False
     has_hung = False
-    # True if its routing key is to blame for its failure.
+    # True if its routing key or an overload is to blame for its failure.
     is_excused = False
 
     def __init__(self, instance: Instance) -> None:

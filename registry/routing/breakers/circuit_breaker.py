@@ -30,11 +30,13 @@ from registry.model import Breaker, BreakerState
 from registry.routing.breakers.back_off import ejections_left, open_time_ms
 from registry.routing.breakers.transitions import AFTER, Event, Step
 from registry.selection.outliers import Peers, excuses_trial, reason_to_eject
+from registry.selection.results import ERROR
 from registry.selection.sliding_window import SlidingWindow
 
 # How late a replica may apply a round of permits, or report the last of its calls.
 LATE_S = 1.0
 # After so many rounds in a row without a trial call, the clients do not use picks.
+# After a first ejection one round is enough, as most faults are short.
 UNUSED_ROUNDS = 3
 
 CLOSED, OPEN, HALF_OPEN = BreakerState.CLOSED, BreakerState.OPEN, BreakerState.HALF_OPEN
@@ -64,7 +66,7 @@ class CircuitBreaker:
     """One instance's breaker at one leader.
 
     Invariant: the window and the trial hold only calls of the record's epoch, except
-    for trial calls that passed in earlier rounds.
+    for trial calls: those that passed in earlier rounds, and an excused failure.
     """
 
     __slots__ = (
@@ -138,6 +140,9 @@ class CircuitBreaker:
             self._trial.ok, self._trial.slow = trial.ok, trial.slow
         else:
             self._unused_rounds = 0
+        if trial.failed and self.state is CLOSED and self._mode is BreakerMode.ENFORCE:
+            # It was cleared. With an empty window, it would pass for a sound peer.
+            self._window.add("", ERROR, now_s)
         return True
 
     def change_settings(self, settings: BreakerSettings) -> None:
@@ -328,6 +333,8 @@ class CircuitBreaker:
         trial, needed = self._trial, self._settings.half_open_successes
         if not trial.is_used and self._unused_rounds + 1 >= UNUSED_ROUNDS:
             return Event.UNUSED, BreakerCause.NEVER_TRIED.format(rounds=UNUSED_ROUNDS)
+        if not trial.is_used and self._record and self._record.ejections == 1:
+            return Event.UNUSED, BreakerCause.NOT_TRIED.value
         if not trial.is_used:
             return Event.OVER, BreakerCause.UNTRIED.value
         cause = BreakerCause.TOO_FEW_TRIALS.format(count=trial.ok, needed=needed)

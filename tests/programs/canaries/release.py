@@ -45,11 +45,6 @@ class Ending(NamedTuple):
     # The number of steps that it has begun.
     steps: int = 1
 
-    @property
-    def lacked_calls(self) -> bool:
-        """True if a step timed out while breakers kept all calls from one version."""
-        return "judged within" in self.reason and "breakers have cut off" in self.reason
-
 
 def release(scenario: Scenario, say: Callable[[str], None] = lambda _: None) -> Ending:
     """Run a release. ``say`` gets each verdict and event."""

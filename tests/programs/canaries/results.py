@@ -50,16 +50,7 @@ BY_TRUTH = {
         ),
     ),
 }
-# For kinds with so many failures that breakers can eject a whole version for long.
-WITH_OPEN_BREAKERS = (
-    BLAMED,
-    Bound("not promoted", 5, lambda end: not (end.is_promoted or end.lacked_calls)),
-    Bound("denied their calls by breakers", 15, lambda end: end.lacked_calls),
-)
 BOUNDS = {name: BY_TRUTH[kind.truth] for name, kind in KINDS.items()} | {
-    "user-fails": WITH_OPEN_BREAKERS,
-    "fix": WITH_OPEN_BREAKERS,
-    "caller": WITH_OPEN_BREAKERS,
     "slow-3x": (PROMOTED, Bound("given a second step", 10, lambda end: end.steps > 1)),
 }
 DISTINCT_BOUNDS = list(dict.fromkeys(one for each in BOUNDS.values() for one in each))

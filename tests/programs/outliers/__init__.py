@@ -1,6 +1,6 @@
 """Simulates sick instances and harmless troubles, with the real routing code.
 
-    python -m tests.programs.outliers [--seeds N] [WORD...]
+    make outliers ARGS="[--seeds N] [WORD...]"
 
 It prints the mean results of the cases whose names have all the words. The replicas
 and callers are those of ``tests.programs.canaries``.

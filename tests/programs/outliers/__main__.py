@@ -1,34 +1,40 @@
-"""Prints the mean results of some cases."""
+"""Prints the mean results of some cases, and fails if one exceeds its limit."""
 
-import logging
-from dataclasses import replace
-from statistics import fmean
+from concurrent.futures import ProcessPoolExecutor
+from functools import partial
 
 import click
-import orjson
 
 from tests.programs.outliers.cases import CASES
+from tests.programs.outliers.limits import judge
 from tests.programs.outliers.world import run
 from tests.support.seeds import run_seed
 
 
 @click.command()
-@click.option("--seeds", default=5, help="The runs of each case.")
-@click.option("--breaker", help="The policy's field `breaker`, as JSON.")
-@click.option("--verbose", is_flag=True, help="Show each transition of a breaker.")
+@click.option("--seeds", default=1, help="The fewest runs of each case.")
+@click.option("--jobs", default=1, help="The number of processes.")
+@click.option("--replay", is_flag=True, help="Show each transition of a breaker.")
 @click.argument("words", nargs=-1)
-def main(seeds, breaker, verbose, words):
+def main(seeds, jobs, replay, words):
     """Run the cases whose names have all these words. `a,b` means either."""
-    logging.disable()
-    first, say = run_seed(), click.echo if verbose else lambda _: None
-    click.echo(f"{f'SEED={first}':36} % bad  % ejected")
-    for name, case in CASES.items():
-        if all(set(word.split(",")) & set(name.split()) for word in words):
-            more = {"breaker": orjson.loads(breaker)} if breaker else {}
-            changed = replace(case, policy=case.policy | more)
-            results = [run(changed, first + n, say) for n in range(seeds)]
-            bad, ejected, _ = map(fmean, zip(*results, strict=True))
-            click.echo(f"{name:36} {bad:5.1f} {ejected:10.1f}")
+    wanted, first = [set(word.split(",")) for word in words], run_seed()
+    names = [name for name in CASES if all(w & set(name.split()) for w in wanted)]
+    if not names:
+        raise click.UsageError("no case has these words")
+    click.echo(f"SEED={first}")
+    if replay:
+        for name in names:
+            click.echo(f"{name}: {run(CASES[name], first, click.echo)}")
+        return
+    failed, each = [], partial(judge, seeds=range(first, first + seeds))
+    with ProcessPoolExecutor(jobs) as pool:
+        for is_kept, line in pool.map(each, names):
+            click.echo(line)
+            failed += [] if is_kept else [line]
+    if failed:
+        raise click.ClickException("\n".join(("limits are exceeded:", *failed)))
 
 
-main()
+if __name__ == "__main__":
+    main()

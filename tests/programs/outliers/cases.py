@@ -75,8 +75,12 @@ CALLERS = {
     "busy": {},
     "timeouts": {"gives_up": False},
     "quiet": {"callers": 50},
-    "picks": {"callers": 3, "reporting": Reporting.SINGLE},
+    "picks": {"callers": 3, "reporting": Reporting.SINGLE, "gives_up": False},
 }
+
+
+def _passing(case):
+    return replace(case, lasts_s=10, after_s=45)
 
 
 def _all():
@@ -86,6 +90,8 @@ def _all():
                 case = replace(case, policy=case.policy or policy, **callers)
                 for n in (5,) if case.has_queues else (2, 5, 50):
                     yield f"{name} {kind} {strategy} of-{n}", replace(case, instances=n)
+                if case.sick:
+                    yield f"recovers {name} {kind} {strategy}", _passing(case)
                 if case.sick and kind != "picks":
                     yield (
                         f"{name} {kind} {strategy} alone",
@@ -96,6 +102,7 @@ def _all():
         for name in ("hangs", "500"):
             case = replace(SICK[name], keys=500, policy=HASHED, **callers)
             yield f"{name} {kind} hashed of-5", case
+            yield f"recovers {name} {kind} hashed", _passing(case)
         yield f"three-of-four {kind}", Case(fails, sick=3, instances=4, **callers)
 
 

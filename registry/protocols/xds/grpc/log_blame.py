@@ -11,13 +11,12 @@ At the edge, strangers choose the path, the routing key, and when to give up. So
 Paths that differ only in ids are one path. Only their hashes are kept.
 """
 
-import re
 from math import inf
 
 from msgspec import Struct
 
 from registry.protocols.xds.grpc.log_entries import LoggedCall
-from registry.selection.hung_calls import ALONE_S, HungCalls
+from registry.selection.hung_calls import ALONE_S, HungCalls, without_ids
 from registry.selection.results import FIRST_ERROR_STATUS
 
 # All further paths of a service count as one, as its ids may have no digits.
@@ -33,8 +32,6 @@ WORKS_FOR_S = 60.0
 GAPS, MIN_WORKS_FOR_S = 5, 10.0
 # A path takes about so much memory, and an instance.
 PATH_BYTES, INSTANCE_BYTES = 2_200, 400
-
-_without_ids = re.compile(r"/[^/?\d]*\d[^/?]*|(?<=\?).*").sub
 
 
 class _Instance(Struct, gc=False):
@@ -117,6 +114,6 @@ class Blame:
         return self._instances.get(call.instance) or _Instance()
 
     def _path_of(self, call: LoggedCall) -> int:
-        path = hash((call.method, _without_ids("/0", call.path)))
+        path = hash((call.method, without_ids(call.path)))
         has_room = len(self._paths) < MAX_PATHS
         return path if has_room or path in self._paths else _OTHER_PATHS

@@ -413,8 +413,10 @@ def test_a_new_round_of_trial_calls_follows_a_timeout() -> None:
     assert followed.step().after is CLOSED
 
 
-def test_three_unused_rounds_of_trial_calls_close_it() -> None:
+def test_one_unused_round_closes_it_and_later_only_three() -> None:
     followed = Followed()
+    followed.half_open()
+    assert followed.due_step().event is Event.UNUSED
     followed.half_open()
 
     assert followed.due_step().after is HALF_OPEN
@@ -426,7 +428,7 @@ def test_three_unused_rounds_of_trial_calls_close_it() -> None:
 @pytest.mark.parametrize("counts", [Counts(expired=1), Counts(ok=1), Counts()])
 def test_any_trial_call_counts_as_use(counts: Counts) -> None:
     followed = Followed()
-    followed.half_open()
+    followed.follow(HALF_OPEN, ejections=2)
     followed.due_step()
     followed.due_step()
     followed.hear(counts)
@@ -463,6 +465,7 @@ def test_a_shorter_timeout_applies_from_the_next_round() -> None:
     followed = Followed()
     followed.half_open()
     dealt_s = followed.now_s
+    followed.hear(Counts(ok=1))
     followed.breaker.change_settings(BreakerSettings(half_open_timeout_ms=1_000))
     assert followed.due_step().limit_ms == 1_000
     assert followed.now_s == dealt_s + 10.0 + LATE_S

@@ -201,7 +201,7 @@ class Model:
             assert self.peer != Peer()
         if step.event is Event.UNUSED:
             assert not self.is_used
-            assert self.unused + 1 >= UNUSED_ROUNDS
+            assert self.unused + 1 >= UNUSED_ROUNDS or step.ejections == 1
         if step.after is OPEN:
             most = settings.open_max_ms * (1 + settings.jitter_pct / 100)
             assert settings.open_ms <= step.open_ms <= most
@@ -259,7 +259,7 @@ def test_the_model_reaches_every_transition_of_the_leader() -> None:
         (*trip, Wait(None), Hear(Counts(ok=5), True), Look(True)),
         (*trip, Wait(None), *trip),
         (*trip, Wait(None), Peers(1.0), *trip),
-        (*trip, *[Wait(None)] * 4),
+        (*trip, Wait(None), *trip, *[Wait(None)] * 4),
         (*trip, Wait(6.0), Check(), Look(True)),
     )
     for mode in (BreakerMode.ENFORCE, BreakerMode.MONITOR):

@@ -1,0 +1,100 @@
+"""A caller's own circuit breakers."""
+
+import pytest
+
+from registry.catalog.policies.policy import BreakerMode, BreakerSettings
+from registry.client.calling.avoidance import Avoidance
+from registry.client.calling.call_state import CallState
+from registry.client.instance import Instance
+from registry.client.watching.listing import Entry
+from registry.model import BreakerState
+
+
+class Caller:
+    """It has called the instances a to d, with success."""
+
+    def __init__(self, usual_s=0.01, **settings):
+        self.avoidance, self.now_s = Avoidance("shop"), 100.0
+        self.instances = {n: Instance(service_id=n, host=n, port=1) for n in "abcd"}
+        self.settings = BreakerSettings(**settings)
+        self.update()
+        for name in 4 * "abcd":
+            self.end(self.begin(name), "ok", usual_s)
+
+    def update(self, **breakers):
+        entries = {
+            one.address: Entry(one, breaker=breakers.get(name, BreakerState.CLOSED))
+            for name, one in self.instances.items()
+        }
+        self.avoidance.update(entries, self.settings)
+
+    def begin(self, name, key=""):
+        call = CallState(self.instances[name])
+        call.began_s, call.key = self.now_s, key
+        self.avoidance.began(name, call)
+        return call
+
+    def end(self, call, meaning, after_s=0.1, outcome=""):
+        self.now_s += after_s
+        call.answered_s, call.meaning, call.outcome = self.now_s, meaning, outcome
+        self.avoidance.ended(call.instance.host, call, self.now_s)
+        return call
+
+    def fail(self, names, key=""):
+        return [self.end(self.begin(name, key), "failed") for name in names]
+
+    def avoided(self):
+        return self.avoidance.avoided(self.now_s)
+
+
+def test_the_wait_doubles_until_a_trial_call_passes(caplog):
+    caller, waits_s = Caller(), []
+    caller.fail("aaaaa")
+    assert caplog.messages == ["Avoiding a of shop: 5 errors in a row"]
+    for meaning in (*4 * ["failed"], "ok"):
+        assert caller.avoided() == {"a": True}
+        waits_s.append(round(caller.avoidance.changes_s - caller.now_s))
+        caller.now_s = caller.avoidance.changes_s
+        assert not caller.avoided()
+        caller.end(caller.begin("a"), meaning)
+    assert (waits_s, caller.avoided()) == ([5, 10, 20, 30, 30], {})
+
+
+@pytest.mark.parametrize(("meaning", "after"), [("ok", {}), ("given_up", {"a": True})])
+def test_overdue_calls_move_keys_only_after_a_failure(meaning, after):
+    caller = Caller()
+    calls = [caller.begin("a", key) for key in "12345"]
+    caller.now_s += 0.6
+    caller.begin("a")
+    assert caller.avoided() == {"a": False}
+    caller.end(calls[0], meaning)
+    assert caller.avoided() == after
+
+
+def test_open_breakers_count_against_the_limit():
+    caller = Caller()
+    caller.update(d=BreakerState.OPEN)
+    caller.fail("aaaaabbbbb")
+    assert [*caller.avoided()] == ["a"]
+
+
+@pytest.mark.parametrize("mode", [BreakerMode.MONITOR, BreakerMode.DISABLED])
+def test_nothing_is_avoided_unless_breakers_are_enforced(mode):
+    caller = Caller(mode=mode)
+    caller.fail(9 * "a")
+    assert not caller.avoided()
+
+
+def test_one_failing_key_is_excused_while_others_work():
+    caller = Caller()
+    calls = caller.fail(9 * "a", key="poison")
+    assert [one.is_excused for one in calls] == [False, *8 * [True]]
+    assert not caller.avoided()
+
+
+@pytest.mark.parametrize(("usual_s", "is_excused"), [(0.01, False), (1.8, True)])
+def test_timeouts_of_an_overloaded_service_are_excused(usual_s, is_excused):
+    caller = Caller(usual_s)
+    call = caller.begin("a")
+    caller.end(caller.begin("a"), "ok", usual_s)
+    assert caller.end(call, "failed", 2 - usual_s, "timeout").is_excused == is_excused
