@@ -16,6 +16,7 @@ all instances, so each peer also has a share of its latest calls.
 """
 
 from collections.abc import Callable, Iterator, Sequence
+from enum import Enum
 from math import log
 from typing import NamedTuple
 
@@ -62,8 +63,15 @@ class Peer(NamedTuple):
 Peers = Callable[[], Sequence[Peer]]
 
 
+class _Threshold(Enum):
+    CONNECT_ERRORS = BreakerCause.CONNECT_ERRORS
+    ERRORS = BreakerCause.ERRORS
+    FAILURE_RATE = BreakerCause.FAILURE_RATE
+    SLOW_RATE = BreakerCause.SLOW_RATE
+
+
 class _Suspicion(NamedTuple):
-    kind: BreakerCause
+    kind: _Threshold
     share: float
     calls: float
     limit: int
@@ -112,7 +120,9 @@ def reason_to_eject(
             is_sick = _stands_out(one, failed, peers())
         if is_sick:
             rate, calls = int(100 * one.share + _ROUNDING), int(one.calls + _ROUNDING)
-            return one.kind.format(count=calls, calls=calls, rate=rate, limit=one.limit)
+            return one.kind.value.format(
+                count=calls, calls=calls, rate=rate, limit=one.limit
+            )
     return None
 
 
@@ -137,7 +147,7 @@ def excuses_trial(
     return _usual(shares) >= (SOUND_SHARE if has_passed else FAILING_SHARE)
 
 
-_ROWS = (BreakerCause.CONNECT_ERRORS, BreakerCause.ERRORS)
+_ROWS = (_Threshold.CONNECT_ERRORS, _Threshold.ERRORS)
 
 
 def _suspicions(
@@ -149,10 +159,10 @@ def _suspicions(
         return
     limit, count = settings.consecutive_connect_errors, window.consecutive_connect
     if 0 < limit <= count:
-        yield _Suspicion(BreakerCause.CONNECT_ERRORS, 1.0, count, limit)
+        yield _Suspicion(_Threshold.CONNECT_ERRORS, 1.0, count, limit)
     limit, count = settings.consecutive_errors, window.consecutive + overdue
     if 0 < limit <= count:
-        yield _Suspicion(BreakerCause.ERRORS, 1.0, count, limit)
+        yield _Suspicion(_Threshold.ERRORS, 1.0, count, limit)
     if every.calls + _ROUNDING < max(1, settings.min_calls):
         return
     # Both rates must reach the limit. A single broken client can raise the rate of all
@@ -161,8 +171,8 @@ def _suspicions(
     failed = min(every.failures / every.calls, fair.failures / fair.calls)
     slow = min(every.slow / every.calls, fair.slow / fair.calls)
     for cause, share, limit in (
-        (BreakerCause.FAILURE_RATE, failed, settings.failure_rate_pct),
-        (BreakerCause.SLOW_RATE, slow, settings.slow_rate_pct),
+        (_Threshold.FAILURE_RATE, failed, settings.failure_rate_pct),
+        (_Threshold.SLOW_RATE, slow, settings.slow_rate_pct),
     ):
         if 0 < limit <= 100 * share + _ROUNDING:
             yield _Suspicion(cause, share, every.calls, limit)
@@ -170,15 +180,15 @@ def _suspicions(
 
 def _stands_out(one: _Suspicion, failed: float, peers: Sequence[Peer]) -> bool:
     """``failed``: the share of failures in the suspect's whole window."""
-    if one.kind is BreakerCause.CONNECT_ERRORS:
+    if one.kind is _Threshold.CONNECT_ERRORS:
         return not peers or not all(peer.is_unreachable for peer in peers)
-    if one.kind is BreakerCause.ERRORS:
+    if one.kind is _Threshold.ERRORS:
         if _has_working(peers):
             return True
         is_typical = failed * len(peers) < 2 * sum(peer.failed[0] for peer in peers)
         if is_typical and one.calls < LONG_ROW:
             return False
-    is_slow = one.kind is BreakerCause.SLOW_RATE
+    is_slow = one.kind is _Threshold.SLOW_RATE
     usual = _usual([peer.bad if is_slow else peer.failed for peer in peers])
     return usual < SOUND_SHARE or (one.share >= 2 * usual and _exceeds(one, usual))
 
@@ -195,14 +205,14 @@ def _has_working(peers: Sequence[Peer]) -> bool:
 def _mostly_fails(one: _Suspicion, window: SlidingWindow, now_s: float) -> bool:
     """Judge an elected leader. Its successes arrive later than its failures."""
     every = window.total(now_s)
-    if one.kind is BreakerCause.CONNECT_ERRORS and every.calls > every.failures:
+    if one.kind is _Threshold.CONNECT_ERRORS and every.calls > every.failures:
         return True
     if one.kind in _ROWS:
         # A short burst does not outweigh the successes before it.
         until_s = now_s if 2 * every.failures > every.calls else window.last_s
         return until_s >= window.row_began_s + REPORTED_S
     is_known = now_s - window.first_s >= REPORTED_S
-    return one.kind is BreakerCause.FAILURE_RATE and is_known and _exceeds(one, 0.5)
+    return one.kind is _Threshold.FAILURE_RATE and is_known and _exceeds(one, 0.5)
 
 
 def _usual(shares: Sequence[tuple[float, float]]) -> float:

@@ -13,6 +13,7 @@ from registry.canaries.versions import MAX_SHOWN as MAX_SHOWN_VERSIONS
 from registry.catalog import limits
 from registry.catalog.policies.policy_history import MAX_UNDONE
 from registry.client.asking import transport
+from registry.client.calling.bodies import MAX_REQUESTS
 from registry.client.locking.requests import MAX_WATCHES as LOCK_WATCHES
 from registry.client.watching.view import HAND_OVER_S
 from registry.commands.connect.syncing.datacenter import MAX_SERVICES_CHARS
@@ -113,10 +114,11 @@ from registry.protocols.xds import (
     rest_requests,
     subsets,
 )
-from registry.protocols.xds.grpc import access_logs, stream
+from registry.protocols.xds.grpc import access_logs, log_blame, log_sums, stream
 from registry.protocols.xds.grpc import server as grpc_server
 from registry.replication import write_queue
 from registry.routing.outcomes import attribution, pending
+from registry.routing.outcomes.reports import MAX_KEYED
 from registry.routing.picks import leases
 from registry.routing.picks.leases import ENDED_KEPT
 from registry.routing.policies import preview, rules
@@ -260,6 +262,12 @@ BOUNDS = {
     "instances in one request": f"{route_options.MAX_ON_TRIAL}",
     "reports in one request": f"{report_rules.MAX_REPORTS:,}",
     "body of `POST": _size(report.MAX_BODY_BYTES),
+    "paths and instances that": (
+        f"{log_blame.MAX_PATHS} and {log_blame.MAX_INSTANCES:,} for each service;"
+        f" {_size(log_sums.MAX_BLAME_BYTES)} in all"
+    ),
+    "instances whose routing keys": f"{MAX_KEYED:,}",
+    "requests whose chunked": f"{MAX_REQUESTS:,}",
     "tracked picks at one replica": f"{leases.MAX_LEASES:,}",
     "instances whose calls": f"{pending.MAX_INSTANCES:,}",
     # Locks

@@ -69,7 +69,12 @@ TRANSITIONS = (
         _S.HALF_OPEN, Event.CLEARED, _S.CLOSED, "the same, but the peers do no better"
     ),
     Transition(_S.HALF_OPEN, Event.OVER, _S.HALF_OPEN, "a round is over"),
-    Transition(_S.HALF_OPEN, Event.UNUSED, _S.CLOSED, "3 rounds without a trial call"),
+    Transition(
+        _S.HALF_OPEN,
+        Event.UNUSED,
+        _S.CLOSED,
+        "3 rounds without a trial call, or one after a first ejection",
+    ),
     Transition(_S.OPEN, Event.SWITCHED_OFF, _S.CLOSED, "the mode changes"),
     Transition(_S.HALF_OPEN, Event.SWITCHED_OFF, _S.CLOSED, "the mode changes"),
     Transition(_S.MONITOR, Event.SWITCHED_OFF, _S.CLOSED, "the mode changes"),

@@ -80,7 +80,8 @@ export function LastHour({ answer, charted, styleOf }) {
   const point = (next) => look(next === null ? null : timeOf(next));
   const shared = { everySeconds, timeOf, place, point, marks, leastSamples: LEAST_STEPS, isFresh: !trouble };
   const isCalled = (step) => charted.some((series) => hasCalls(series, step));
-  const hasAnyCalls = steps.some(isCalled), hasGivenUp = charted.some((series) => series.given_up_ratio?.some(Boolean));
+  const hasAnyCalls = steps.some(isCalled);
+  const hasGivenUp = charted.some((series) => series.given_up_ratio?.some(Boolean));
   // The first few calls of a step say little, so they are left out until half of it is over.
   const ageMs = (Date.parse(answer.headers.get("Date")) || answer.heardAt) - timeOf(count - 1);
   const isTooYoung = ageMs < stepMs / 2 && isCalled(steps.length - 2);
