@@ -161,5 +161,12 @@ async def _endless_upload():
     await asyncio.Future()
 
 
-WITHOUT_FAILURES = (AwaitedForEver, OddCalls, Slow, GivenUp, Good)
-KINDS = (*WITHOUT_FAILURES, Fails, FailsAlways, HiddenByRetries)
+WITHOUT_FAILURES = (OddCalls, Slow, Good)
+KINDS = (
+    AwaitedForEver,
+    *WITHOUT_FAILURES,
+    GivenUp,
+    Fails,
+    FailsAlways,
+    HiddenByRetries,
+)

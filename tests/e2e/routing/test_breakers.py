@@ -169,7 +169,7 @@ def is_explained(at: Shop, url: str) -> bool:
 def test_summed_reports_without_picks_open_and_close_a_breaker(
     replicas: ProcessCluster,
 ) -> None:
-    """Without picks there are no trial calls: after three deals it is listed again.
+    """Without picks there are no trial calls: after one round it is listed again.
 
     What it did stays known: the next time it is out for longer.
     """
@@ -178,7 +178,7 @@ def test_summed_reports_without_picks_open_and_close_a_breaker(
         told = {"service": at.name, "instance": at.bad_id}
         for url in urls:
             assert report(url, **told, ok=40)["accepted"] == 1
-        assert report(urls[1], **told, ok=10, error=60)["accepted"] == 1
+        assert report(urls[1], **told, ok=10, error=160)["accepted"] == 1
         wait_listed(urls, at.name, at.others)
         cause = transitions(urls[0], at.name, at.bad.address)[0][2]
         assert "calls failed; the limit is" in cause
@@ -186,8 +186,7 @@ def test_summed_reports_without_picks_open_and_close_a_breaker(
         wait_state(urls, at.name, at.bad.address, "closed")
 
         wait_listed(urls, at.name, at.ids)
-        # What is dealt again for the same cause is one line of its history.
-        way = ["open", "half_open", "half_open", "closed"]
+        way = ["open", "half_open", "closed"]
         assert states(urls[2], at.name, at.bad.address) == way
         shown = breaker(urls[2], at.name, at.bad.address)
         assert "no caller has tried this instance in" in str(shown["cause"])

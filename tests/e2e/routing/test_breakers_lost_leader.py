@@ -5,7 +5,7 @@ The next leader finds it in the log, counts its time in full, and goes on from t
 
 import time
 from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import closing, contextmanager
 from dataclasses import replace
 
 import pytest
@@ -17,12 +17,11 @@ from tests.support.processes.routing import (
     breaker,
     order,
     picked,
-    report,
     states,
     wait_breaker,
     wait_state,
 )
-from tests.support.services.callers import callers
+from tests.support.services.callers import Link, callers
 from tests.support.services.shop import SHORT, Shop, shop, wait_cut_off, wait_returned
 
 pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
@@ -43,9 +42,14 @@ def replicas(running: ProcessCluster) -> ProcessCluster:
 
 
 def fail(at: Shop, *, ejections: int = 1) -> None:
-    """Tell one replica of five failed calls, and wait until all have cut it off."""
-    told = report(at.urls[0], service=at.name, instance=at.bad_id, error=5)
-    assert told["accepted"] == 1
+    """Report five failed calls to one replica, and wait until all have cut it off.
+
+    They come from two callers, as the successes of others would outweigh one.
+    """
+    for source, errors in (("127.0.0.2", 3), ("127.0.0.3", 2)):
+        failed = {"service": at.name, "instance": at.bad_id, "error": errors}
+        with closing(Link(at.urls[0], source)) as link:
+            assert link.ask("/report", body=failed)["accepted"] == 1
 
     def is_cut_off(shown: dict[str, object]) -> bool:
         return shown.get("ejections") == ejections

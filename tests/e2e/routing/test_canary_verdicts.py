@@ -173,8 +173,16 @@ class IgnoredStatus(Service):
         return (200, 404, 200, 503)[self.served[at] % 4]
 
 
-WITHOUT_FAILURES = (Slow, SlowUntimed, Hangs, NotFound, Throttles, IgnoredStatus)
-KINDS = (*WITHOUT_FAILURES, SickHost, Retried, RetriedByCaller, OneUser, ErrorStatus)
+WITHOUT_FAILURES = (Slow, SlowUntimed, NotFound, Throttles, IgnoredStatus)
+KINDS = (
+    *WITHOUT_FAILURES,
+    Hangs,
+    SickHost,
+    Retried,
+    RetriedByCaller,
+    OneUser,
+    ErrorStatus,
+)
 
 
 class LibraryPlatform(Platform):

@@ -143,7 +143,10 @@ class Service:
 
 
 class Hangs(Service):
-    exit_code, reason = 1, WORSE + "were given up"
+    """Hung calls also open its breaker, which may come before the verdict."""
+
+    exit_code = 1
+    reason = WORSE + "were given up|v2 is rolled back: breakers have cut off"
     callers = 8
 
     async def new(self, at, request):
