@@ -27,6 +27,8 @@ TRIAL_AFTER_S, TRIAL_AFTER_CALLS = 12.0, 30
 # A pick without a lease is no known load. So up to this many picks count as calls in
 # flight, until the result of a later one. Their own results may never be reported.
 MAX_UNREPORTED = 32
+# Without results nothing fades, so all is forgotten after so many further picks.
+FORGOTTEN_AFTER = 100
 
 
 @dataclass(slots=True)
@@ -51,7 +53,7 @@ class Adaptive(BalancingPolicy):
         super().__init__(random)
         self._pool: Pool | None = None
         self._records: dict[str, _Record] = {}
-        self._now_s, self._calls = 0.0, 0
+        self._now_s, self._calls, self._unheard = 0.0, 0, 0
         # The latency of the last success. It is assumed for an unknown instance.
         self._usual_s = 0.0
 
@@ -76,6 +78,10 @@ class Adaptive(BalancingPolicy):
         picked_s = self._record(pool.ids[best]).picked_s
         if len(picked_s) < MAX_UNREPORTED:
             picked_s.append(self._now_s)
+        elif self._calls and not load(pool.ids[best]):
+            self._unheard += 1
+            if self._unheard == FORGOTTEN_AFTER:
+                self._records.clear()
         return pool.places[best]
 
     def measured(
@@ -84,6 +90,7 @@ class Adaptive(BalancingPolicy):
         if self._pool is None or id not in self._pool.ranks:
             return
         self._now_s, self._calls = max(self._now_s, now_s), self._calls + 1
+        self._unheard = 0
         if is_good:
             self._usual_s = took_s
         record = self._record(id)

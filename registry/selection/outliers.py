@@ -4,7 +4,8 @@ The leader uses this rule for shared breakers, and each caller for its own calls
 policy's thresholds make an instance a *suspect*. Two tests can clear it:
 
 1. **Sources.** One reporter's failures in a row do not count while most successes come
-   from other reporters. If the instance is sick, they will soon fail, too.
+   from other reporters. If the instance is sick, they will soon fail, too. If they
+   stay silent, they have gone.
 2. **Peers.** If their share of bad calls is 10 % or more, that of the suspect must be
    twice as high, and unlikely by chance. So a broken caller, path or dependency ejects
    no instance. But if one peer works while most fail, the fault is not common to all.
@@ -17,11 +18,11 @@ all instances, so each peer also has a share of its latest calls.
 
 from collections.abc import Callable, Iterator, Sequence
 from enum import Enum
-from math import log
+from math import inf, log
 from typing import NamedTuple
 
 from registry.catalog.causes.cause_texts import BreakerCause
-from registry.catalog.policies.policy import BreakerSettings
+from registry.catalog.policies.policy import BreakerSettings, WindowType
 from registry.selection.sliding_window import SlidingWindow
 
 # Callers of this rule pass a sample of at most so many peers.
@@ -54,9 +55,12 @@ class Peer(NamedTuple):
     # The same for calls that failed or were slow.
     bad: tuple[float, float] = (0.0, 0.0)
     in_a_row: int = 0
+    bad_calls: float = 0.0
     is_unreachable: bool = False
-    # False if it may get other calls than the suspect, or hardly any.
-    is_alike: bool = True
+    # The time of its last call.
+    last_s: float = inf
+    # The calls that it gets for each call to the suspect; at most 1.
+    load: float = 1.0
 
 
 # They are looked up only for a suspect.
@@ -87,7 +91,9 @@ def peer_of(window: SlidingWindow, now_s: float, overdue: int = 0) -> Peer:
         (total.failures / calls, 1.0 if in_a_row else window.failed_lately),
         ((total.failures + total.slow) / calls, 1.0 if in_a_row else window.bad_lately),
         in_a_row,
+        total.failures + total.slow,
         is_unreachable=window.consecutive_connect > 0,
+        last_s=now_s if overdue else window.last_s,
     )
 
 
@@ -108,16 +114,18 @@ def reason_to_eject(
 ) -> str | None:
     """Return why an instance is sick, in a few words; None if it is not."""
     for one in _suspicions(settings, window, now_s, overdue):
+        is_lasting = _is_lasting(window) and not is_elected
         if not compares(settings):
             is_sick = True
-        elif one.kind in _ROWS and window.is_row_contradicted(now_s):
+        elif one.kind in _ROWS and not is_lasting and window.is_row_contradicted(now_s):
             is_sick = False
         elif is_elected:
             is_sick = _mostly_fails(one, window, now_s)
         else:
-            total = window.total(now_s)
+            total, stale_s = window.total(now_s), _stale_s(settings, window, now_s)
             failed = (total.failures + overdue) / (total.calls + overdue)
-            is_sick = _stands_out(one, failed, peers())
+            fresh = [p if p.last_s >= stale_s else Peer(load=p.load) for p in peers()]
+            is_sick = _stands_out(one, failed, fresh)
         if is_sick:
             rate, calls = int(100 * one.share + _ROUNDING), int(one.calls + _ROUNDING)
             return one.kind.value.format(
@@ -140,9 +148,7 @@ def excuses_trial(
     if not compares(settings):
         return False
     shares = [one.bad if is_slow else one.failed for one in peers]
-    if any(
-        p.is_alike and max(s) < SOUND_SHARE for p, s in zip(peers, shares, strict=True)
-    ):
+    if _working_load(peers, shares) >= 0.5:
         return False
     return _usual(shares) >= (SOUND_SHARE if has_passed else FAILING_SHARE)
 
@@ -178,28 +184,47 @@ def _suspicions(
             yield _Suspicion(cause, share, every.calls, limit)
 
 
+def _is_lasting(window: SlidingWindow) -> bool:
+    """True if late successes cannot explain the row."""
+    is_old = window.last_s >= window.row_began_s + REPORTED_S
+    return is_old and window.consecutive >= LONG_ROW
+
+
+def _stale_s(settings: BreakerSettings, window: SlidingWindow, now_s: float) -> float:
+    """A peer without calls since this time is idle. Its old failures show nothing."""
+    if window.consecutive >= LONG_ROW:
+        return min(window.row_began_s, window.last_s - REPORTED_S)
+    total = window.total(now_s)
+    is_busy = total.failures + total.slow >= LONG_ROW
+    if is_busy and settings.window.type is WindowType.TIME:
+        return now_s - max(settings.window.size / 1_000, REPORTED_S)
+    return -inf
+
+
 def _stands_out(one: _Suspicion, failed: float, peers: Sequence[Peer]) -> bool:
     """``failed``: the share of failures in the suspect's whole window."""
     if one.kind is _Threshold.CONNECT_ERRORS:
         return not peers or not all(peer.is_unreachable for peer in peers)
-    if one.kind is _Threshold.ERRORS:
-        if _has_working(peers):
+    is_row, is_slow = one.kind is _Threshold.ERRORS, one.kind is _Threshold.SLOW_RATE
+    shares = [peer.bad if is_slow else peer.failed for peer in peers]
+    if counts := [n for p in peers if (n := p.in_a_row if is_row else p.bad_calls)]:
+        # If a peer gets m bad calls on average, it gets none with the chance e ** -m.
+        expected = _working_load(peers, shares) * sum(counts) / len(counts)
+        if expected >= IDLE_SURPRISE + log(len(peers)):
             return True
-        is_typical = failed * len(peers) < 2 * sum(peer.failed[0] for peer in peers)
-        if is_typical and one.calls < LONG_ROW:
-            return False
-    is_slow = one.kind is _Threshold.SLOW_RATE
-    usual = _usual([peer.bad if is_slow else peer.failed for peer in peers])
+    is_typical = failed * len(peers) < 2 * sum(peer.failed[0] for peer in peers)
+    if is_row and is_typical and one.calls < LONG_ROW:
+        return False
+    usual = _usual(shares)
     return usual < SOUND_SHARE or (one.share >= 2 * usual and _exceeds(one, usual))
 
 
-def _has_working(peers: Sequence[Peer]) -> bool:
-    """True if a peer has no failures, although it must have had calls."""
-    rows = [peer.in_a_row for peer in peers if peer.in_a_row]
-    # If each gets m calls on average, one gets none with the chance e ** -m.
-    if not rows or sum(rows) / len(rows) < IDLE_SURPRISE + log(len(peers)):
-        return False
-    return any(peer.is_alike and max(peer.failed) < SOUND_SHARE for peer in peers)
+def _working_load(
+    peers: Sequence[Peer], shares: Sequence[tuple[float, float]]
+) -> float:
+    """Return the highest load of a sound peer; 0 if there is none."""
+    pairs = zip(peers, shares, strict=True)
+    return max((p.load for p, share in pairs if max(share) < SOUND_SHARE), default=0.0)
 
 
 def _mostly_fails(one: _Suspicion, window: SlidingWindow, now_s: float) -> bool:

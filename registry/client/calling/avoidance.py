@@ -76,7 +76,8 @@ class _Ejection:
     until_s: float
     # False while it depends on overdue calls alone.
     is_proven: bool
-    trial: CallState | None = None
+    # Calls since this time are trial calls. A stream may outlast several waits.
+    trial_s: float = math.inf
 
 
 class Avoidance:
@@ -138,7 +139,7 @@ class Avoidance:
             if now_s >= ejection.until_s:
                 wait_s = max(ejection.wait_s, min(2 * ejection.wait_s, MAX_WAIT_S))
                 ejection.wait_s, ejection.until_s = wait_s, now_s + wait_s
-                ejection.trial, self.changes_s = call, 0.0
+                ejection.trial_s, self.changes_s = min(ejection.trial_s, now_s), 0.0
         elif record.waiting and now_s - next(iter(record.waiting)).began_s >= OVERDUE_S:
             self._judge(key, record, now_s)
         record.waiting[call] = None
@@ -205,7 +206,7 @@ class Avoidance:
         ejection = self._ejections.get(key)
         is_slow = call.is_slow and self._settings.slow_rate_pct > 0
         is_over = ejection and (
-            not ejection.is_proven or (call is ejection.trial and not is_slow)
+            not ejection.is_proven or (call.began_s >= ejection.trial_s and not is_slow)
         )
         if is_over and self._readmit(key):
             record.window = SlidingWindow(self._settings.window)
@@ -219,7 +220,7 @@ class Avoidance:
         self, key: str, record: _Record, call: CallState, now_s: float
     ) -> None:
         ejection = self._ejections.get(key)
-        if ejection and call is ejection.trial:
+        if ejection and call.began_s >= ejection.trial_s:
             peers, is_slow = self._peers(record, now_s), not record.window.consecutive
             if excuses_trial(self._settings, peers, is_slow=is_slow):
                 self._readmit(key)
@@ -254,13 +255,14 @@ class Avoidance:
         return is_proven
 
     def _peers(self, suspect: _Record, now_s: float) -> list[Peer]:
+        calls = suspect.window.total(now_s).calls or 1
         called = (
             peer_of(one.window, now_s, len(one.overdue(now_s)))._replace(
-                is_alike=one.instance.version == suspect.instance.version
+                load=min(1.0, one.window.total(now_s).calls / calls)
             )
             for key, one in self._records.items()
             if one is not suspect and key not in self._ejections
-            if one.waiting or now_s - one.window.last_s < REMEMBERED_S
+            if now_s - one.window.last_s < REMEMBERED_S or one.overdue(now_s)
         )
         return list(islice(called, MAX_PEERS))
 

@@ -215,9 +215,10 @@ class Router:
         excluded = self._excluded(exclude, avoids_unreachable)
         pools = self._retry_pools if is_repeated else self._pools
         self._update_sick()
-        for side in (group.near or group.instances, group.far) if self._sick else ():
-            keys = {key_of(_instance(one)) for one in side}
-            excluded |= self._sick_among(keys - excluded, policy)
+        if self._sick:
+            pool = pools.pool(group, time.monotonic())
+            for side in filter(None, (pool.near or pool, pool.far)):
+                excluded |= self._sick_among(side.nominal, excluded, policy)
         choice = self._chooser.choose(
             pools, at, group, policy, str(key or ""), excluded, time.monotonic()
         )
@@ -342,14 +343,18 @@ class Router:
             if self._sick != before:
                 self._drop_lanes()
 
-    def _sick_among(self, keys: Collection[str], policy: str) -> frozenset[str]:
-        """Return the instances to avoid, but at most half of them."""
+    def _sick_among(
+        self, pool: Pool, left_out: frozenset[str], policy: str
+    ) -> frozenset[str]:
+        """Return further instances to avoid, but at most half of those that remain."""
         found = [
             key
             for key, moves_keys in self._sick.items()
-            if key in keys and (moves_keys or policy not in NEED_KEYS)
+            if key in pool.ranks and key not in left_out
+            if moves_keys or policy not in NEED_KEYS
         ]
-        return frozenset(found[: len(keys) // 2])
+        remaining = len(pool.ids) - sum(key in pool.ranks for key in left_out)
+        return frozenset(found[: remaining // 2])
 
     def _load(self, key: str) -> int:
         return self.loads.get(key, 0)
@@ -417,7 +422,7 @@ class Router:
         for side in filter(None, (pool.near or pool, pool.far)):
             balancer, candidates = self._pools.balancer(side, policy)
             if self._sick:
-                left_out |= self._sick_among(set(candidates.ids) - left_out, policy)
+                left_out |= self._sick_among(candidates, left_out, policy)
             stays = [one.id not in left_out for one in candidates.candidates]
             if instances := [*map(_instance, compress(side.instances, stays))]:
                 if not all(stays):

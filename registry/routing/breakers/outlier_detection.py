@@ -248,7 +248,7 @@ class _Leadership:
         self._wake = asyncio.Event()
         self._deals_from_s = self._clock.now_s() + FIRST_DEAL_S
         self._opened_s: Cache[str, float] = Cache(MAX_OPENED, unit_bytes=0)
-        self._peers = PeerFinder(self._catalog, self._window_of)
+        self._peers = PeerFinder(self._catalog, self._clock, self._window_of)
 
     def __len__(self) -> int:
         return len(self._instances)

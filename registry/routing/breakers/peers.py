@@ -1,38 +1,50 @@
 """Finds the instances that the leader compares a suspect with.
 
 Replicas send nothing about an instance whose calls all pass. So an instance without
-reports counts as sound, if calls can go there at all. Ejected instances are no peers.
+reports counts as sound, if calls go there, or would after ejections. An instance is no
+peer while it is ejected, or so new that its failures may not have been reported yet.
 """
 
 from collections.abc import Callable
+from math import inf
 
 from registry.budgets.cache import Cache
 from registry.catalog.commands import Key
-from registry.catalog.policies.policy import Policy
+from registry.catalog.policies.policy import Policy, max_ejected
 from registry.catalog.policies.subsets import is_in, subsets_of
 from registry.catalog.records import key_of
 from registry.catalog.views import Catalog
-from registry.model import Registration, Status
+from registry.model import Instance, Registration, Status
+from registry.ports import Clock
 from registry.selection.outliers import MAX_PEERS, Peer, peer_of
+from registry.selection.routes import Split, ordinary_split
 from registry.selection.sliding_window import SlidingWindow
 
 # Listing a large service after each ejection would take long, so its sample is kept.
 SAMPLE_KEPT_S = 1.0
 MAX_SAMPLES = 1_000
+# An instance that appears after the suspect's first failure is new for this time.
+NEW_S = 30.0
+
+# A peer with its weight in the split, and the time at which it appeared, if it is new.
+_Found = tuple[Key, Peer, float, float]
 
 
 class PeerFinder:
     """One for each leadership."""
 
     def __init__(
-        self, catalog: Catalog, window_of: Callable[[Key], SlidingWindow | None]
+        self,
+        catalog: Catalog,
+        clock: Clock,
+        window_of: Callable[[Key], SlidingWindow | None],
     ) -> None:
-        self._catalog = catalog
+        self._catalog, self._clock = catalog, clock
         self._window_of = window_of
         self._samples: Cache[str, tuple[float, list[Key]]] = Cache(
             MAX_SAMPLES, unit_bytes=0
         )
-        self._found: dict[str, list[tuple[Key, str, Peer]]] = {}
+        self._found: dict[str, list[_Found]] = {}
 
     def reset(self) -> None:
         """Read the windows again. Until then, a service's suspects share one look."""
@@ -44,27 +56,43 @@ class PeerFinder:
         policy = self._catalog.policies.in_force(name)
         if name not in self._found:
             self._found[name] = self._find(name, policy, now_s)
-        own = suspect.registration.version if suspect else ""
+        split, window = ordinary_split(policy.routes), self._window_of(key)
+        own = _weight(suspect.registration, split) if suspect else 0.0
         return [
-            peer._replace(is_alike=False) if policy.routes and version != own else peer
-            for other, version, peer in self._found[name]
-            if other != key
+            peer._replace(load=weight / own) if weight < own else peer
+            for other, peer, weight, new_s in self._found[name]
+            if other != key and not (window and new_s > window.first_s)
         ]
 
-    def _find(
-        self, name: str, policy: Policy, now_s: float
-    ) -> list[tuple[Key, str, Peer]]:
+    def _find(self, name: str, policy: Policy, now_s: float) -> list[_Found]:
+        split = ordinary_split(policy.routes)
+        sample = [
+            (key, shown, _weight(shown.registration, split))
+            for key in self._sample(name, now_s)
+            if (shown := self._catalog.shown(key)) and shown.status is Status.HEALTHY
+        ]
+        in_use = sum(weight > 0 for *_, weight in sample)
+        uses_reserve = policy.failover or in_use <= max_ejected(
+            len(sample), policy.breaker
+        )
         found = []
-        for key in self._sample(name, now_s):
-            shown = self._catalog.shown(key)
-            if not shown or shown.status is not Status.HEALTHY or shown.is_cut_off:
+        for key, shown, weight in sample:
+            if shown.is_cut_off:
                 continue
-            one, window = shown.registration, self._window_of(key)
-            if window is not None:
-                found.append((key, one.version, peer_of(window, now_s)))
-            elif _can_get_calls(one, policy):
-                found.append((key, one.version, Peer(is_alike=one.weight > 0)))
+            if uses_reserve and _can_get_calls(shown.registration, policy):
+                weight = weight or inf
+            window = self._window_of(key)
+            if window is not None and not window.is_empty:
+                found.append((key, peer_of(window, now_s), weight, -inf))
+            elif weight:
+                found.append((key, Peer(), weight, self._new_s(shown, now_s)))
         return found
+
+    def _new_s(self, one: Instance, now_s: float) -> float:
+        """Clocks that differ by seconds only shift the time in which it is new."""
+        since_ms = max(one.since_ms, one.breaker.since_ms if one.breaker else 0)
+        age_s = (self._clock.wall_ms() - since_ms) / 1_000
+        return now_s - age_s if abs(age_s) < NEW_S else -inf
 
     def _sample(self, name: str, now_s: float) -> list[Key]:
         until_s, keys = self._samples.get(name) or (now_s, [])
@@ -78,6 +106,11 @@ class PeerFinder:
         if len(listed) > MAX_PEERS:
             self._samples.put(name, (now_s + SAMPLE_KEPT_S, keys), 1)
         return keys
+
+
+def _weight(one: Registration, split: Split) -> float:
+    shares = zip(split.subsets, split.pcts, strict=True)
+    return (one.weight or 1) * sum(pct for subset, pct in shares if is_in(one, subset))
 
 
 def _can_get_calls(one: Registration, policy: Policy) -> bool:

@@ -42,3 +42,8 @@ def test_two_sick_instances_of_five_get_few_calls_until_they_recover(sick):
     assert sum(shares(pool, lambda id, _: sick if id < "c" else GOOD)[:2]) < 0.02
     later = shares(pool, lambda id, s: sick if id < "c" and s < 10 else GOOD, from_s=30)
     assert later == pytest.approx(5 * [0.2], abs=0.03)
+
+
+def test_a_timeout_is_forgotten_although_no_success_is_reported():
+    found = shares(alike(*"abc"), lambda _, s: s == 20 and (2.0, False), from_s=40)
+    assert found == pytest.approx(3 * [1 / 3], abs=0.04)

@@ -44,6 +44,8 @@ SICK = {
     "one peer works": (8 * "x", 8 * "x", 8 * "x", WELL),
     "it stops beside a bad path": (25 * "x..." + 20 * "x", 25 * "x..."),
     "it is slow alone": (20 * "s", WELL),
+    "most are slow": (20 * "s", 20 * "s", 20 * "s", WELL),
+    "most fail often": (9 * "xx.", 9 * "xx.", 9 * "xx.", WELL),
     "it takes no connections": ("ccc", "xxxxx"),
 }
 SOUND = {
@@ -109,3 +111,11 @@ def test_an_elected_leader_is_judged_only_when_its_successes_are_known():
 )
 def test_a_failed_trial_is_excused_only_if_all_peers_fail_often(peers, is_excused):
     assert excuses_trial(USUAL, peers_of(*peers), is_slow=False) == is_excused
+
+
+def test_a_caller_that_has_gone_and_an_idle_peer_do_not_protect_it_for_long():
+    window, found = window_of(WELL), []
+    for now_s in range(1, 21):
+        window.add("new", ERROR, now_s)
+        found.append(bool(reason_to_eject(USUAL, window, now_s, lambda: peers_of("x"))))
+    assert found == [*19 * [False], True]

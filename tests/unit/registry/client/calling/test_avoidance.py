@@ -98,3 +98,13 @@ def test_timeouts_of_an_overloaded_service_are_excused(usual_s, is_excused):
     call = caller.begin("a")
     caller.end(caller.begin("a"), "ok", usual_s)
     assert caller.end(call, "failed", 2 - usual_s, "timeout").is_excused == is_excused
+
+
+def test_a_trial_call_counts_even_if_it_outlasts_the_next_wait():
+    caller, downloads = Caller(), []
+    caller.fail("aaaaa")
+    for _ in range(3):
+        caller.now_s += 30
+        downloads.append(caller.begin("a"))
+    caller.end(downloads[0], "ok")
+    assert not caller.avoided()
