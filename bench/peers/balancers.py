@@ -82,7 +82,7 @@ def _cluster(upstream: Upstream) -> dict[str, object]:
     return {
         "name": upstream.name,
         "lb_policy": "LEAST_REQUEST",
-        # The default of 10 % would not let it eject one instance of five.
+        # Like our breakers. The default of 10 % is less than one instance of five.
         "outlier_detection": {"max_ejection_percent": 50},
         "load_assignment": {
             "cluster_name": upstream.name,

@@ -18,7 +18,7 @@ class Scenario(NamedTuple):
     peers: tuple[str, ...] = ()
     # Whether it also measures other versions, and other servers with our API.
     takes_any_peer: bool = False
-    # Whether a missed limit fails the run. Such limits hold on any machine.
+    # Whether a missed limit fails the run. Such limits count calls, not speed.
     is_strict: bool = False
 
 

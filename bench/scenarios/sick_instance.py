@@ -1,10 +1,11 @@
 """The calls that one sick instance spoils, beside Envoy and nginx: `sick-instance`.
 
 A *cell* is one fault with one way of calling, and has its own service. The cells of a
-round run at the same time. There are four rounds, so that the load needs little CPU.
+round run at the same time. There are four rounds, so that one core can make the calls.
 """
 
 import asyncio
+import logging
 import os
 import random
 import signal
@@ -57,7 +58,7 @@ FAULTS = {
     "30 % errors": Behaviour(500, share=0.3),
     "429": Behaviour(429),
 }
-# One cell of each round has no fault. It shows what a busy machine adds to all cells.
+# Cells without a fault show what a busy machine adds to the others.
 CONTROL = "no fault"
 # By strategy and fault. Only `adaptive` promises to avoid all five faults.
 LIMITS_PCT = {
@@ -80,8 +81,8 @@ ROUNDS = (("library", "envoy"), ("proxy", "nginx"), ("library", ""), ("proxy", "
 class _Cell:
     side: str
     strategy: str
-    has_retries: bool
     fault: str
+    has_retries: bool = False
     service: str = ""
     backends: list[Backend] = field(default_factory=list)
 
@@ -136,10 +137,8 @@ async def _round(
     stage: Stage, own: Setting, side: str, peer: str, absent: list[str]
 ) -> list[Figure]:
     warm_up_s, sick_s = (0.5, 1.0) if stage.quick else (WARM_UP_S, SICK_S)
-    ways = [*product(LIMITS_PCT, [False]), ("round_robin", True), ("adaptive", True)]
-    ours = [_Cell(side, *way, fault) for way in ways for fault in FAULTS]
-    ours.append(_Cell(side, "round_robin", has_retries=False, fault=CONTROL))
-    theirs = [_Cell(peer, "", *case) for case in product((False, True), FAULTS)]
+    ours = _our_cells(side)
+    theirs = [_Cell(peer, "", *case) for case in product(FAULTS, (False, True))]
     async with AsyncExitStack() as stack:
         for number, cell in enumerate(ours + theirs):
             await cell.start(stack, f"cell-{number}")
@@ -165,6 +164,14 @@ async def _round(
         )
 
 
+def _our_cells(side: str) -> list[_Cell]:
+    """Round robin stands for all strategies in the faults that have no limit."""
+    every = (*FAULTS, CONTROL)
+    faults = LIMITS_PCT | {"round_robin": every}
+    plain = [_Cell(side, name, fault) for name in faults for fault in faults[name]]
+    return plain + [_Cell(side, "adaptive", one, has_retries=True) for one in every]
+
+
 def _register(cluster: Peer, cells: Sequence[_Cell]) -> None:
     client, requests = NativeClient(cluster.token), []
     for cell in cells:
@@ -185,6 +192,8 @@ async def _our_caller(
     variables = login(own, cluster)
     if side == "proxy":
         return Caller(session, stack.enter_context(proxies.ours(own, variables)).url)
+    logging.disable(logging.WARNING)  # It warns of each instance that it avoids.
+    stack.callback(logging.disable, logging.NOTSET)
     registry = await stack.enter_async_context(library(variables, side))
     return Caller(ServiceSession(registry, session))
 
