@@ -27,6 +27,7 @@ CASES = {
     "canary": (SPLIT, [V2], V1),
     "canaries": (SPLIT, [V2, V2], V1),
     "proven": (SPLIT, [V1], V2),
+    "own-retry": ({"retry": {"on": ["reset"]}}, [{}], {}),
     "two": ({}, [{}, {}], {}),
     "two-zones": ({}, [NEAR, FAR], FAR),
 }

@@ -8,12 +8,23 @@ import pytest
 
 from bench.launchers.ports import LOOPBACK
 from bench.launchers.waiting import wait_until
-from tests.clients.xds_callers import reporting_config
+from registry.protocols.xds.grpc.ejection_lease import TTL_S
+from tests.clients.xds_callers import OWN_ZONE, reporting_config
 from tests.clients.xds_site import XdsSite
 
 pytestmark = [pytest.mark.clients, pytest.mark.before_release]
 
 HASHED = {"balancing": {"policy": "consistent_hash"}}
+UPLOAD = "Content-Length: 9\r\n"
+ZONES = {"a": {"zone": OWN_ZONE}, "b": {"zone": "far"}}
+VERSIONS = {"a": {"version": "v1"}, "b": {"version": "v2"}}
+SPLIT = [{"split": [{"subset": one, "pct": 50} for one in VERSIONS.values()]}]
+# A policy, and the fields of the instances.
+BACKUPS = {
+    "zones": (None, ZONES),
+    "failover": ({"failover": ["spare"]}, {}),
+    "split and retry": ({"routes": SPLIT, "retry": {"on": ["reset"]}}, VERSIONS),
+}
 LARGE = b"x" * 16 * 1024**2
 # What an instance sends before it hangs.
 BEGINNINGS = {
@@ -27,9 +38,9 @@ class Shop:
     """Two instances behind an Envoy."""
 
     def __init__(self, site):
-        self.site, self.hangs_in = site, ""
+        self.site, self.hangs_in, self.failing = site, "", ""
 
-    async def start(self, stack, policy=None):
+    async def start(self, stack, policy=None, fields=None):
         for name in "ab":
             server = await asyncio.start_server(
                 lambda *ends, name=name: self._serve(name, *ends), LOOPBACK, 0
@@ -37,6 +48,7 @@ class Shop:
             await stack.enter_async_context(server)
             port = server.sockets[0].getsockname()[1]
             body = {"name": "web", "host": LOOPBACK, "port": port, "ttl_seconds": 0}
+            body |= fields[name] if fields else {}
             self.site.ask("POST", "/register", body | {"service_id": name})
         if policy:
             self.site.ask("PUT", "/services/web/policy", policy)
@@ -54,7 +66,8 @@ class Shop:
                 await reader.read()
             else:
                 await asyncio.sleep(2.2 * (b"/slow" in head))
-                status = 500 if b"/crash" in head or b"/cart/0" in head else 200
+                is_bad = b"/crash" in head or b"/cart/0" in head
+                status = 500 if is_bad or name == self.failing else 200
                 body = LARGE if b"/large" in head else name.encode()
                 first = b"HTTP/1.1 %d X\r\nConnection: close\r\n" % status
                 writer.write(first + b"Content-Length: %d\r\n\r\n" % len(body) + body)
@@ -73,6 +86,11 @@ class Shop:
     def ejected(self):
         found = self.site.ask("GET", "/breakers")["breakers"]
         return [one["service_id"] for one in found]
+
+    async def stays_whole(self, trick):
+        await asyncio.sleep(1.5)  # An ejection would show by now.
+        assert not self.ejected(), trick
+        assert not self.envoy.count("ejections_enforced_total"), trick
 
 
 @pytest.fixture
@@ -95,12 +113,11 @@ async def test_hanging_instance_is_ejected(shop, where):
 
 @pytest.mark.parametrize("policy", [None, HASHED], ids=["in turn", "chosen keys"])
 async def test_strangers_eject_no_working_instance(shop, policy):
-    upload = "Content-Length: 9\r\n"
     tricks = [
         (30, {"path": "/poll", "wait_s": 0.2}),
         (30, {"path": "/poll", "wait_s": 3}),
-        (30, {"more": upload, "wait_s": 1.5}),
-        (30, {"more": upload, "wait_s": 3}),
+        (30, {"more": UPLOAD, "wait_s": 1.5}),
+        (30, {"more": UPLOAD, "wait_s": 3}),
         (10, {"path": "/large", "wait_s": 3, "reads": False}),
         (60, {"path": "/crash"}),
         (60, {"path": "/slow"}),
@@ -114,6 +131,66 @@ async def test_strangers_eject_no_working_instance(shop, policy):
             await shop.call(key=keys[0])
             chosen = (keys * count)[:count]
             await asyncio.gather(*(shop.call(key=key, **trick) for key in chosen))
-            await asyncio.sleep(1.5)  # An ejection would show by now.
-            assert not shop.ejected(), trick
-            assert not shop.envoy.count("ejections_enforced_total"), trick
+            await shop.stays_whole(trick)
+
+
+@pytest.mark.parametrize("case", BACKUPS)
+async def test_stalled_uploads_move_no_calls_to_a_backup(shop, case):
+    async with AsyncExitStack() as stack:
+        await shop.start(stack, *BACKUPS[case])
+        await asyncio.gather(*(shop.call(more=UPLOAD) for _ in range(30)))
+        await shop.stays_whole(case)
+        assert shop.envoy.count("ejections_detected_consecutive_local_origin_failure")
+
+
+async def test_envoy_ejects_by_failure_rate_only_without_the_registry(shop):
+    tricks = {
+        "failure_percentage$": {"path": "/crash"},
+        "local_origin_failure_percentage": {"more": UPLOAD},
+    }
+    async with AsyncExitStack() as stack:
+        # Envoy's interval must be shorter than the patience with an upload.
+        await shop.start(stack, {"breaker": {"open_ms": 1_000}})
+        await asyncio.sleep(TTL_S)  # Only a renewed lease still holds.
+        await shop.call()
+        for rule, trick in tricks.items():
+            while not shop.envoy.count(f"ejections_detected_{rule}"):
+                await asyncio.gather(*(shop.call(**trick) for _ in range(30)))
+                await shop.stays_whole(trick)
+        await shop.stays_whole("all")
+
+        for replica in shop.site.cluster:
+            replica.kill()
+        shop.failing = "a"
+        while {(await shop.call())[-1:] for _ in range(20)} != {b"b"}:
+            await asyncio.sleep(0.1)
+
+
+async def test_slow_path_ejects_no_instance_that_works_through_another_replica(shop):
+    async with AsyncExitStack() as stack:
+        await shop.start(stack, fields=ZONES)
+        report = {"service": "web", "instance": "a", "ok": 1}
+        shop.site.ask("POST", "/report", report)
+        wait_until(
+            lambda: shop.site.ask("GET", "/services/web/traffic")["instances"],
+            "traffic",
+        )
+        await asyncio.gather(*(shop.call("/poll", wait_s=3) for _ in range(30)))
+        await shop.stays_whole("/poll")
+
+
+def test_one_clients_flood_of_failures_neither_ejects_nor_pages(shop):
+    user, stranger = (f"X-Forwarded-For: 192.0.2.{n}\r\n" for n in (1, 2))
+
+    async def flood():
+        async with AsyncExitStack() as stack:
+            await shop.start(stack, fields=ZONES)
+            until_s = time.monotonic() + 100  # An outage would show by then.
+            while time.monotonic() < until_s:
+                assert (await shop.call(more=user)).endswith(b"a")
+                for _ in range(30):
+                    await shop.call("/cart/0", more=stranger)
+                await shop.stays_whole("flood")
+            assert shop.site.ask("GET", "/services/web/state")["health"] == "degraded"
+
+    asyncio.run(flood())  # It may take longer than a coroutine test may.

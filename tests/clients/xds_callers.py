@@ -19,6 +19,7 @@ import yaml
 from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK, ReservedPorts
 from bench.launchers.programs import END_S
+from registry.commands.connect.envoy.bootstrap import RUNTIME_LAYERS
 from registry.protocols.xds.log_config import access_log, router_logs
 from tests.clients.running import installed
 from tests.support.pages import TOP, block_with, replaced
@@ -229,7 +230,8 @@ def _bootstrap(registry: Registry) -> Document:
 
 def reporting_config(registry: Registry) -> Document:
     """Return the configuration of an Envoy that reports its calls."""
-    config = envoy_config("ads", registry)
+    config = envoy_config("delta", registry)
+    config["layered_runtime"] = {"layers": RUNTIME_LAYERS}
     config["node"]["metadata"] = {"registry_envoy_config": True}
     (service,) = config["dynamic_resources"]["ads_config"]["grpc_services"]
     (listener,) = config["static_resources"]["listeners"]

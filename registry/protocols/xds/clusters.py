@@ -45,6 +45,8 @@ _MAX_ENVOY_CHOICES = 4
 # Envoy ejected at the breaker's own number, the breaker would never see such a row.
 _REPORTED_ROWS = 3
 _LEAST_INTERVAL_MS = 1_000
+# Each of these makes Envoy retry a failed connection.
+_CONNECT_ERRORS = frozenset(("connect_error", "reset"))
 # A killed instance fails its whole share of the calls at once, and Envoy charges even
 # failed connections to the budget. A policy that retries answers keeps Envoy's 3.
 _FREE_RETRIES = 1_000
@@ -81,10 +83,12 @@ def cluster(
     *,
     is_http2: bool,
     spans_zones: bool = False,
+    is_remote: bool = False,
 ) -> Document:
     """Return a cluster whose endpoints have the same name.
 
     ``spans_zones``: the client has a zone, and the instances are in several.
+    ``is_remote``: another datacenter's instances take the calls. They have no breakers.
     """
     document: Document = {
         "@type": ResourceType.CLUSTER.value,
@@ -114,9 +118,9 @@ def cluster(
         document["outlier_detection"] = _envoy_outliers(
             breaker, caller, is_enforced=is_enforced
         )
-        if caller.has_opted_in and compares(breaker):
+        if caller.has_opted_in and compares(breaker) and not is_remote:
             document["outlier_detection"] |= _last_resort(
-                policy, spans_zones=spans_zones
+                filled, spans_zones=spans_zones
             )
         if caller.has_opted_in and may_retry_at_canary(policy, settings.strategy):
             # Otherwise a stranger's stalled uploads could move all calls to the canary.
@@ -149,12 +153,14 @@ def _source(caller: Caller) -> Document:
     return {"api_config_source": source, "resource_api_version": "V3"}
 
 
+def _retries_answers(policy: Policy) -> bool:
+    return bool((rules := retry_rules(policy)) and set(rules.on) - set(NO_ANSWER))
+
+
 def _envoy_limits(policy: Policy, caller: Caller) -> Document:
     budget: Document = {"budget_percent": {"value": policy.retry.budget_pct}}
-    rules = retry_rules(policy)
-    retries_answers = rules and set(rules.on) - set(NO_ANSWER)
     # Envoy retries a timeout like a reset, which could multiply an overload.
-    if caller.has_opted_in and not (retries_answers or policy.timeout_ms):
+    if caller.has_opted_in and not (_retries_answers(policy) or policy.timeout_ms):
         budget["min_retry_concurrency"] = _FREE_RETRIES
     limits = {
         "max_connections": UNLIMITED,
@@ -253,7 +259,8 @@ def _last_resort(policy: Policy, *, spans_zones: bool) -> Document:
     """Leave it to the breakers to judge an instance that still serves any call.
 
     Envoy does not compare instances, so one bad path or caller would eject healthy
-    ones. What remains protects its calls while the registry is down.
+    ones. What remains protects its calls while the registry is down; see
+    ``grpc.ejection_lease``.
     """
     breaker = policy.breaker
     fields: Document = {
@@ -263,14 +270,22 @@ def _last_resort(policy: Policy, *, spans_zones: bool) -> Document:
             breaker.min_calls, breaker.consecutive_errors or breaker.min_calls
         ),
     }
-    # Timeouts and stalled uploads count among the failed connections. But without
-    # an ejection, only the usual retries within one priority get past dead instances.
-    has_priorities = (
-        spans_zones or policy.failover or any(r.split for r in policy.routes)
-    )
-    if policy.timeout_ms or not (has_priorities or retry_rules(policy)):
+    # Timeouts and stalled uploads count among the failed connections.
+    if policy.timeout_ms or _retries_suffice(policy, spans_zones=spans_zones):
         fields["enforcing_consecutive_local_origin_failure"] = 0
     return fields
+
+
+def _retries_suffice(policy: Policy, *, spans_zones: bool) -> bool:
+    """Return True if a call gets past a dead instance that is not ejected."""
+    if _retries_answers(policy):
+        return False  # Its budget is too small for the whole share of an instance.
+    rules, needed = retry_rules(policy), 3 if policy.failover else 2
+    if rules and (rules.attempts < needed or _CONNECT_ERRORS.isdisjoint(rules.on)):
+        return False
+    # Envoy's hashing ignores ``retry_priority``.
+    has_backups = spans_zones or policy.failover or any(r.split for r in policy.routes)
+    return not (has_backups and policy.balancing.policy == "consistent_hash")
 
 
 def _envoy_outliers(

@@ -254,11 +254,12 @@ class ResourceCache:
             if service == EVERY:
                 return await self._build_all_routes(client, detail)
             return self._routes(service, policy, client, detail)
-        views = filter(None, map(self._catalog.service, (service, *policy.failover)))
+        views = [*filter(None, map(self._catalog.service, (service, *policy.failover)))]
         groups = [tuple(view.every()) for view in views if client is Client.ENVOY]
         # While a service has no instance, those of its failover take the calls.
         is_http2 = bool(groups) and clusters.speaks_http2(groups[0])
         own = groups[0] if groups and caller.has_opted_in and caller.zone else ()
+        first = next((one for view in views for one in view.listed), None)
         document = clusters.cluster(
             name,
             policy,
@@ -267,6 +268,7 @@ class ResourceCache:
             caller,
             is_http2=is_http2,
             spans_zones=len({one.registration.zone for one in own}) > 1,
+            is_remote=bool(first and first.registration.datacenter),
         )
         if caller.has_opted_in:
             document |= await tls.tls_options(self.lane.paced(chain(*groups)))

@@ -28,6 +28,8 @@ REMOTE_SERVICES_KEY = "registry_remote_services"
 OPT_IN_KEY = "registry_envoy_config"
 # Also there: the services that its wildcard stands for, as Envoy cannot name clusters.
 SERVICES_KEY = "registry_services"
+# The runtime layer of ``grpc.ejection_lease``.
+EJECTION_LAYER = "registry/ejections"
 VERSION_CHARS = 16
 # The end of a document whose last field is a list.
 END = b"]}"

@@ -53,7 +53,7 @@ _MAX_GRPC_ATTEMPTS = 5
 # Envoy draws until a retry has another instance. A dead one has the fewest open calls,
 # so with ``least_connections`` it wins nearly every draw.
 _MAX_DRAWS = 1_000
-# Envoy changes the priority after two tries, so it tries a zone's only instance twice.
+# Envoy chooses the priority first, so it may try a zone's only instance twice.
 _ATTEMPTS = MAX_ATTEMPTS + 1
 # A hashed call never changes it. Its own tries must get the dead instance ejected.
 _HASHED_ATTEMPTS = MAX_ATTEMPTS + DEFAULT.breaker.consecutive_connect_errors
@@ -211,7 +211,7 @@ def _envoy_retries(
         errors, methods = sorted(retried(None, "GET")), "|".join(SAFE_METHODS)
     if policy.timeout_ms and "timeout" in errors and "reset" not in errors:
         errors.append("reset")  # Envoy has no condition for timeouts alone.
-    search = _wider_search(policy, attempts) if has_opted_in else {}
+    search = _wider_search(policy) if has_opted_in else {}
     full = _envoy_retry(attempts, errors, search)
     safe = _envoy_retry(attempts, [e for e in errors if e in NOT_BEGUN], search)
     for one in (full, safe) if policy.timeout_ms else ():
@@ -224,13 +224,14 @@ def _envoy_retries(
     return [([match], full), ([], safe)]
 
 
-def _wider_search(policy: Policy, attempts: int) -> Document:
+def _wider_search(policy: Policy) -> Document:
     """Return the settings that let a retry reach the next zone, version or service."""
     priority = extension(
         "envoy.retry_priorities.previous_priorities",
         "retry.priority.previous_priorities.v3.PreviousPrioritiesConfig",
-        # An only retry may leave the zone, but must not skip ours for a failover.
-        update_frequency=1 if attempts == 2 and not policy.failover else 2,
+        # A retry must not skip our instances for a failover. But with 2, Envoy keeps a
+        # priority's number for the next try, when an ejection may have left it empty.
+        update_frequency=2 if policy.failover else 1,
     )
     return {"host_selection_retry_max_attempts": _MAX_DRAWS, "retry_priority": priority}
 

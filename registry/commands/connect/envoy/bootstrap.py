@@ -16,6 +16,7 @@ from registry.protocols.xds.clusters import ADS, UNLIMITED, http_options
 from registry.protocols.xds.log_config import access_log, router_logs
 from registry.protocols.xds.resources import (
     ALL_ROUTES,
+    EJECTION_LAYER,
     OPT_IN_KEY,
     SERVICES_KEY,
     STABLE_NAMES_KEY,
@@ -33,6 +34,12 @@ _SYSTEM_CA = {"filename": "/etc/ssl/certs/ca-certificates.crt"}
 _MAX_CONNECTIONS = 50_000
 # One regular expression lists the addresses of a service's https instances.
 _RUNTIME = {"re2.max_program_size.error_level": UNLIMITED}
+# Replicas of 0.5.0 never send this layer, and Envoy waits for it at its start.
+_LEASE = {"name": EJECTION_LAYER, "rtds_config": ADS | {"initial_fetch_timeout": "1s"}}
+RUNTIME_LAYERS = [
+    {"name": "registry", "static_layer": _RUNTIME},
+    {"name": EJECTION_LAYER, "rtds_layer": _LEASE},
+]
 _AT_HEAP_FRACTIONS = {
     "shrink_heap": 0.9,
     "disable_http_keepalive": 0.9,
@@ -109,7 +116,7 @@ def bootstrap(settings: Settings) -> Document:
             "secrets": [{"name": CA_SECRET, "validation_context": instance_ca}],
         },
         "overload_manager": _overload_manager(settings),
-        "layered_runtime": {"layers": [{"name": "registry", "static_layer": _RUNTIME}]},
+        "layered_runtime": {"layers": RUNTIME_LAYERS},
     }
     if internal:
         document["bootstrap_extensions"] = [

@@ -7,17 +7,19 @@ At the edge, strangers choose the path, the routing key, and when to give up. So
 2. A path that has never worked, while others do, shows nothing about an instance.
 3. If keys choose the instance, its peers get other calls and cannot clear it. Then bad
    calls count only once its good calls have stopped.
+4. Failures that only one client has, while another one succeeds, are its own fault.
 
 Paths that differ only in ids are one path. Only their hashes are kept.
 """
 
 from math import inf
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from registry.protocols.xds.grpc.log_entries import LoggedCall
 from registry.selection.hung_calls import ALONE_S, HungCalls, without_ids
 from registry.selection.results import FIRST_ERROR_STATUS
+from registry.wire.traffic import InstanceTraffic
 
 # All further paths of a service count as one, as its ids may have no digits.
 MAX_PATHS, _OTHER_PATHS = 64, 0
@@ -30,8 +32,29 @@ UNKNOWN_S = 2.5
 WORKS_FOR_S = 60.0
 # It excuses failures with chosen keys for so many gaps between successes, or this time.
 GAPS, MIN_WORKS_FOR_S = 5, 10.0
+ASK_EVERY_S = 2.0
 # A path takes about so much memory, and an instance.
-PATH_BYTES, INSTANCE_BYTES = 2_200, 400
+PATH_BYTES, INSTANCE_BYTES = 2_200, 600
+
+
+class _Clients(Struct, gc=False):
+    """The last client that has failed, and the last two that have succeeded."""
+
+    failed_by: int = 0
+    passed_by: int = 0
+    # Until when the successes of these two count.
+    until_s: float = -inf
+    former_until_s: float = -inf
+
+    def passed(self, client: int, until_s: float) -> None:
+        if client != self.passed_by:
+            self.passed_by, self.former_until_s = client, self.until_s
+        self.until_s = until_s
+
+    def fails_alone(self, client: int, now_s: float) -> bool:
+        former, self.failed_by = self.failed_by, client
+        until_s = self.former_until_s if client == self.passed_by else self.until_s
+        return client == former and now_s < until_s
 
 
 class _Instance(Struct, gc=False):
@@ -40,6 +63,7 @@ class _Instance(Struct, gc=False):
     quick_s: float = -inf
     # Until then, failures with chosen keys do not count.
     works_until_s: float = -inf
+    clients: _Clients = field(default_factory=_Clients)
 
 
 class Blame:
@@ -50,10 +74,28 @@ class Blame:
         self._instances: dict[str, _Instance] = {}
         self._passed_s = -inf
         self._second = self._learned = 0
+        self._clients = _Clients()
+        # While no path is known: the instances that serve any replica's callers.
+        self._working: set[str] = set()
+        self._asked_s = -inf
 
     @property
     def memory_bytes(self) -> int:
-        return PATH_BYTES * len(self._paths) + INSTANCE_BYTES * len(self._instances)
+        instances = len(self._instances) + len(self._working)
+        return PATH_BYTES * len(self._paths) + INSTANCE_BYTES * instances
+
+    def needs_traffic(self, now_s: float) -> bool:
+        """True if it knows no path, as after a restart, and ``learn`` is due."""
+        return not self._paths and now_s >= self._asked_s + ASK_EVERY_S
+
+    def learn(self, traffic: list[InstanceTraffic], now_s: float) -> None:
+        """Take the last minute's calls through all replicas."""
+        self._working = {i.address for i in traffic if i.calls > i.errors + i.given_up}
+        self._asked_s = now_s
+
+    def works_elsewhere(self, call: LoggedCall) -> bool:
+        """True if the call's path cannot be judged, but its instance serves others."""
+        return not self._paths and call.instance in self._working
 
     def passed(self, call: LoggedCall, now_s: float, *, is_slow: bool) -> None:
         """Note a complete response that was no failure."""
@@ -71,6 +113,8 @@ class Blame:
         if call.status >= FIRST_ERROR_STATUS:
             return  # Any path can be refused quickly.
         self._passed_s = now_s
+        self._clients.passed(call.client, now_s + WORKS_FOR_S)
+        one.clients.passed(call.client, one.works_until_s)
         if self._second != int(now_s):
             self._second, self._learned = int(now_s), 0
         if self._learned < LEARNED_PER_S:
@@ -95,7 +139,14 @@ class Blame:
             "", waited_s, now_s, others_respond=others_respond
         )
 
-    def is_bad_path(self, call: LoggedCall, now_s: float) -> bool:
+    def failed(self, call: LoggedCall, now_s: float) -> None:
+        """Note a failure, and set its excuses."""
+        is_bad = self._is_bad_path(call, now_s)
+        is_alone_here = self._of(call).clients.fails_alone(call.client, now_s)
+        call.is_excused = is_bad or is_alone_here or self.works_elsewhere(call)
+        call.is_clients_fault = self._clients.fails_alone(call.client, now_s) or is_bad
+
+    def _is_bad_path(self, call: LoggedCall, now_s: float) -> bool:
         """True if a failed call's path has never worked, although the service does."""
         if not self._paths or self._path_of(call) in self._paths:
             return False

@@ -72,13 +72,15 @@ class LoggedCall(Struct, gc=False):
     key_hash: int = 0
     method: int = 0
     path: str = ""
+    # A hash of the address that a gateway has seen.
+    client: int = 0
     # True if the response had not ended, and nothing had broken it.
     is_unfinished: bool = False
     # How long it waited for the whole response; 0 if its caller may be the cause.
     waited_s: float = 0.0
-    # For a failure: breakers ignore it, and it does not blame the service either.
+    # For a failure: breakers ignore it, and pages do not blame the service.
     is_excused: bool = False
-    is_bad_path: bool = False
+    is_clients_fault: bool = False
 
 
 def logged_s(entry: Any) -> int:
@@ -139,6 +141,7 @@ def call_in(
         is_retry |= is_fine or (not status and outcome in ("cancelled", SUSPECT))
     call = LoggedCall(service, instance, outcome, status, waited_ms, is_retry, key_hash)
     call.method, call.path = request.request_method, request.path[:_MAX_PATH_CHARS]
+    call.client = hash(request.forwarded_for)
     if status and common.HasField("time_to_last_upstream_rx_byte"):
         call.waited_s = _waited_s(common) if took_s else duration.nanos / 1e9
     elif not has_flags and status < FIRST_ERROR_STATUS and status != _UPGRADED:

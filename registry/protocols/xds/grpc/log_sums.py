@@ -13,7 +13,7 @@ from registry.budgets.cache import Cache
 from registry.budgets.pacer import Lane
 from registry.names.addresses import NO_INSTANCE
 from registry.protocols.frontend import Context
-from registry.protocols.xds.grpc.log_blame import INSTANCE_BYTES, Blame
+from registry.protocols.xds.grpc.log_blame import INSTANCE_BYTES, MAX_INSTANCES, Blame
 from registry.protocols.xds.grpc.log_entries import SUSPECT, LoggedCall
 from registry.routing.outcomes.reports import Report
 from registry.selection.outliers import compares
@@ -61,6 +61,11 @@ class LogSums:
         strategy = policy.balancing.policy or context.config.load_balancing.strategy
         excuses = compares(settings)
         excuses_keys = excuses and strategy == "consistent_hash"
+        if excuses and blame.needs_traffic(now_s):
+            seen = await context.versions.last_minute.of_instances(
+                service, MAX_INSTANCES
+            )
+            blame.learn(seen.shown, now_s)
         usual = meaning_of("success", 200, 0, settings)
         for call in calls:
             kept = self._kept[key := (envoy, service, call.instance)]
@@ -73,11 +78,12 @@ class LogSums:
             is_chosen, can_wait = excuses_keys and call.key_hash > 0, False
             if call.is_unfinished and blame.has_hung(call, now_s):
                 call.outcome = _HUNG
-                call.is_excused = is_chosen and blame.serves_others(call, now_s)
+                call.is_excused = excuses and blame.works_elsewhere(call)
+                call.is_excused |= is_chosen and blame.serves_others(call, now_s)
             elif meaning == "failed":
                 call.outcome = "error" if call.outcome == "success" else call.outcome
                 if excuses and call.path and call.outcome != "connect_error":
-                    call.is_excused = call.is_bad_path = blame.is_bad_path(call, now_s)
+                    blame.failed(call, now_s)
                     call.is_excused |= is_chosen and blame.serves_others(call, now_s)
                 is_enough = call.is_excused or self._singles[key] >= MAX_SINGLES
                 can_wait = is_enough or _ends_well(kept)
@@ -147,7 +153,7 @@ def _sum(calls: list[LoggedCall]) -> Report:
         instance=calls[0].instance,
         ok=len(calls) - len(failed),
         error=errors,
-        unanswered=errors - sum(not call.is_bad_path for call in with_5xx),
+        unanswered=errors - sum(not call.is_clients_fault for call in with_5xx),
         excused=sum(call.is_excused for call in failed),
         timeout=outcomes["timeout"],
         connect_error=outcomes["connect_error"],
@@ -162,6 +168,8 @@ def _sum(calls: list[LoggedCall]) -> Report:
 def _single(call: LoggedCall) -> Report:
     if call.instance == NO_INSTANCE:
         return Report(service=call.service, instance=NO_INSTANCE, error=1)
+    if call.is_clients_fault:
+        return _sum([call])
     if call.outcome not in (SUSPECT, _HUNG, "cancelled"):
         return Report(
             service=call.service,

@@ -37,6 +37,7 @@ from registry.http.request import Caller
 from registry.protocols.frontend import Context
 from registry.protocols.xds import resources
 from registry.protocols.xds.endpoints import without_endpoints
+from registry.protocols.xds.grpc import ejection_lease
 from registry.protocols.xds.grpc.conversation import Conversation
 from registry.protocols.xds.grpc.encoding import Encoded, Encoder, response_bytes
 from registry.protocols.xds.grpc.subscription import Subscription
@@ -271,6 +272,8 @@ class Stream:
         self._kept: set[str] = set()
         # The routes that the client has from an earlier stream, each with their index.
         self._earlier_routes: dict[str, int] = {}
+        # Each renewal of the ejection lease needs a request, such as the last ACK.
+        self._wants_lease, self._lease_due_s = False, -inf
 
     def touch(self, services: AbstractSet[str]) -> None:
         """Note services that may have changed; with ``EVERY``, also which exist."""
@@ -328,8 +331,11 @@ class Stream:
         if self._conversation.is_returning and age_s > bounds.expected_request_s:
             self._conversation.is_returning = False
             self._wake.set()
-        if self._transitions:
+        if self._transitions or self._is_lease_due(now_s):
             self._wake.set()
+
+    def _is_lease_due(self, now_s: float) -> bool:
+        return self._wants_lease and now_s >= self._lease_due_s
 
     def _judge_again(self) -> bool:
         """Return True if the rights have changed. Raises like ``Gate.admit``."""
@@ -352,6 +358,7 @@ class Stream:
                         return
                     await self._take(message)
                     reading = self._read()
+                await self._renew_lease()
                 await self._respond()
         finally:
             self._shared.names -= self._names
@@ -374,6 +381,9 @@ class Stream:
             raise BadRequest(f"this is no {kind_of_request.__name__}") from None
         if self._access is None:
             await self._greet(request.node)
+        if is_delta and request.type_url == ejection_lease.TYPE_URL:
+            self._wants_lease = True
+            return
         has_state = (
             request.initial_resource_versions if is_delta else request.version_info
         )
@@ -485,6 +495,15 @@ class Stream:
         return None
 
     # Responses.
+
+    async def _renew_lease(self) -> None:
+        context, access = self._shared.context, self._access
+        if access and self._is_lease_due(now_s := context.clock.now_s()):
+            self._wants_lease, self._lease_due_s = False, now_s + ejection_lease.RENEW_S
+            suspends = not answer_age_ms(context.view())
+            async for names in self._shared.lane.slices(self._only or [EVERY]):
+                suspends &= all(access.allows(name, Right.REPORT) for name in names)
+            await self._wire.write(ejection_lease.response(suspends=suspends))
 
     async def _respond(self) -> None:
         shared = self._shared

@@ -210,8 +210,31 @@ async def test_an_envoy_that_reports_leaves_comparisons_to_the_breakers() -> Non
             assert found["failure_percentage_threshold"] == rate
 
 
-async def test_envoy_ejects_dead_instances_if_retries_must_leave_its_zone() -> None:
+@pytest.mark.parametrize(
+    ("policy", "enforced"),
+    [
+        ({"failover": ["spare"]}, 0),
+        ({"failover": ["spare"], "retry": {"attempts": 3, "on": ["reset"]}}, 0),
+        ({"retry": {"on": ["reset"]}}, 0),
+        ({"failover": ["spare"], "retry": {"on": ["reset"]}}, 100),
+        ({"retry": {"attempts": 1, "on": ["reset"]}}, 100),
+        ({"retry": {"on": ["reset", "503"]}}, 100),
+    ],
+)
+async def test_envoy_ejects_dead_instances_only_without_retries(
+    policy, enforced
+) -> None:
     async with running_bed() as bed:
+        bed.set_policy("shop", **policy)
+        found = (await opted_in(bed, ResourceType.CLUSTER))["outlier_detection"]
+        assert found["enforcing_consecutive_local_origin_failure"] == enforced
+
+
+async def test_envoy_ejects_dead_instances_if_hashed_calls_must_leave_its_zone() -> (
+    None
+):
+    async with running_bed() as bed:
+        bed.set_policy("shop", balancing={"policy": "consistent_hash"})
         for port, zone, own, enforced in (
             (1, "a", "a", 0),
             (2, "b", "a", 100),

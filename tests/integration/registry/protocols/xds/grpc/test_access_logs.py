@@ -3,7 +3,7 @@
 import asyncio
 import time
 from typing import Any
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from structlog.testing import capture_logs
@@ -119,6 +119,7 @@ async def test_broken_or_huge_message_ends_its_stream() -> None:
 
 async def test_good_calls_are_summed_and_count_before_a_later_failure() -> None:
     context = Mock(clock=FakeClock())
+    context.versions.last_minute.of_instances = AsyncMock()
     context.catalog.policies.in_force.return_value = Policy()
     entries = [entry(SHOP, status, "ann") for status in (200, 404, 500)]
     entries.append(_in_flight(0))
@@ -177,6 +178,7 @@ async def test_entries_without_labels_count_by_address_or_cause_one_warning() ->
 
 async def test_lone_and_endless_failures_are_summed_and_rows_stay_whole() -> None:
     context = Mock(clock=FakeClock())
+    context.versions.last_minute.of_instances = AsyncMock()
     context.catalog.policies.in_force.return_value = Policy()
     statuses = [200] * 20 + [500] + [200] * 20 + [500] * 100 + [0]
     calls = [call_in(entry(SHOP, status), 0) for status in statuses]

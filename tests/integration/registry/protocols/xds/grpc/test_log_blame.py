@@ -1,7 +1,7 @@
 """Which bad calls through Envoy count against their instance."""
 
 from itertools import product
-from unittest.mock import Mock
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 
@@ -25,12 +25,17 @@ class Gateway:
         self._context = Mock(clock=self.clock)
         self._context.catalog.policies.in_force.return_value = policy
         self._context.config.load_balancing.strategy = strategy
+        self.traffic = []
+        seen = AsyncMock(return_value=Mock(shown=self.traffic))
+        self._context.versions.last_minute.of_instances = seen
         self._sums = LogSums(self._context, Pacer().lane("test"))
 
-    async def call(self, at="a", path="/cart/7", took_s=0.014, length=0, **fields):
+    async def call(
+        self, at="a", path="/cart/7", took_s=0.014, length=0, by="", **fields
+    ):
         """Log a call that ends now. Return whether it counts against its instance."""
         logged = entry(f"shop {at}:80", **fields)
-        logged.request.path = path
+        logged.request.path, logged.request.forwarded_for = path, by
         logged.common_properties.duration.FromMilliseconds(int(took_s * 1_000))
         if length:
             logged.response.response_headers["content-length"] = str(length)
@@ -130,3 +135,29 @@ async def test_keys_excuse_nothing_without_hashing_or_comparing():
     for gateway in (Gateway(), Gateway("consistent_hash", compare=False)):
         await gateway.call(key="ann")
         assert await gateway.call(key="bob", **FAILED)
+
+
+@pytest.mark.parametrize("bad", [FAILED, GIVEN_UP])
+async def test_replica_that_knows_no_path_trusts_successes_at_other_replicas(bad):
+    gateway = Gateway()
+    gateway.traffic.append(Mock(address="a:80", calls=9, errors=4, given_up=4))
+    assert [await gateway.call(at, **bad) for at in "ab"] == [False, True]
+    gateway.traffic[0].calls = 8
+    gateway.clock.advance(2)
+    assert await gateway.call(**bad)
+
+
+async def test_failures_of_one_client_count_only_once_the_others_stop_succeeding():
+    gateway = Gateway()
+
+    async def blames(at="a", by="eve"):
+        """Return whether a failure counts for the breaker, and for a page."""
+        return await gateway.call(at, by=by, **FAILED), gateway.last.server_errors
+
+    await gateway.call(by="ann")
+    await gateway.call(by="eve")
+    assert [await blames(), await blames()] == [(True, 1), (False, 0)]
+    assert [await blames("b"), await blames("b")] == [(True, 0)] * 2
+    assert [await blames(by="bob"), await blames()] == [(True, 1)] * 2
+    gateway.clock.advance(60)
+    assert await blames() == (True, 1)
