@@ -68,10 +68,13 @@ class HungCalls:
         if waited_s < (GIVEN_UP_MS / 1_000 if others_s else ALONE_S):
             return False
         usual_s = sorted(others_s or [took_s for took_s, *_ in successes] or [0.0])
-        if waited_s >= 0.95 * LONG_POLL_S and not others_respond:
-            paths = (without_ids(one) for *_, one in successes)
-            is_known = len(successes) == SUCCESSES and without_ids(path) in paths
-            return is_known and waited_s >= TIMES_SLOWEST * usual_s[-1]
+        if not (others_respond or ALONE_S <= waited_s < 0.95 * LONG_POLL_S):
+            # An early hang-up or a long poll is likely, unless its path is known.
+            if without_ids(path) not in (without_ids(one) for *_, one in successes):
+                return False
+            if waited_s >= ALONE_S:
+                is_known = len(successes) == SUCCESSES
+                return is_known and waited_s >= TIMES_SLOWEST * usual_s[-1]
         median_s = usual_s[len(usual_s) // 2]
         if waited_s >= min(TIMES_MEDIAN * median_s, TIMES_SLOWEST * usual_s[-1]):
             return True

@@ -10,7 +10,8 @@ policy's thresholds make an instance a *suspect*. Two tests can clear it:
    twice as high, and unlikely by chance. So a broken caller, path or dependency ejects
    no instance. But if one peer works while most fail, the fault is not common to all.
 
-An elected leader has no peers. It is sick only if most of its calls fail.
+An elected leader has no peers. It is sick only if most of its calls fail. If the next
+leader's calls fail, too, that one stays while any succeeds.
 
 Rejected: comparing only windows. Old successes hide a failure that has just begun at
 all instances, so each peer also has a share of its latest calls.
@@ -67,6 +68,14 @@ class Peer(NamedTuple):
 Peers = Callable[[], Sequence[Peer]]
 
 
+class Lead(Enum):
+    """Whose trouble an elected leader has."""
+
+    OWN = "own"
+    # The leader before it was ejected just before, and that has not helped.
+    INHERITED = "inherited"
+
+
 class _Threshold(Enum):
     CONNECT_ERRORS = BreakerCause.CONNECT_ERRORS
     ERRORS = BreakerCause.ERRORS
@@ -97,6 +106,11 @@ def peer_of(window: SlidingWindow, now_s: float, overdue: int = 0) -> Peer:
     )
 
 
+def without_stale(peers: Sequence[Peer], stale_s: float) -> list[Peer]:
+    """Forget the calls of the peers that have had none since this time."""
+    return [one if one.last_s >= stale_s else Peer(load=one.load) for one in peers]
+
+
 def compares(settings: BreakerSettings) -> bool:
     """False if thresholds alone decide. A failover may need all instances ejected."""
     may_eject_all = settings.max_ejection_pct == 100 and not settings.min_healthy
@@ -110,22 +124,21 @@ def reason_to_eject(
     peers: Peers = tuple,
     *,
     overdue: int = 0,
-    is_elected: bool = False,
+    lead: Lead | None = None,
 ) -> str | None:
     """Return why an instance is sick, in a few words; None if it is not."""
     for one in _suspicions(settings, window, now_s, overdue):
-        is_lasting = _is_lasting(window) and not is_elected
+        is_lasting = _is_lasting(window) and not lead
         if not compares(settings):
             is_sick = True
         elif one.kind in _ROWS and not is_lasting and window.is_row_contradicted(now_s):
             is_sick = False
-        elif is_elected:
-            is_sick = _mostly_fails(one, window, now_s)
+        elif lead:
+            is_sick = _mostly_fails(one, window, now_s, lead)
         else:
             total, stale_s = window.total(now_s), _stale_s(settings, window, now_s)
             failed = (total.failures + overdue) / (total.calls + overdue)
-            fresh = [p if p.last_s >= stale_s else Peer(load=p.load) for p in peers()]
-            is_sick = _stands_out(one, failed, fresh)
+            is_sick = _stands_out(one, failed, without_stale(peers(), stale_s))
         if is_sick:
             rate, calls = int(100 * one.share + _ROUNDING), int(one.calls + _ROUNDING)
             return one.kind.value.format(
@@ -227,11 +240,15 @@ def _working_load(
     return max((p.load for p, share in pairs if max(share) < SOUND_SHARE), default=0.0)
 
 
-def _mostly_fails(one: _Suspicion, window: SlidingWindow, now_s: float) -> bool:
+def _mostly_fails(
+    one: _Suspicion, window: SlidingWindow, now_s: float, lead: Lead
+) -> bool:
     """Judge an elected leader. Its successes arrive later than its failures."""
     every = window.total(now_s)
     if one.kind is _Threshold.CONNECT_ERRORS and every.calls > every.failures:
         return True
+    if lead is Lead.INHERITED and every.calls > every.failures:
+        return False
     if one.kind in _ROWS:
         # A short burst does not outweigh the successes before it.
         until_s = now_s if 2 * every.failures > every.calls else window.last_s

@@ -118,9 +118,12 @@ class SlidingWindow:
         self.bad_lately *= _KEPT
         self.last_s = now_s
 
-    def add(self, reporter: str, counts: Counts, now_s: float) -> None:
-        """Count calls that one reporter has reported."""
-        self._count_in_a_row(counts)
+    def add(
+        self, reporter: str, counts: Counts, now_s: float, *, is_older: bool = False
+    ) -> None:
+        """Count one reporter's calls. ``is_older``: they ended before the row began."""
+        if not is_older:
+            self._count_in_a_row(counts)
         failures = counts.errors + counts.connect_errors
         added = _Sum(counts.ok + failures, failures, counts.slow)
         if not added.calls:
@@ -129,7 +132,7 @@ class SlidingWindow:
         self.first_s, self.last_s = self.first_s if self._buckets else now_s, now_s
         if self.consecutive <= failures:
             self.row_began_s, self._row_source = now_s, reporter
-        elif reporter != self._row_source:
+        elif failures and reporter != self._row_source:
             self._row_source = None
         weight = 1 - _KEPT**added.calls
         failed, slow = failures / added.calls, counts.slow / added.calls

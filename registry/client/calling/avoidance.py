@@ -45,6 +45,9 @@ from registry.selection.sliding_window import SlidingWindow
 OVERDUE_S, MAX_OVERDUE = 0.5, 64
 # The wait begins at the policy's ``open_ms``, and doubles up to this time.
 MAX_WAIT_S = 30.0
+# It also lasts so many times as long as a bad call did, or a caller with a long timeout
+# would spend most of its time in trial calls.
+REST_RATIO = 2
 # A suspect that its peers have cleared is not compared again for this time.
 CLEARED_S = 0.05
 _EXEMPT = frozenset((*CUT_OFF, BreakerState.DISABLED))
@@ -163,11 +166,16 @@ class Avoidance:
     def ended(self, key: str, call: CallState, now_s: float) -> None:
         """Judge a call by its ``meaning``, and set ``has_hung`` and ``is_excused``."""
         is_good = call.meaning in PASSED
+        is_timeout = call.outcome == "timeout" and not call.status
         if call.meaning == "given_up":
             waited_s = call.stalled_s or call.took_s
             others_respond = self._others_respond(key, call, now_s - waited_s)
             call.has_hung = self._hung_calls.has_hung(
                 key, waited_s, now_s, call.path, others_respond=others_respond
+            )
+        elif is_timeout:
+            call.has_hung = self._hung_calls.has_hung(
+                key, call.took_s, now_s, call.path
             )
         elif is_good and call.stalled_s:
             call.has_hung = self.hangs(key, call, call.stalled_s, now_s)
@@ -184,19 +192,14 @@ class Avoidance:
             if not call.is_reached:
                 return  # ``Unreachable`` avoids it.
             if compares(self._settings):
-                is_busy = has_responded and self._is_overload(key, call, now_s)
+                # In an overload, successes take nearly as long as timeouts.
+                is_busy = is_timeout and has_responded and not call.has_hung
                 call.is_excused = is_busy or record.keys.excuses(call.key, now_s)
             if not call.is_excused:
                 record.window.add("", ERROR, now_s)
                 self._after_bad(key, record, call, now_s)
         elif is_good:
             self._after_success(key, record, call, now_s)
-
-    def _is_overload(self, key: str, call: CallState, now_s: float) -> bool:
-        """True for a timeout, if the successes take nearly as long."""
-        if call.outcome != "timeout" or call.status:
-            return False
-        return not self._hung_calls.has_hung(key, call.took_s, now_s, call.path)
 
     def _after_success(
         self, key: str, record: _Record, call: CallState, now_s: float
@@ -227,6 +230,10 @@ class Avoidance:
                 return
         if ejection is None or not ejection.is_proven:
             self._judge(key, record, now_s)
+        if ejection := self._ejections.get(key):
+            rest_s = min(REST_RATIO * call.took_s, self._settings.open_max_ms / 1_000)
+            ejection.until_s = max(ejection.until_s, now_s + rest_s)
+            self.changes_s = 0.0
 
     def _judge(self, key: str, record: _Record, now_s: float) -> None:
         ejection = self._ejections.get(key)

@@ -20,6 +20,7 @@ from registry.client.calling.outcomes import (
     CANCELLED,
     GIVEN_UP,
     HUNG,
+    HUNG_TIMEOUT,
     IGNORED,
     NOT_CONNECTED,
     RESET,
@@ -391,7 +392,8 @@ class Calls:
         call.is_slow = took_s > (settings.slow_ms / 1_000 if slow_s is None else slow_s)
         is_reached = None if outcome == CANCELLED else call.is_reached
         view.ended(instance, call, is_reached=is_reached)
-        meaning = "given_up" if call.has_hung else call.meaning
+        if call.has_hung and meaning != "failed":
+            meaning = "given_up"
         if meaning != "ok":
             self._retries.add(instance.address)
             outcome = _reported(call, outcome, meaning)
@@ -405,6 +407,8 @@ class Calls:
                 view, permit, outcome, took_s, first, is_slow=call.is_slow
             )
             return
+        if call.has_hung and meaning == "failed":
+            outcome = HUNG_TIMEOUT
         self._reporter.count(
             view.name,
             name_of(instance),

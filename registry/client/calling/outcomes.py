@@ -13,6 +13,8 @@ CANCELLED = "cancelled"
 IGNORED = "ignored"
 # The caller gave up, and the call had hung or not. The same reports have these.
 HUNG, GIVEN_UP = "hung", "given_up"
+# A timeout that took far longer than successes do, so it was no long poll.
+HUNG_TIMEOUT = "hung_timeout"
 # No connection was made, so the instance has not received the request.
 NOT_CONNECTED = "connect_error"
 # The connection broke, so the instance may have received the request.

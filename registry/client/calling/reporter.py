@@ -19,7 +19,14 @@ from dataclasses import dataclass, field
 import msgspec
 
 from registry.client.asking.asker import Asker
-from registry.client.calling.outcomes import GIVEN_UP, HUNG, IGNORED, RESET, SUCCESS
+from registry.client.calling.outcomes import (
+    GIVEN_UP,
+    HUNG,
+    HUNG_TIMEOUT,
+    IGNORED,
+    RESET,
+    SUCCESS,
+)
 from registry.client.calling.picking import key_of
 from registry.client.errors import Refused, RegistryError
 from registry.client.instance import Instance
@@ -46,6 +53,7 @@ _FIELDS = {
     "timeout": "timeout",
     "connect_error": "connect_error",
     HUNG: "hung",
+    HUNG_TIMEOUT: "timeout",
 }
 # Time limit of the last report, when the client closes. One connection may time out.
 CLOSE_S = 1.5
@@ -98,6 +106,7 @@ class Counts(msgspec.Struct, omit_defaults=True):
     connect_error: int = 0
     given_up: int = 0
     hung: int = 0
+    hung_timeouts: int = 0
     excused: int = 0
     # Not 0 if all these calls had the same routing key.
     key_hash: int = 0
@@ -116,6 +125,7 @@ class Counts(msgspec.Struct, omit_defaults=True):
         self.timeout += other.timeout
         self.connect_error += other.connect_error
         self.hung += other.hung
+        self.hung_timeouts += other.hung_timeouts
         self.excused += other.excused
 
 
@@ -244,6 +254,7 @@ class Tally:
             entry.since_key = ""
         setattr(entry.since, name, getattr(entry.since, name) + 1)
         entry.since.unanswered += outcome == RESET
+        entry.since.hung_timeouts += outcome == HUNG_TIMEOUT
         entry.since.excused += is_excused
         is_new = (service, instance) not in self._reported
         is_urgent = is_made and not (is_single_error and is_new)

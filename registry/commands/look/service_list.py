@@ -86,8 +86,8 @@ def list_services(
                 raise CommandFailed(text, error.problem) from None
             _say_outages(found, limit)
         raise
-    shown = _troubled(urls, lists, listed) if troubled else listed
     found = _problems(urls, is_wanted)
+    shown = _troubled(urls, lists, listed, found) if troubled else listed
     if output == "json":
         outages = None if found.unknown else found.outages
         services = [sent[one.service_name] for one in shown]
@@ -97,9 +97,6 @@ def list_services(
     if found.unknown:
         note(f"registry: {found.unknown}")
     if found.states and is_terminal():
-        unwell = {one.service_name for one in found.states.services}
-        unwell.update(one.service_name for one in shown)
-        shown = [one for one in listed if one.service_name in unwell]
         _show_states(
             shown,
             found.states,
@@ -156,12 +153,14 @@ def _ask_services(
 
 
 def _troubled(
-    urls: list[str], lists: Lists, listed: Sequence[ServiceCounts]
+    urls: list[str], lists: Lists, listed: Sequence[ServiceCounts], found: _Problems
 ) -> list[ServiceCounts]:
-    """Return the services that have an instance that gets no calls."""
+    """Return the services that have a problem, or an instance that gets no calls."""
     breakers = read_as(lists.ask(urls, "breakers"), list[Breaker])
-    cut_off = {one.service for one in breakers if one.state in CUT_OFF}
-    return [s for s in listed if s.healthy != s.instances or s.service_name in cut_off]
+    unwell = {one.service for one in breakers if one.state in CUT_OFF}
+    if found.states:
+        unwell.update(one.service_name for one in found.states.services)
+    return [s for s in listed if s.healthy != s.instances or s.service_name in unwell]
 
 
 def _problems(urls: list[str], is_wanted: Callable[[str], bool]) -> _Problems:

@@ -29,7 +29,15 @@ from registry.catalog.policies.policy import BreakerMode, BreakerSettings
 from registry.model import Breaker, BreakerState
 from registry.routing.breakers.back_off import ejections_left, open_time_ms
 from registry.routing.breakers.transitions import AFTER, Event, Step
-from registry.selection.outliers import Peers, excuses_trial, reason_to_eject
+from registry.routing.outcomes.counting import fails
+from registry.selection.outliers import (
+    REPORTED_S,
+    Lead,
+    Peers,
+    excuses_trial,
+    reason_to_eject,
+    without_stale,
+)
 from registry.selection.results import ERROR
 from registry.selection.sliding_window import SlidingWindow
 
@@ -38,6 +46,10 @@ LATE_S = 1.0
 # After so many rounds in a row without a trial call, the clients do not use picks.
 # After a first ejection one round is enough, as most faults are short.
 UNUSED_ROUNDS = 3
+# For this time after that, the instance's first call counts like a trial call.
+PROBATION_S = 120.0
+# After an instance's first failure, the other replicas send its successes in this time.
+SUCCESSES_S = 0.3
 
 CLOSED, OPEN, HALF_OPEN = BreakerState.CLOSED, BreakerState.OPEN, BreakerState.HALF_OPEN
 MONITOR = BreakerState.MONITOR
@@ -71,6 +83,7 @@ class CircuitBreaker:
 
     __slots__ = (
         "_check_passed_s",
+        "_probation_ends_s",
         "_record",
         "_settings",
         "_since_s",
@@ -99,6 +112,7 @@ class CircuitBreaker:
         self._since_s = now_s
         self._window = SlidingWindow(self._settings.window)
         self._trial = _Trial()
+        self._probation_ends_s = -math.inf
         # When the health check passed that ends the back-off.
         self._check_passed_s: float | None = None
 
@@ -140,6 +154,9 @@ class CircuitBreaker:
             self._trial.ok, self._trial.slow = trial.ok, trial.slow
         else:
             self._unused_rounds = 0
+        is_untried = before is HALF_OPEN and not (trial.ok or trial.failed)
+        if is_untried and record and record.state is CLOSED and record.ejections:
+            self._probation_ends_s = now_s + PROBATION_S
         if trial.failed and self.state is CLOSED and self._mode is BreakerMode.ENFORCE:
             # It was cleared. With an empty window, it would pass for a sound peer.
             self._window.add("", ERROR, now_s)
@@ -158,7 +175,10 @@ class CircuitBreaker:
         if epoch != self.epoch:
             return False
         if self.state is CLOSED and self._mode is not BreakerMode.DISABLED:
-            self._window.add(reporter, counts, now_s)
+            is_older = self._is_older(counts, now_s)
+            self._window.add(reporter, counts, now_s, is_older=is_older)
+            if counts.ok:
+                self._probation_ends_s = -math.inf
             return True
         if self.state is HALF_OPEN:
             trial = self._trial
@@ -169,6 +189,16 @@ class CircuitBreaker:
             trial.is_unreachable |= counts.connect_errors > 0
             return True
         return False
+
+    def _is_older(self, counts: Counts, now_s: float) -> bool:
+        """True for successes that a replica sends on hearing of a complete row."""
+        window, settings = self._window, self._settings
+        if fails(counts) or now_s > window.first_s + SUCCESSES_S:
+            return False
+        return (
+            0 < settings.consecutive_errors <= window.consecutive
+            or 0 < settings.consecutive_connect_errors <= window.consecutive_connect
+        )
 
     def check_passed(self, now_s: float) -> None:
         """Let a passed health check end the back-off, but not ``open_ms`` itself."""
@@ -194,15 +224,15 @@ class CircuitBreaker:
         *,
         needs_trial: bool = False,
         peers: Peers = tuple,
-        is_elected: bool = False,
+        lead: Lead | None = None,
     ) -> Step | None:
         """Return the transition to propose now. ``random``: uniform in [0, 1).
 
         ``needs_trial``: unused rounds lead to another round, and do not close it.
-        ``peers`` and ``is_elected``: see ``selection.outliers``.
+        ``peers`` and ``lead``: see ``selection.outliers``.
         """
         if self.state is CLOSED:
-            found = self._tripped(now_s, peers, is_elected=is_elected)
+            found = self._tripped(now_s, peers, lead)
         else:
             found = self._event(now_s)
         if found is None:
@@ -217,7 +247,7 @@ class CircuitBreaker:
         ejections = 0 if record is None else record.ejections
         open_ms = 0 if record is None else record.open_ms
         if after in (OPEN, MONITOR):
-            if before is CLOSED:
+            if before is CLOSED and now_s >= self._probation_ends_s:
                 closed_s = now_s - self._since_s
                 ejections = ejections_left(ejections, open_ms, closed_s)
             open_ms = open_time_ms(settings, ejections, random)
@@ -284,21 +314,26 @@ class CircuitBreaker:
         return None
 
     def _is_excused(self, peers: Peers) -> bool:
-        trial = self._trial
+        trial, open_ms = self._trial, self._record.open_ms if self._record else 0
+        # Only the peers' calls since about the ejection count.
+        stale_s = self._since_s - max(open_ms / 1_000, REPORTED_S)
         return not trial.is_unreachable and excuses_trial(
             self._settings,
-            peers(),
+            without_stale(peers(), stale_s),
             is_slow=not trial.failed,
             has_passed=trial.ok > trial.slow,
         )
 
     def _tripped(
-        self, now_s: float, peers: Peers, *, is_elected: bool
+        self, now_s: float, peers: Peers, lead: Lead | None
     ) -> tuple[Event, str] | None:
         if self._mode is BreakerMode.DISABLED:
             return None
+        # On probation, the row from before the ejection goes on.
+        is_failing = self._window.consecutive and now_s < self._probation_ends_s
+        before = self._settings.consecutive_errors if is_failing else 0
         cause = reason_to_eject(
-            self._settings, self._window, now_s, peers, is_elected=is_elected
+            self._settings, self._window, now_s, peers, overdue=before, lead=lead
         )
         if cause is None:
             return None

@@ -36,11 +36,15 @@ from registry.ports import ClusterView
 from registry.replication.context import ReplicaContext
 from registry.replication.supervise import supervise
 from registry.replication.work_queue import WorkQueue, wait_for_event
-from registry.routing.breakers.circuit_breaker import LATE_S, CircuitBreaker
+from registry.routing.breakers.circuit_breaker import (
+    LATE_S,
+    SUCCESSES_S,
+    CircuitBreaker,
+)
 from registry.routing.breakers.peers import PeerFinder
 from registry.routing.breakers.transitions import Step
 from registry.routing.picks.permit_exchange import is_transfer
-from registry.selection.outliers import REPORTED_S, compares
+from registry.selection.outliers import REPORTED_S, Lead, compares
 from registry.selection.sliding_window import SlidingWindow
 
 # Reports of this age still count for a new leader. It is about the time from the loss
@@ -65,8 +69,8 @@ MAX_OPENED = 10_000
 RETRY_S = 1.0
 # The pause after a refusal because too many instances are cut off, which doubles.
 FIRST_WAIT_S, LONGEST_WAIT_S = 1.0, 8.0
-# After an instance's first failure, the other replicas send its successes in this time.
-SUCCESSES_S = 0.3
+# After an elected leader is ejected, the next one has calls within this time.
+HAND_OVER_S = 60.0
 # The health check of an instance is brought forward at most this often.
 CHECK_EACH_S = 1.0
 
@@ -426,14 +430,16 @@ class _Leadership:
     def _next_step(
         self, judged: Judged, now_s: float, *, needs_trial: bool = False
     ) -> Step | None:
+        opened_s = self._opened_s.get(judged.key[0], -math.inf)
+        is_inherited = judged.breaker.window.first_s < opened_s + HAND_OVER_S
+        lead = Lead.INHERITED if is_inherited else Lead.OWN
+        instances = self._catalog.instances_at(judged.key)
         return judged.breaker.next_step(
             now_s,
             self._context.random,
             needs_trial=needs_trial,
             peers=lambda: self._peers.of(judged.key, now_s),
-            is_elected=any(
-                i.is_elected for i in self._catalog.instances_at(judged.key)
-            ),
+            lead=lead if any(one.is_elected for one in instances) else None,
         )
 
     def _window_of(self, key: Key) -> SlidingWindow | None:

@@ -115,6 +115,8 @@ class Report:
     # Further calls, which the caller gave up. Those that had hung fail for breakers.
     given_up: int = 0
     hung: int = 0
+    # How many of ``timeout`` had hung, too.
+    hung_timeouts: int = 0
     # How many of ``error``, ``timeout`` and ``hung`` do not count for breakers.
     excused: int = 0
     # The calls ended within this time before the report; 0: just now.
@@ -142,7 +144,9 @@ class Report:
         """How many calls timed out, and were neither impatient nor long polls."""
         count = self.timeout - self.excused + (self.outcome == CallOutcome.TIMEOUT)
         waited_s = max(self.sample_ms, default=self.latency_ms) / 1_000
-        return max(0, count) if ALONE_S <= waited_s < 0.95 * LONG_POLL_S else 0
+        if waited_s >= 0.95 * LONG_POLL_S:
+            count = min(count, self.hung_timeouts)
+        return max(0, count) if waited_s >= ALONE_S else 0
 
 
 class Reports(Listener):

@@ -187,6 +187,7 @@ _MANY_CALLS: Table = (
     Field("ignored", _COUNT, "Further calls, whose status the policy ignores"),
     Field("given_up", _COUNT, "Further calls, which the caller gave up"),
     Field("hung", _COUNT, "Further given-up calls, which took far longer than usual"),
+    Field("hung_timeouts", _COUNT, "How many timeouts took far longer than usual"),
     Field("excused", _COUNT, "How many failed or hung calls breakers should ignore"),
     Field("window_ms", integer(1, MAX_WINDOW_MS), unset=_EMPTY),
     Field("key_hash", _KEY_HASH.kind, "If all these calls had one key", unset=_EMPTY),

@@ -17,7 +17,9 @@ def after_successes(took_s, instance="other"):
     [(0.001, 0.04, False), (0.01, 0.2, True), (1.5, 2, False), (1.5, 3, True)],
 )
 def test_a_call_has_hung_if_it_waited_far_longer(usual_s, waited_s, has_hung):
-    assert after_successes(usual_s).has_hung("one", waited_s, 0) == has_hung
+    assert (
+        after_successes(usual_s).has_hung("one", waited_s, 0, "/orders/1") == has_hung
+    )
 
 
 def test_a_sole_instance_gets_a_second():
@@ -40,3 +42,7 @@ def test_a_long_wait_is_a_poll_unless_its_path_is_usually_quick():
     calls = after_successes(0.01)
     assert not any(calls.has_hung("one", 25, 25 * n, "/watch") for n in range(9))
     assert calls.has_hung("one", 25, 300, "/orders/77")
+
+
+def test_an_early_hang_up_on_another_path_has_not_hung():
+    assert not after_successes(0.01).has_hung("one", 0.5, 0, "/watch")

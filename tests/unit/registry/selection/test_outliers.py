@@ -9,6 +9,7 @@ from registry.catalog.policies.policy import BreakerSettings, Window
 from registry.routing.outcomes.counting import CONNECT_ERROR
 from registry.selection.outliers import (
     REPORTED_S,
+    Lead,
     Peer,
     excuses_trial,
     peer_of,
@@ -100,9 +101,9 @@ def test_a_row_needs_a_second_source_while_others_succeed():
 
 def test_an_elected_leader_is_judged_only_when_its_successes_are_known():
     failing, bursty = window_of("xxxxx"), window_of(WELL + "xxxxx")
-    assert not reason_to_eject(USUAL, failing, 1.0, is_elected=True)
-    assert reason_to_eject(USUAL, failing, REPORTED_S, is_elected=True)
-    assert not reason_to_eject(USUAL, bursty, REPORTED_S, is_elected=True)
+    assert not reason_to_eject(USUAL, failing, 1.0, lead=Lead.OWN)
+    assert reason_to_eject(USUAL, failing, REPORTED_S, lead=Lead.OWN)
+    assert not reason_to_eject(USUAL, bursty, REPORTED_S, lead=Lead.OWN)
 
 
 @pytest.mark.parametrize(
@@ -119,3 +120,10 @@ def test_a_caller_that_has_gone_and_an_idle_peer_do_not_protect_it_for_long():
         window.add("new", ERROR, now_s)
         found.append(bool(reason_to_eject(USUAL, window, now_s, lambda: peers_of("x"))))
     assert found == [*19 * [False], True]
+
+
+def test_the_next_leader_stays_while_any_call_succeeds():
+    mostly, always = window_of(50 * "xxx."), window_of("xxxxx")
+    assert reason_to_eject(USUAL, mostly, REPORTED_S, lead=Lead.OWN)
+    assert not reason_to_eject(USUAL, mostly, REPORTED_S, lead=Lead.INHERITED)
+    assert reason_to_eject(USUAL, always, REPORTED_S, lead=Lead.INHERITED)

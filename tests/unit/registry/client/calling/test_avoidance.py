@@ -108,3 +108,11 @@ def test_a_trial_call_counts_even_if_it_outlasts_the_next_wait():
         downloads.append(caller.begin("a"))
     caller.end(downloads[0], "ok")
     assert not caller.avoided()
+
+
+def test_a_long_timeout_has_hung_and_is_followed_by_a_longer_wait():
+    caller = Caller()
+    for _ in range(6):
+        assert caller.end(caller.begin("a"), "failed", 30, "timeout").has_hung
+    assert caller.avoided()
+    assert caller.avoidance.changes_s == caller.now_s + 60

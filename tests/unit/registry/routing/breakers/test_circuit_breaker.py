@@ -520,3 +520,23 @@ def test_an_open_breaker_closes_only_after_trials_or_by_its_policy() -> None:
         (HALF_OPEN, Event.SWITCHED_OFF),
         (MONITOR, Event.SWITCHED_OFF),
     }
+
+
+@pytest.mark.parametrize("ok", [0, 1])
+def test_after_closing_untried_a_failed_first_call_opens_it_for_longer(ok) -> None:
+    followed = Followed()
+    followed.half_open()
+    assert followed.due_step().event is Event.UNUSED
+    followed.now_s += 30
+    followed.hear(Counts(ok=ok, errors=1, trailing=1))
+
+    step = followed.look()
+    assert (step and step.open_ms) == (None if ok else 10_000)
+
+
+def test_older_successes_of_other_replicas_do_not_end_a_complete_row() -> None:
+    followed = Followed()
+    followed.hear(Counts(errors=5, trailing=5))
+    followed.hear(Counts(ok=1))
+
+    assert followed.step().cause == "5 errors in a row"
