@@ -78,6 +78,12 @@ def test_a_slow_user_and_a_hanging_old_instance_do_not_hide_a_slow_version():
     assert any(float(pct) > 40 for pct in shares_pct)
 
 
+def test_a_fix_is_promoted_although_the_old_version_is_ejected():
+    ending, log = replayed("fix", 11)
+    assert ending.is_promoted
+    assert "speed was not judged, as the others have too few calls" in log
+
+
 def test_a_seed_repeats_each_verdict_and_each_trial_of_a_breaker():
     ending, log = replayed("fix@10", 0)
     assert replayed("fix@10", 0) == (ending, log)

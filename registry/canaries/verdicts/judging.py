@@ -7,6 +7,8 @@
    rule out a large difference. Instances of the others that stand out do not count.
 3. An older version is judged only by its failures, and only by lasting ones. Versions
    that have long run side by side may do different work, and any instance can crash.
+4. Breakers may leave a failing old version too few calls for a comparison. Then a
+   canary is good if hardly any of its own calls is bad.
 """
 
 from collections import defaultdict
@@ -65,12 +67,15 @@ BURST_SLOTS = 2
 COLD_MARGIN = 0.25
 # With this share of failed calls a version is never good.
 FAILING_SHARE = 0.5
+# For rule 4: the canary's calls in a step, and the others' failures in the release.
+MIN_CALLS_FIX, MIN_BROKEN_CALLS, BROKEN_SHARE = 300, 5, 1 / 3
 # The failed calls of an instance that is killed fall into so many calendar minutes.
 CRASH_MINUTES = 2
 # Finding outliers is slow, so longer times are tested in strides of so many periods.
 STRIDE = 8
 
 ALONE_REASON = "no other version gets calls, so there is nothing to compare with"
+FIX_SCOPE = "speed was not judged, as the others have too few calls"
 
 
 class Judgement(NamedTuple):
@@ -116,6 +121,9 @@ def judge(
     reason = next(filter(None, proofs), "")
     if reason and (is_new or _proof(_without_crash(results[0]), now_ms)):
         verdict = VersionVerdict.WORSE
+    elif is_new and step_ms is not None and (fix := _as_fix(results[0], step_ms)):
+        verdict, reason = VersionVerdict.GOOD, f"{fix}; {FIX_SCOPE}"
+        return Judgement(verdict, reason, total, since_ms, ("failures",), (FIX_SCOPE,))
     else:
         verdict, reason = _without_proof(results, speed, step_ms, now_ms)
     compared, missing = _scope(total, speed, seen)
@@ -229,6 +237,31 @@ def _without_proof(
         reason = f"{_pct(errors / calls)} of its last {calls:,} calls failed"
         return VersionVerdict.FAILING, reason
     return VersionVerdict.GOOD, when + _figures(failures, found)
+
+
+def _as_fix(failures: Series, step_ms: int) -> str:
+    """Describe a version that works while the others fail; empty if it is not so."""
+    found = _sum(_of_step(failures, step_ms))
+    if min(found.calls, found.other_calls) >= MIN_CALLS_GOOD:
+        return ""
+    counts = [(p, *item) for p, _ in failures.each for item in p.counts.items()]
+    others = total_of(one for _, version, one in counts if version != failures.version)
+    own = total_of(
+        one for p, v, one in counts if v == failures.version and p.step_ms == step_ms
+    )
+    broken = others.errors + others.given_up
+    calls, errors = _latest(failures)
+    if (
+        own.calls < MIN_CALLS_FIX
+        or own.errors + own.given_up + own.client_errors >= GOOD_MARGIN * own.calls
+        or errors > MAX_GOOD_MARGIN * calls
+        or broken < max(MIN_BROKEN_CALLS, BROKEN_SHARE * others.calls)
+    ):
+        return ""
+    return (
+        f"{_pct(own.errors / own.calls)} of {own.calls:,} calls failed; of the"
+        f" others' calls {_pct(broken / others.calls)} failed or were given up"
+    )
 
 
 def _doubt(series: Series, step_ms: int | None) -> str:
