@@ -7,10 +7,12 @@ cluster, each with its own service.
 import asyncio
 import os
 import signal
+import subprocess
 import time
-from contextlib import suppress
+from contextlib import asynccontextmanager, suppress
 from functools import partial
 
+import aiohttp
 import pytest
 
 from bench.fakes.sick_services import (
@@ -22,7 +24,9 @@ from bench.fakes.sick_services import (
     Behaviour,
 )
 from bench.launchers.ports import LOOPBACK
+from bench.launchers.replica import environment
 from bench.launchers.waiting import MAX_WAIT_S
+from bench.peers.proxies import REGISTRY
 from registry.client import LockLost
 from tests.clients.running import installed
 from tests.support.services.sick_site import Service, in_background, sick_site, together
@@ -61,6 +65,29 @@ async def all_fail(service, instances, fault):
     service.all_become(fault)
     async with service.called(3):
         await goes_down(service)
+
+
+async def all_hang_until_long_timeouts(service):
+    async def loop():
+        url, timeout = f"registry://{service.name}/", aiohttp.ClientTimeout(total=20)
+        while True:
+            with suppress(TimeoutError):
+                async with service.caller.session.get(url, timeout=timeout):
+                    pass
+
+    await service.start(4)
+    service.all_become(HANGS)
+    async with in_background(together({name: loop() for name in "abcd"})):
+        await goes_down(service)
+        shown = await asyncio.to_thread(
+            subprocess.run,
+            (*REGISTRY, "services", "--troubled"),
+            env=environment(service.site.login),
+            capture_output=True,
+            text=True,
+            timeout=MAX_WAIT_S,
+        )
+    assert service.name in shown.stdout, shown
 
 
 async def few_calls_hang(service):
@@ -131,7 +158,9 @@ async def broken_caller(service):
         await stays_up_and_whole(service)
 
 
-async def elected_leader(service, fault):
+@asynccontextmanager
+async def election(service):
+    """Run two candidates that fail on one path. Give the growing list of leaders."""
     service.tags, leaders = ";tag=leader", []
 
     async def candidate():
@@ -144,6 +173,23 @@ async def elected_leader(service, fault):
                         leaders.append(backend)
                         await asyncio.Future()
 
+    async with in_background(candidate()), in_background(candidate()):
+        await service.until(service.works)
+        service.all_become(BAD_PATH)
+        yield leaders
+
+
+async def mostly_broken_calls_to_the_leader(service):
+    async with (
+        election(service) as leaders,
+        service.called(7, "/bad", by=service.other_caller),
+    ):
+        await service.statuses(3 * DOWN_WITHIN_S, per_s=3)
+        # Only a second leader can show that the fault is the caller's.
+        assert len(leaders) <= 2
+
+
+async def elected_leader(service, fault):
     async def has_new_leader():
         return leaders[-1] is not leaders[0]
 
@@ -152,11 +198,10 @@ async def elected_leader(service, fault):
             await service.statuses(8, "/bad", per_s=100, by=service.other_caller)
             await asyncio.sleep(4)
 
-    async with in_background(candidate()), in_background(candidate()):
-        await service.until(service.works)
-        service.all_become(BAD_PATH)
+    async with election(service) as leaders:
         async with in_background(broken_bursts()):
-            assert set(await service.statuses(350, per_s=5)) == {200}
+            statuses = await service.statuses(350, per_s=5, give_up_s=MAX_WAIT_S)
+        assert set(statuses) == {200}
         assert len(leaders) == 1
 
         leaders[0].behaviour = fault
@@ -211,6 +256,7 @@ THROUGH_ALL = {
 THROUGH_OURS = THROUGH_ALL | {
     "leader-fails": partial(elected_leader, fault=FAILS),
     "leader-hangs": partial(elected_leader, fault=HANGS),
+    "leader-with-broken-caller": mostly_broken_calls_to_the_leader,
     "slow-ms": slow_ms,
 }
 
@@ -228,6 +274,8 @@ async def run_all_cases(folder):
             for way, both in callers.items()
             for name, case in (THROUGH_ALL if way == "envoy" else THROUGH_OURS).items()
         }
+        patient = Service(site, "library-long-timeouts", callers["library"][0])
+        cases[patient.name] = all_hang_until_long_timeouts(patient)
         await together(cases)
 
 
