@@ -75,14 +75,13 @@ class Blame:
         self._passed_s = -inf
         self._second = self._learned = 0
         self._clients = _Clients()
-        # While no path is known: the instances that serve any replica's callers.
-        self._working: set[str] = set()
+        # While no path is known: whether the service works for any replica's callers.
+        self._is_working = False
         self._asked_s = -inf
 
     @property
     def memory_bytes(self) -> int:
-        instances = len(self._instances) + len(self._working)
-        return PATH_BYTES * len(self._paths) + INSTANCE_BYTES * instances
+        return PATH_BYTES * len(self._paths) + INSTANCE_BYTES * len(self._instances)
 
     def needs_traffic(self, now_s: float) -> bool:
         """True if it knows no path, as after a restart, and ``learn`` is due."""
@@ -90,12 +89,16 @@ class Blame:
 
     def learn(self, traffic: list[InstanceTraffic], now_s: float) -> None:
         """Take the last minute's calls through all replicas."""
-        self._working = {i.address for i in traffic if i.calls > i.errors + i.given_up}
+        self._is_working = any(i.calls > i.errors + i.given_up for i in traffic)
         self._asked_s = now_s
 
-    def works_elsewhere(self, call: LoggedCall) -> bool:
-        """True if the call's path cannot be judged, but its instance serves others."""
-        return not self._paths and call.instance in self._working
+    def works_elsewhere(self) -> bool:
+        """True if no path can be judged, but the service works for others.
+
+        It holds for all instances alike. Excusing only those with known successes would
+        make the others stand out.
+        """
+        return not self._paths and self._is_working
 
     def passed(self, call: LoggedCall, now_s: float, *, is_slow: bool) -> None:
         """Note a complete response that was no failure."""
@@ -143,7 +146,7 @@ class Blame:
         """Note a failure, and set its excuses."""
         is_bad = self._is_bad_path(call, now_s)
         is_alone_here = self._of(call).clients.fails_alone(call.client, now_s)
-        call.is_excused = is_bad or is_alone_here or self.works_elsewhere(call)
+        call.is_excused = is_bad or is_alone_here or self.works_elsewhere()
         call.is_clients_fault = self._clients.fails_alone(call.client, now_s) or is_bad
 
     def _is_bad_path(self, call: LoggedCall, now_s: float) -> bool:

@@ -78,7 +78,7 @@ class LogSums:
             is_chosen, can_wait = excuses_keys and call.key_hash > 0, False
             if call.is_unfinished and blame.has_hung(call, now_s):
                 call.outcome = _HUNG
-                call.is_excused = excuses and blame.works_elsewhere(call)
+                call.is_excused = excuses and blame.works_elsewhere()
                 call.is_excused |= is_chosen and blame.serves_others(call, now_s)
             elif meaning == "failed":
                 call.outcome = "error" if call.outcome == "success" else call.outcome

@@ -141,7 +141,7 @@ async def test_keys_excuse_nothing_without_hashing_or_comparing():
 async def test_replica_that_knows_no_path_trusts_successes_at_other_replicas(bad):
     gateway = Gateway()
     gateway.traffic.append(Mock(address="a:80", calls=9, errors=4, given_up=4))
-    assert [await gateway.call(at, **bad) for at in "ab"] == [False, True]
+    assert [await gateway.call(at, **bad) for at in "ab"] == [False, False]
     gateway.traffic[0].calls = 8
     gateway.clock.advance(2)
     assert await gateway.call(**bad)
