@@ -44,12 +44,12 @@ def replicas(running: ProcessCluster) -> ProcessCluster:
 def fail(at: Shop, *, ejections: int = 1) -> None:
     """Report five failed calls to one replica, and wait until all have cut it off.
 
-    They come from two callers, as the successes of others would outweigh one.
+    A second caller confirms them, as the successes of others would outweigh one.
     """
-    for source, errors in (("127.0.0.2", 3), ("127.0.0.3", 2)):
+    for source, errors in (("127.0.0.2", 5), ("127.0.0.3", 1)):
         failed = {"service": at.name, "instance": at.bad_id, "error": errors}
         with closing(Link(at.urls[0], source)) as link:
-            assert link.ask("/report", body=failed)["accepted"] == 1
+            assert not link.ask("/report", body=failed)["unknown"]
 
     def is_cut_off(shown: dict[str, object]) -> bool:
         return shown.get("ejections") == ejections

@@ -171,8 +171,10 @@ def _tries(stage: Stage, call: Call, refusing: set[str], key: str) -> list[str]:
             if not attempts.failed(outcome):
                 break
     # Otherwise the next checks would see the client avoid these instances.
-    for instance in tried:
-        for each in (view, *view.standbys):
+    for each in (view, *view.standbys):
+        for entries in ({}, each._router._entries):
+            each._router._avoidance.update(entries, each.breaker)
+        for instance in tried:
             each.began(instance)
             each.ended(instance, is_reached=True)
     return [_id(one) for one in tried]
