@@ -247,7 +247,7 @@ class Tally:
             entry.before.ok += 1
             entry.before.slow += is_slow
             return self._is_sooner(now_s + usual_s)
-        is_single_error = name in ("error", "hung") and entry.since is None
+        is_single_error = name == "error" and entry.since is None
         if entry.since is None:
             entry.since, entry.since_key = Counts(service, instance), key
         elif key != entry.since_key:

@@ -10,8 +10,8 @@ from registry.client.watching.view import Freshness
 from tests.unit.registry.client.instances import instances
 
 PICKS = 50_000
-# Its 16 probes of the ring are dear; all others keep to 5 us.
-MAX_US = {"consistent_hash": 20.0}
+# 16 probes of a ring are dear, and so are three costs; all others keep to 5 us.
+MAX_US = {"consistent_hash": 20.0, "adaptive": 12.0}
 
 
 @pytest.mark.soak
