@@ -78,6 +78,12 @@ def test_a_slow_user_and_a_hanging_old_instance_do_not_hide_a_slow_version():
     assert any(float(pct) > 40 for pct in shares_pct)
 
 
+def test_a_failing_user_and_a_sick_old_instance_do_not_hide_a_failing_version():
+    ending, log = replayed("mixed-bad", 1)
+    assert not ending.is_promoted
+    assert "without their worst instances and keys" in log
+
+
 def test_a_fix_is_promoted_although_the_old_version_is_ejected():
     ending, log = replayed("fix", 11)
     assert ending.is_promoted

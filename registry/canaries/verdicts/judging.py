@@ -276,16 +276,20 @@ def _doubt(series: Series, step_ms: int | None) -> str:
     calm = found.scaled(own).scaled(kept_parts(slots, outliers(other_slots, GROUPS)))
     _, instances = _groups(step, lambda period: period.by_instance)
     _, keys = _groups(step, lambda period: period.by_key)
+    # A sick instance and a failing key together could hide a bad version.
+    rest, names = calm, []
     for name, groups, most in (
         ("instances", instances, GROUPS),
         ("keys", keys, EXCUSED_KEYS),
     ):
         if calm.calls and (left_out := outliers(groups, most)):
-            rest = calm.scaled(others=kept_parts(groups, left_out))
+            rest = rest.scaled(others=kept_parts(groups, left_out))
+            names.append(name)
             # Keys differ by chance, so only calls without one prove a small difference.
             is_worse = not keys and reaches(rest, PROOF, measure.margin)
             if is_worse or not _is_close(rest, measure):
-                but = f"only {_pct(rest.other_share)} without their worst {name}"
+                which = " and ".join(names)
+                but = f"only {_pct(rest.other_share)} without their worst {which}"
                 return f"{_figures(series, found)}, and {but}"
     return ""
 
