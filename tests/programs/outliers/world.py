@@ -70,9 +70,9 @@ class Case:
 
 
 class Result(NamedTuple):
-    # Of the calls during the trouble: those that failed or were too slow.
+    # The share of the calls during the trouble that failed or were too slow.
     bad_pct: float
-    # Of the healthy instances' time: ejected by the leader, or avoided by a caller.
+    # The share of the time in which healthy instances were ejected or avoided.
     ejected_pct: float
     # From the trouble's end until the first instance gets a call.
     back_s: float

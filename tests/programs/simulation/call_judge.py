@@ -8,6 +8,7 @@ may be a moment behind: what was in force ``LATELY_S`` ago excuses it.
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
+from registry.catalog.causes.cause_texts import BreakerCause
 from registry.catalog.commands import (
     AnyCommand,
     Deregister,
@@ -51,12 +52,15 @@ class Mirror:
     since_s: float = 0.0
     open_ms: int = 0
     limit_ms: int = 0
+    ejections: int = 0
     # Whether a check has passed since it was opened.
     passed_check: bool = False
     # The epochs of this half-open time.
     deals: list[int] = field(default_factory=list)
     # Successes heard in them.
     ok: int = 0
+    # Failed or slow calls heard in them.
+    bad: int = 0
     # Those in which a call was heard of.
     heard: set[int] = field(default_factory=set)
 
@@ -73,6 +77,8 @@ class CallJudge(LeaseJudge):
         # Called when permits were dealt.
         self.on_deal: Callable[[SetBreaker], None] = lambda _: None
         self._mirrors: dict[Key, Mirror] = {}
+        # The instances for which a failed or slow call was reported.
+        self._troubled: set[Key] = set()
         # Each with the time at which the next one replaced it; inf: it stands.
         self._policies: dict[ServiceName, list[tuple[float, BreakerSettings]]] = {}
 
@@ -140,7 +146,14 @@ class CallJudge(LeaseJudge):
             )
             self.flights.heard(item)
             mirror = self._mirror(item.key)
+            if (
+                bad := item.counts.errors
+                + item.counts.connect_errors
+                + item.counts.slow
+            ):
+                self._troubled.add(canonical(item.key))
             if mirror.state is HALF_OPEN and item.epoch == mirror.epoch:
+                mirror.bad += bad
                 mirror.ok += item.counts.ok
                 mirror.heard.add(item.epoch)
 
@@ -175,7 +188,7 @@ class CallJudge(LeaseJudge):
     ) -> None:
         state, was = command.state, mirror.state
         if state is not HALF_OPEN:
-            mirror.deals, mirror.ok, mirror.heard = [], 0, set()
+            mirror.deals, mirror.ok, mirror.bad, mirror.heard = [], 0, 0, set()
         else:
             mirror.deals.append(epoch)
             dealt = sum(count for _, count in command.permits)
@@ -185,7 +198,7 @@ class CallJudge(LeaseJudge):
             self.flights.restart(command.key)
         mirror.state, mirror.epoch, mirror.since_s = state, epoch, self._now_s()
         mirror.open_ms, mirror.limit_ms = command.open_ms, command.limit_ms
-        mirror.passed_check = False
+        mirror.passed_check, mirror.ejections = False, command.ejections
 
     def _wrong(self, command: SetBreaker, decision: Decision, what: str) -> None:
         self._judge.violated(
@@ -272,8 +285,17 @@ class CallJudge(LeaseJudge):
         known = self._settings(command.key[0], mirror.since_s - LATELY_S)
         if any(s.mode in (BreakerMode.DISABLED, BreakerMode.MONITOR) for s in known):
             return
-        last = mirror.deals[-UNUSED_DEALS:]
-        is_unused = len(last) == UNUSED_DEALS and not mirror.heard & set(last)
+        if command.cause == BreakerCause.CLEARED:
+            peers = self._troubled - {canonical(command.key)}
+            if not (mirror.bad and any(key[0] == command.key[0] for key in peers)):
+                self._wrong(command, decision, "it or its peers had no bad call")
+            if not any(s.compare for s in known):
+                self._wrong(command, decision, "the policy does not compare")
+            self._judge.counts["closed:cleared"] += 1
+            return
+        rounds = 1 if mirror.ejections == 1 else UNUSED_DEALS
+        last = mirror.deals[-rounds:]
+        is_unused = len(last) == rounds and not mirror.heard & set(last)
         needed = min(s.half_open_successes for s in known)
         if mirror.ok < needed and not is_unused:
             self._wrong(
