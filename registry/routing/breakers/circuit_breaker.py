@@ -83,6 +83,7 @@ class CircuitBreaker:
 
     __slots__ = (
         "_check_passed_s",
+        "_first_epoch",
         "_probation_ends_s",
         "_record",
         "_settings",
@@ -100,6 +101,8 @@ class CircuitBreaker:
         self._settings = settings
         self._record = record
         self._restart(now_s)
+        # An earlier leadership may have heard calls of this epoch.
+        self._first_epoch = self.epoch
         # Rounds in a row without a trial call, before the present one.
         self._unused_rounds = 0
         # When all trial calls that may be in flight have ended.
@@ -370,7 +373,8 @@ class CircuitBreaker:
         trial, needed = self._trial, self._settings.half_open_successes
         if not trial.is_used and self._unused_rounds + 1 >= UNUSED_ROUNDS:
             return Event.UNUSED, BreakerCause.NEVER_TRIED.format(rounds=UNUSED_ROUNDS)
-        if not trial.is_used and self._record and self._record.ejections == 1:
+        is_first = self._record and self._record.ejections == 1
+        if is_first and not trial.is_used and self.epoch != self._first_epoch:
             return Event.UNUSED, BreakerCause.NOT_TRIED.value
         if not trial.is_used:
             return Event.OVER, BreakerCause.UNTRIED.value

@@ -540,3 +540,9 @@ def test_older_successes_of_other_replicas_do_not_end_a_complete_row() -> None:
     followed.hear(Counts(ok=1))
 
     assert followed.step().cause == "5 errors in a row"
+
+
+def test_a_new_leader_closes_it_untried_only_after_a_round_of_its_own() -> None:
+    followed = Followed(record=Breaker(HALF_OPEN, "", 0, 512, 1, limit_ms=10_000))
+
+    assert [followed.due_step().after for _ in range(2)] == [HALF_OPEN, CLOSED]
