@@ -24,6 +24,8 @@ BACKUPS = {
     "zones": (None, ZONES),
     "failover": ({"failover": ["spare"]}, {}),
     "split and retry": ({"routes": SPLIT, "retry": {"on": ["reset"]}}, VERSIONS),
+    "hashed split": ({"routes": SPLIT} | HASHED, VERSIONS),
+    "retried statuses": ({"retry": {"on": ["reset", "503"]}}, ZONES),
 }
 LARGE = b"x" * 16 * 1024**2
 # What an instance sends before it hangs.
@@ -52,7 +54,9 @@ class Shop:
             self.site.ask("POST", "/register", body | {"service_id": name})
         if policy:
             self.site.ask("PUT", "/services/web/policy", policy)
-        self.envoy = self.site.envoy("envoy", reporting_config(self.site.registry))
+        config = reporting_config(self.site.registry)
+        config["node"]["metadata"]["registry_services"] = ["web"]  # As at a gateway.
+        self.envoy = self.site.envoy("envoy", config)
         stack.callback(self.envoy.kill)
         wait_until(lambda: "LIVE" in self.envoy.admin("/ready"), "Envoy's start")
 

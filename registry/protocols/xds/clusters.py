@@ -120,7 +120,7 @@ def cluster(
         )
         if caller.has_opted_in and compares(breaker) and not is_remote:
             document["outlier_detection"] |= _last_resort(
-                filled, spans_zones=spans_zones
+                filled, caller, spans_zones=spans_zones
             )
         if caller.has_opted_in and may_retry_at_canary(policy, settings.strategy):
             # Otherwise a stranger's stalled uploads could move all calls to the canary.
@@ -255,7 +255,7 @@ def _grpc_outliers(breaker: BreakerSettings) -> Document:
     }
 
 
-def _last_resort(policy: Policy, *, spans_zones: bool) -> Document:
+def _last_resort(policy: Policy, caller: Caller, *, spans_zones: bool) -> Document:
     """Leave it to the breakers to judge an instance that still serves any call.
 
     Envoy does not compare instances, so one bad path or caller would eject healthy
@@ -270,8 +270,9 @@ def _last_resort(policy: Policy, *, spans_zones: bool) -> Document:
             breaker.min_calls, breaker.consecutive_errors or breaker.min_calls
         ),
     }
-    # Timeouts and stalled uploads count among the failed connections.
-    if policy.timeout_ms or _retries_suffice(policy, spans_zones=spans_zones):
+    # Timeouts and strangers' stalled uploads count among the failed connections.
+    is_misleading = policy.timeout_ms or caller.is_gateway
+    if is_misleading or _retries_suffice(policy, spans_zones=spans_zones):
         fields["enforcing_consecutive_local_origin_failure"] = 0
     return fields
 

@@ -52,7 +52,7 @@ _PIECE_VIRTUAL_HOSTS = 20
 
 # The last part is the caller's zone for endpoints, its cluster for clusters, and its
 # listing for routes. The first two come with ``has_opted_in``, and the cluster also
-# with whether the caller has a zone.
+# with whether the caller has a zone, and is a gateway.
 _Detail = tuple[str | bool, ...] | Listing | None
 _Key = tuple[ResourceType, str, Client, _Detail]
 
@@ -183,6 +183,7 @@ class ResourceCache:
                 caller.rest_cluster,
                 caller.has_opted_in,
                 bool(caller.zone),
+                caller.is_gateway,
             ),
         }
         key = (kind, name, client, detail.get(kind))

@@ -75,6 +75,8 @@ class Caller:
     wants_remote_services: bool = False
     # Whether it has set OPT_IN_KEY. It matters for all but listeners.
     has_opted_in: bool = False
+    # Whether it has named services in SERVICES_KEY. It matters for clusters.
+    is_gateway: bool = False
 
 
 ANY_CALLER = Caller()

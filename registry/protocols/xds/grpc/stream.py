@@ -461,15 +461,16 @@ class Stream:
         """Only the first request need say who the client is."""
         self._access = await Access.admitted(self._shared, self._call, node)
         self._client = Client.of(node.user_agent_name)
+        if only := node.metadata.fields.get(SERVICES_KEY):
+            self._bound(len(only.list_value.values))
+            self._only = frozenset(name.string_value for name in only.list_value.values)
         self._caller = resources.Caller(
             zone=node.locality.zone[:_SHOWN_CHARS],
             wants_stable_names=_is_set(node, STABLE_NAMES_KEY),
             wants_remote_services=_is_set(node, REMOTE_SERVICES_KEY),
             has_opted_in=_is_set(node, OPT_IN_KEY),
+            is_gateway=bool(self._only),
         )
-        if only := node.metadata.fields.get(SERVICES_KEY):
-            self._bound(len(only.list_value.values))
-            self._only = frozenset(name.string_value for name in only.list_value.values)
         self._node_id = node.id[:_SHOWN_CHARS]
         self._said = said_name(node.cluster or node.id)
 

@@ -228,6 +228,10 @@ async def test_envoy_ejects_dead_instances_only_without_retries(
         bed.set_policy("shop", **policy)
         found = (await opted_in(bed, ResourceType.CLUSTER))["outlier_detection"]
         assert found["enforcing_consecutive_local_origin_failure"] == enforced
+        gateway = Caller(has_opted_in=True, is_gateway=True)
+        made = await bed.cache.get(ResourceType.CLUSTER, "shop", Client.ENVOY, gateway)
+        found = made.document["outlier_detection"]
+        assert found["enforcing_consecutive_local_origin_failure"] == 0
 
 
 async def test_envoy_ejects_dead_instances_if_hashed_calls_must_leave_its_zone() -> (
