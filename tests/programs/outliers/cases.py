@@ -88,9 +88,7 @@ def _all():
         for strategy, policy in {"rr": {}, "adaptive": ADAPTIVE}.items():
             for name, case in (SICK | HARMLESS | OVERLOADED).items():
                 case = replace(case, policy=case.policy or policy, **callers)
-                # With 50 instances, the hot key may make nearly all calls to one.
-                sizes = (2, 5) if case.has_hot_key else (2, 5, 50)
-                for n in (5,) if case.has_queues else sizes:
+                for n in (5,) if case.has_queues else (2, 5, 50):
                     yield f"{name} {kind} {strategy} of-{n}", replace(case, instances=n)
                 if case.sick:
                     yield f"recovers {name} {kind} {strategy}", _passing(case)

@@ -61,8 +61,8 @@ class Mirror:
     ok: int = 0
     # Failed or slow calls heard in them.
     bad: int = 0
-    # Those in which a call was heard of.
-    heard: set[int] = field(default_factory=set)
+    # When the first call of each was heard of.
+    heard: dict[int, float] = field(default_factory=dict)
 
 
 class CallJudge(LeaseJudge):
@@ -155,7 +155,7 @@ class CallJudge(LeaseJudge):
             if mirror.state is HALF_OPEN and item.epoch == mirror.epoch:
                 mirror.bad += bad
                 mirror.ok += item.counts.ok
-                mirror.heard.add(item.epoch)
+                mirror.heard.setdefault(item.epoch, self._now_s())
 
     # -- what it thinks of it
 
@@ -188,7 +188,7 @@ class CallJudge(LeaseJudge):
     ) -> None:
         state, was = command.state, mirror.state
         if state is not HALF_OPEN:
-            mirror.deals, mirror.ok, mirror.bad, mirror.heard = [], 0, 0, set()
+            mirror.deals, mirror.ok, mirror.bad, mirror.heard = [], 0, 0, {}
         else:
             mirror.deals.append(epoch)
             dealt = sum(count for _, count in command.permits)
@@ -295,7 +295,9 @@ class CallJudge(LeaseJudge):
             return
         rounds = 1 if mirror.ejections == 1 else UNUSED_DEALS
         last = mirror.deals[-rounds:]
-        is_unused = len(last) == rounds and not mirror.heard & set(last)
+        # A report may be applied between the leader's decision and its entry.
+        heard = {epoch for epoch, at_s in mirror.heard.items() if at_s < decision.at_s}
+        is_unused = len(last) == rounds and heard.isdisjoint(last)
         needed = min(s.half_open_successes for s in known)
         if mirror.ok < needed and not is_unused:
             self._wrong(
