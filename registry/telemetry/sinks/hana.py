@@ -230,6 +230,8 @@ class HanaSink:
             settings["databaseName"] = place.database
         if target.tls_ca_file:
             settings["sslTrustStore"] = target.tls_ca_file
+            # Otherwise the driver trusts the system's authorities, too.
+            settings["sslUseDefaultTrustStore"] = False
         return settings
 
 

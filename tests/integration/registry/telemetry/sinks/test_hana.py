@@ -1,6 +1,7 @@
 """SAP's driver writes each entry once, even if the connection fails."""
 
 import os
+import ssl
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -9,6 +10,7 @@ from importlib.util import find_spec
 
 import pytest
 
+from bench.launchers.certificates import Authority
 from bench.launchers.ports import ReservedPorts
 from bench.launchers.replica import TOP, environment
 from registry.telemetry.sinks.entry import LogEntry
@@ -174,3 +176,36 @@ def test_a_replica_stops_cleanly_while_the_driver_is_busy() -> None:
     )
 
     assert (ended.returncode, ended.stderr) == (0, b"")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("of_system", "of_setting", "is_trusted"),
+    [("right", "other", False), ("other", "right", True)],
+)
+def test_ca_file_replaces_the_authorities_of_the_system(
+    tmp_path, of_system, of_setting, is_trusted
+):
+    cas = {name: Authority(tmp_path, name) for name in ("right", "other")}
+    files = cas["right"].issue("hana", dns=("localhost",))
+    tls = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    tls.load_cert_chain(files.cert_file, files.key_file)
+    with HanaEmulator("LOGGER", PASSWORD, tls=tls) as database:
+        settings = {
+            "HANA_ODATA_URL": f"hdbsql://localhost:{database.port}/LOGS.T",
+            "HANA_USERNAME": "LOGGER",
+            "HANA_PASSWORD": PASSWORD,
+            "HANA_TLS_CA_FILE": str(cas[of_setting].ca_file),
+            "SSL_CERT_FILE": str(cas[of_system].ca_file),
+        }
+        done = subprocess.run(
+            [sys.executable, "-m", "registry", "hana", "init"],
+            env=environment(settings),
+            cwd=TOP,
+            capture_output=True,
+            text=True,
+            timeout=60,
+        )
+
+    assert (done.returncode == 0) == is_trusted, done.stdout + done.stderr
+    assert is_trusted or "not signed by a trusted authority" in done.stderr
