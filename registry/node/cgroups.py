@@ -22,7 +22,7 @@ def cores(root: Path = Path("/")) -> float:
 
 
 def memory_limits_bytes(root: Path) -> Iterator[int]:
-    """Yield each limit of memory that applies to this process."""
+    """Yield each hard limit of memory that applies to this process."""
     for folder in _folders("memory", root):
         for name in ("memory.max", "memory.limit_in_bytes"):
             with suppress(OSError, ValueError):  # Without a limit, the file says "max".
@@ -31,6 +31,13 @@ def memory_limits_bytes(root: Path) -> Iterator[int]:
         with suppress(OSError, ValueError):
             words = (folder / "memory.stat").read_text().split()
             yield int(words[words.index("hierarchical_memory_limit") + 1])
+
+
+def memory_high_bytes(root: Path) -> Iterator[int]:
+    """Yield each size above which the kernel throttles: systemd's ``MemoryHigh``."""
+    for folder in _folders("memory", root):
+        with suppress(OSError, ValueError):
+            yield int((folder / "memory.high").read_text())
 
 
 def _folders(controller: str, root: Path) -> Iterator[Path]:

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from cluster.config import Limits
 from registry.keys.state.limits import MIB
-from registry.node.cgroups import memory_limits_bytes
+from registry.node.cgroups import memory_high_bytes, memory_limits_bytes
 
 # What a replica needs without keys, and what a full store adds:
 # docs/operations/sizing.md.
@@ -41,3 +41,11 @@ def memory_limit_bytes(setting_mib: int = 0, root: Path = Path("/")) -> int:
     """Return the machine's memory, or a lower limit of the kernel or the setting."""
     of_machine = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES")
     return min(of_machine, setting_mib * MIB or of_machine, *memory_limits_bytes(root))
+
+
+def planned_bytes(limit_bytes: int, root: Path = Path("/")) -> int:
+    """Return the memory that caches, workers and the log plan with.
+
+    A soft limit lowers it. Such a limit kills no replica, so it must refuse no keys.
+    """
+    return min([limit_bytes, *memory_high_bytes(root)])

@@ -143,8 +143,9 @@ class Replication:
         )
         members = tuple(cluster.peers) or (cluster.node_id,)
         self.machine = ReplicatedCatalog()
-        self.memory_bytes = memory.memory_limit_bytes(config.memory_limit_mib)
-        self.machine.keys.room_pct = memory.room_for_keys_pct(self.memory_bytes)
+        limit_bytes = memory.memory_limit_bytes(config.memory_limit_mib)
+        self.machine.keys.room_pct = memory.room_for_keys_pct(limit_bytes)
+        self.memory_bytes = memory.planned_bytes(limit_bytes)
         self._surroundings = surroundings
         self.replica = Replica(
             ClusterConfig(

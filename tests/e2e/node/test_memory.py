@@ -18,7 +18,7 @@ from registry.catalog.limits import MAX_GONE
 from registry.certificates import authority
 from registry.http.access import token_file
 from tests.programs import churn
-from tests.support.machine.memory_limit import memory_limit, memory_mib
+from tests.support.machine.memory_limit import MOUNT, memory_limit, memory_mib
 
 pytestmark = pytest.mark.e2e
 
@@ -101,6 +101,23 @@ def test_a_replica_without_free_memory_says_so_and_answers_rightly(replicas):
         assert health.status == 200
         assert b"memory_low" in health.body
         wait_until(lambda: replica.logged("Memory is low"), "a warning")
+
+
+@pytest.mark.before_release
+def test_memory_high_bounds_the_caches_but_not_the_keys(tmp_path):
+    # Only the replica sees these files, in its own mount namespace.
+    unit = (
+        "mount -t tmpfs none $0 && echo $1 > $0/memory.high"
+        ' && echo $2 > $0/memory.max && shift 2 && exec "$@"'
+    )
+    private = ("unshare", "--map-root-user", "--mount", "sh", "-c", unit, str(MOUNT))
+    with process_cluster(tmp_path, size=1, start=False) as ours:
+        (replica,) = ours
+        replica.command = (*private, str(512 << 20), str(1280 << 20), *replica.command)
+        ours.start()
+
+        assert metric(replica.url, "registry_memory_limit_bytes") == 512 << 20
+        assert metric(replica.url, "registry_keys_limit_bytes") == 256 << 20
 
 
 @pytest.mark.soak

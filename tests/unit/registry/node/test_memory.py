@@ -6,7 +6,19 @@ import pytest
 
 from cluster.config import Limits
 from registry.keys.state.limits import MIB
-from registry.node.memory import log_limits, memory_limit_bytes, room_for_keys_pct
+from registry.node.memory import (
+    log_limits,
+    memory_limit_bytes,
+    planned_bytes,
+    room_for_keys_pct,
+)
+
+
+def write_groups(root: Path, groups: str, files: dict) -> None:
+    texts = {f"sys/fs/cgroup/{name}": limit for name, limit in files.items()}
+    for name, text in (texts | {"proc/self/cgroup": groups}).items():
+        (root / name).parent.mkdir(parents=True, exist_ok=True)
+        (root / name).write_text(f"{text}\n")
 
 
 @pytest.mark.parametrize(
@@ -26,14 +38,20 @@ from registry.node.memory import log_limits, memory_limit_bytes, room_for_keys_p
     ids=["a pod", "a unit in a slice", "a container under cgroup v1", "a task on ECS"],
 )
 def test_the_lowest_limit_counts(tmp_path: Path, groups: str, files: dict) -> None:
-    texts = {f"sys/fs/cgroup/{name}": limit for name, limit in files.items()}
-    for name, text in (texts | {"proc/self/cgroup": groups}).items():
-        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
-        (tmp_path / name).write_text(f"{text}\n")
+    write_groups(tmp_path, groups, files)
 
     assert memory_limit_bytes(root=tmp_path) == 512 * MIB
     assert memory_limit_bytes(600, tmp_path) == 512 * MIB
     assert memory_limit_bytes(400, tmp_path) == 400 * MIB
+
+
+def test_memory_high_lowers_only_the_plan(tmp_path: Path) -> None:
+    files = {"a/b/memory.high": "max", "a/memory.high": 300 * MIB}
+    write_groups(tmp_path, "0::/a/b", files)
+
+    assert memory_limit_bytes(400, tmp_path) == 400 * MIB
+    assert planned_bytes(400 * MIB, tmp_path) == 300 * MIB
+    assert planned_bytes(200 * MIB, tmp_path) == 200 * MIB
 
 
 def test_without_control_groups_the_machine_is_the_limit(tmp_path: Path) -> None:
