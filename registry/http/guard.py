@@ -59,8 +59,7 @@ class Guard:
         gate, rule, client = self._context.gate, route.rule, ""
         # Browsers never take the fast path.
         by_page = type(request) is not PlainRequest and (
-            pages.is_by_page(request)
-            or (rule.is_secret and pages.is_by_browser(request.headers))
+            pages.is_by_page(request) or (rule.is_secret and _is_by_browser(request))
         )
         if rule.right is None or (gate.is_open and not rule.is_local and not by_page):
             return await handler(request)
@@ -243,11 +242,18 @@ def _token(request: Request, authorization: str | None) -> str | None:
     return request.headers.get(TOKEN_HEADER) or authorization
 
 
+def _is_by_browser(request: Request) -> bool:
+    if request.method in pages.READS:
+        return pages.may_be_browser(request.headers)
+    return pages.is_by_browser(request.headers)  # A headless one's write has Origin.
+
+
 def _against_page(request: Request, gate: Gate) -> str:
     """Return why a browser's request is refused; empty: it is not."""
     assert isinstance(request, web.Request)
     if request.method in pages.READS:
-        return secrets_obstacle(request, gate)
+        is_known = _is_known_by_token(request, gate)
+        return pages.foreign_reader(request, is_known_by_token=is_known)
     return pages.foreign(request) or page_obstacle(request, gate)
 
 
@@ -263,14 +269,6 @@ def page_obstacle(request: web.Request, gate: Gate) -> str:
     Empty: the console may write, within the rights of its client.
     """
     return "" if _is_known_by_token(request, gate) else pages.unsafe_address(request)
-
-
-def secrets_obstacle(request: web.Request, gate: Gate) -> str:
-    """Return why a read may come from a foreign page; empty: it may get secrets."""
-    if not pages.is_by_browser(request.headers):
-        return ""
-    is_known = _is_known_by_token(request, gate)
-    return pages.foreign_reader(request, is_known_by_token=is_known)
 
 
 def _is_known_by_token(request: Request, gate: Gate) -> bool:

@@ -13,7 +13,12 @@ from aiohttp import web
 
 from registry.client.calling.names import UrlName, url_name
 from registry.client.errors import InvalidRequest
-from registry.http.access.pages import is_by_browser, is_ip, is_localhost
+from registry.http.access.pages import (
+    is_by_browser,
+    is_ip,
+    is_localhost,
+    may_be_browser,
+)
 from registry.names.addresses import canonical_host, is_loopback, split_host_port
 from registry.proxy.errors import ProxyError, TokenRefused
 
@@ -58,10 +63,11 @@ def target_of(request: web.BaseRequest, *, is_local: bool, by_host: bool) -> Tar
         is_own = is_loopback(host.name) and host.port == _own_port(request)
     else:
         raise ProxyError("bad_request", "the target must be a path or an http:// URL")
-    if is_by_browser(request.headers):
+    if may_be_browser(request.headers):
         if is_own:
             _refuse_rebinding(request, host, is_local=is_local)
-        _refuse_foreign_page(request, host)
+        if is_by_browser(request.headers):
+            _refuse_foreign_page(request, host)
     if not is_own:
         name, prefix = host.name.removesuffix(".localhost"), ""
     elif (parts := _PREFIXED.fullmatch(path)) and parts[1]:
@@ -121,7 +127,7 @@ def _refuse_rebinding(request: web.BaseRequest, host: _Host, *, is_local: bool) 
         raise ProxyError(
             "sent_by_page",
             f"a foreign site could point the name {host.name} to this proxy. With"
-            " Origin or Accept-Language, set Host to the proxy's IP address and port",
+            " a browser's headers, set Host to the proxy's IP address and port",
         )
 
 

@@ -1,4 +1,4 @@
-"""Decides which web pages may write: the registry's own.
+"""Decides which web pages may write or read secrets: the registry's own.
 
 A browser sends requests for any page, from where its user is and with what it knows,
 such as a client certificate. It also says where the page comes from, which no page can
@@ -17,7 +17,7 @@ secrets count as a page's if any browser sends them.
 """
 
 import re
-from collections.abc import Container
+from collections.abc import Container, Mapping
 from ipaddress import ip_address
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -59,13 +59,26 @@ def is_by_page(request: "Request") -> bool:
 def is_by_browser(headers: Container[str]) -> bool:
     """Return True if a browser sends these headers, whose names are in lower case.
 
-    Browsers add ``Accept-Language`` to each request. So does the ``fetch`` of Node.js,
+    Most browsers add ``Accept-Language`` to each request. So does ``fetch`` in Node.js,
     but with ``Sec-Fetch-Mode``, which a browser sends only with ``Sec-Fetch-Site``.
     """
     return (
         "origin" in headers
         or "sec-fetch-site" in headers
         or ("accept-language" in headers and "sec-fetch-mode" not in headers)
+    )
+
+
+def may_be_browser(headers: Mapping[str, str]) -> bool:
+    """Like ``is_by_browser``, but also True for a read of a headless Chromium.
+
+    That browser sends no language, but a page can neither change its ``User-Agent`` nor
+    remove ``Accept-Encoding``. "Mozilla" is no sign, as PowerShell sends that, too.
+    """
+    return is_by_browser(headers) or (
+        "Gecko" in headers.get("user-agent", "")
+        and "accept-encoding" in headers
+        and "sec-fetch-mode" not in headers
     )
 
 
@@ -77,9 +90,9 @@ def foreign_reader(request: web.Request, *, is_known_by_token: bool) -> str:
     if is_known_by_token or (here and (is_localhost(here.host) or is_ip(here.host))):
         return ""
     return (
-        "without tokens, a browser may read keys only at localhost or an IP address, as"
+        "without tokens, a browser may read this only at localhost or an IP address, as"
         " a foreign site could point any name of its own to this replica. A program"
-        " counts as a browser if it sends the header Accept-Language"
+        " counts as a browser if it sends Accept-Language or a browser's User-Agent"
     )
 
 

@@ -14,7 +14,7 @@ from multidict import CIMultiDict, CIMultiDictProxy
 
 from registry.budgets.memory_budget import CACHES, Evictable
 from registry.http.access.forwarded import FORWARDED
-from registry.http.access.pages import is_by_browser
+from registry.http.access.pages import may_be_browser
 from registry.http.callers import origin_in, said_in
 from registry.http.problems import MAX_BODY_BYTES
 from registry.http.request import Head, Sent
@@ -139,7 +139,7 @@ class Parser(Evictable):
             len(names) + repeated == text.count("\r\n") <= MAX_HEADERS
             and "host" in names
             and names.isdisjoint(_DECISIVE)
-            and not is_by_browser(names)
+            and not may_be_browser(headers)
             and _LENGTH(length)
             and int(length) < MAX_BODY_BYTES
             and (connection <= _KEEPS or connection == {"close"})

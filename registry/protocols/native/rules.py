@@ -49,6 +49,7 @@ def fenced(request: Request) -> Iterable[str]:
 METRICS = Rule(Right.DISCOVER, every)
 ALL = Rule(Right.DISCOVER, every)
 BACKUP = Rule(Right.BACKUP, every)
+READ_ADMIN = Rule(Right.ADMIN, every, is_local=True, is_secret=True)
 READ = Rule(Right.DISCOVER, named)
 READ_ID = Rule(Right.DISCOVER, is_by_id=True)
 WRITE_ID = Rule(Right.REGISTER, is_by_id=True)
@@ -69,7 +70,7 @@ RULES: dict[str, Rule] = {
     "GET /access/snapshot": ALL,
     "GET /cluster": KNOWN,
     "GET /activity": KNOWN,
-    "GET /tokens": ADMIN,
+    "GET /tokens": READ_ADMIN,
     "POST /tokens": ADMIN,
     "PATCH /tokens/{token_name}": ADMIN,
     "DELETE /tokens/{token_name}": ADMIN,
@@ -78,7 +79,7 @@ RULES: dict[str, Rule] = {
     "POST /tokens/review": ADMIN,
     "GET /upgrade": KNOWN,
     "POST /upgrade/finalize": ADMIN,
-    "GET /snapshot": BACKUP,
+    "GET /snapshot": Rule(Right.BACKUP, every, is_secret=True),
     "POST /snapshot/saved": BACKUP,
     "PUT /cluster/members/{node_id}": ADMIN,
     "DELETE /cluster/members/{node_id}": ADMIN,
@@ -164,7 +165,7 @@ RULES: dict[str, Rule] = {
     "DELETE /services/{service_name}/expectation": DECLARE,
     "GET /why": READ_SOME,
     "GET /refusals": ALL,
-    "GET /audit": ADMIN,
+    "GET /audit": READ_ADMIN,
     "GET /breakers": Rule(Right.DISCOVER, filtered),
     "POST /breakers/{service_name}/{instance}/{action}": ADMIN,
 }

@@ -8,9 +8,9 @@ full. So `registry snapshot save` confirms a file that it has verified, by `POST
 /snapshot/saved`. Other programs do not confirm. Their backup counts once they have read
 the whole file, and a second metric says when that was.
 
-Keys go only to a client with `backup` or `admin`, and without tokens to all but foreign
-web pages. The cluster's tokens go only to the former, and through `admin.sock`. A
-snapshot that lacks keys or tokens says so, and does not count as a backup.
+Keys go only to a client with `backup` or `admin`, and without tokens to every client.
+The cluster's tokens go only to the former, and through `admin.sock`. A snapshot that
+lacks keys or tokens says so, and does not count as a backup.
 """
 
 import asyncio
@@ -34,7 +34,7 @@ from registry.http.answers import (
     struct_response,
 )
 from registry.http.connections.connection import ApiProtocol
-from registry.http.guard import caller_of, judged_grant, secrets_obstacle
+from registry.http.guard import caller_of, judged_grant
 from registry.keys.state.snapshot import without_keys
 from registry.ports import Clock
 from registry.protocols.frontend import Context
@@ -165,8 +165,7 @@ class SnapshotApi(Endpoints):
     def _withheld(self, request: web.Request) -> tuple[str, ...]:
         """Return the parts of a snapshot that this client must not get."""
         grant = judged_grant(request)
-        by_discover = grant is not None and grant.backs_up_by_discover
-        if by_discover or secrets_obstacle(request, self._context.gate):
+        if grant is not None and grant.backs_up_by_discover:
             return "keys", "tokens"
         has_token = grant is not None and grant is not LOCAL
         return () if has_token or caller_of(request).is_by_socket else ("tokens",)

@@ -166,7 +166,7 @@ def _needed(rule: Rule) -> str:
     is_any = rule in (KNOWN, METRICS) and not rule.is_by_id
     needed = "any token" if is_any else f"a token with `{rule.right}`"
     text = f"If the registry has tokens, this needs {needed}."
-    if rule is BACKUP:
+    if rule.right is BACKUP.right:
         text += ' While no token has that, `discover = ["*"]` is enough.'
     if rule.is_local:
         text += " Without tokens it is only accepted from the replica's own machine."

@@ -117,7 +117,7 @@ def of_access(method: str, path: str) -> Problems:
         NotPermitted,
         TooManyRequests,
     )
-    if method != "GET":
+    if method != "GET" or rule.is_secret:
         needed += (SentByPage,)
     return (*needed, LocalOnly) if rule.is_local else needed
 

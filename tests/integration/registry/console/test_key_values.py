@@ -194,8 +194,7 @@ async def test_a_foreign_page_can_neither_read_nor_write(has_tokens: bool) -> No
     async with (
         serving(**{"gate": gate_with(TEAM)} if has_tokens else {}) as api,
         test_utils.RawTestServer(blank) as foreign,
-        # Without a locale, the headless shell sends no Accept-Language.
-        browsing(locale="en-US") as page,
+        browsing() as page,
     ):
         await put(api, KEY)
         url = f"{api.url}/v1/kv/{KEY}?token={TOKENS['guest'][0]}"
@@ -215,6 +214,6 @@ async def test_a_foreign_page_can_neither_read_nor_write(has_tokens: bool) -> No
 
         await page.open(address(api).replace("127.0.0.1", ALIAS))
         await page.click("button", "Show the value")
-        await page.until_shows(SECRET.decode() if has_tokens else "read keys only at")
+        await page.until_shows(SECRET.decode() if has_tokens else "read this only at")
         assert await page.has("button:disabled", "Edit") != has_tokens
         assert values(api) == {KEY: SECRET}

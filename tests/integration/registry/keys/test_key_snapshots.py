@@ -80,7 +80,7 @@ async def test_without_tokens_all_but_foreign_pages_get_keys() -> None:
     async with with_keys() as api:
         assert SECRET in (await api.get("/snapshot", name)).body
         of_page = await api.get("/snapshot", name | {"Accept-Language": "en"})
-        assert SECRET not in of_page.body
+        assert (of_page.status, of_page.code) == (403, "sent_by_page")
 
 
 async def test_the_commands_count_keys_and_sessions(tmp_path: Path) -> None:

@@ -1,4 +1,4 @@
-"""Of all web pages, only the registry's own may write through a browser."""
+"""Of all web pages, only the registry's own may write or read secrets."""
 
 import asyncio
 import re
@@ -8,6 +8,8 @@ import pytest
 from aiohttp import ClientSession, UnixConnector
 from structlog.testing import capture_logs
 
+from bench.launchers.browser import ALIAS, browsing
+from tests.support.api.consul import running_consul
 from tests.support.api.harness import LOOPBACK, Harness, running
 from tests.support.api.tokens import SHOP, by, gate_of
 
@@ -16,6 +18,10 @@ BEAT = "/heartbeat/shop-1"
 DRAIN = "/hosts/10.0.0.1/drain"
 # A name that its owner has made to point to the replica.
 REBOUND = {"Origin": "http://evil.example:8100", "Host": "evil.example:8100"}
+KEY = "/v1/kv/password?stale"
+SECRETS = (KEY, "/v1/session/list", "/snapshot", "/audit", "/tokens")
+CHROME = "Mozilla/5.0 (X11) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0"
+POWERSHELL = "Mozilla/5.0 (Windows NT 10.0; en-US) PowerShell/7.4.1"
 
 
 def own(harness: Harness) -> dict[str, str]:
@@ -195,3 +201,32 @@ async def test_the_audit_log_names_the_page() -> None:
         ("ops", "200", page["Origin"]),
         ("unknown", "sent_by_page", "null"),
     ]
+
+
+@pytest.mark.browser
+async def test_a_browser_reads_no_secrets_at_a_name_that_may_be_rebound():
+    # The page tries to look like a program.
+    disguise = "{referrerPolicy: 'no-referrer', headers: {'User-Agent': 'curl'}}"
+    async with running_consul() as api, browsing() as page:
+        await api.request("PUT", KEY, raw=b"hunter2")
+        for host, status in ((LOOPBACK, 200), (ALIAS, 403)):
+            await page.open(f"http://{host}:{api.port}/services")
+            for path in SECRETS:
+                read = f"fetch('{path}', {disguise}).then(answer => answer.status)"
+                assert await page.tell(read) == status, path
+
+
+async def test_programs_read_secrets_at_a_host_name():
+    name = {"Host": "registry.example:8100", "Accept-Encoding": "gzip"}
+    headless = name | {"User-Agent": CHROME}
+    async with running_consul() as api:
+        # A browser's write would have Origin.
+        assert (await api.request("PUT", KEY, raw=b"x", headers=headless)).status == 200
+        for path in SECRETS:
+            for program in (
+                name,
+                name | {"User-Agent": POWERSHELL},
+                headless | {"Sec-Fetch-Mode": "cors"},  # Node.js
+            ):
+                assert (await api.get(path, program)).status == 200, path
+            assert (await api.get(path, headless)).status == 403, path
