@@ -12,6 +12,8 @@ kind: Pod
 metadata: {name: checkout, namespace: shop, labels: {app: checkout}}
 spec:
   serviceAccountName: checkout
+  automountServiceAccountToken: false
+  securityContext: {runAsNonRoot: true, runAsUser: 10001, seccompProfile: {type: RuntimeDefault}}
   initContainers:
     - name: proxy
       image: YOUR.REGISTRY/service-registry:0.6.0
@@ -20,7 +22,7 @@ spec:
       ports: [{name: proxy-status, containerPort: 8181}]
       startupProbe: {httpGet: {path: /-/ready, port: 8181}, periodSeconds: 1, failureThreshold: 3600}
       resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: 256Mi}}
-      securityContext: {readOnlyRootFilesystem: true}
+      securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}, readOnlyRootFilesystem: true}
       env:
         - {name: SERVICE_REGISTRY_URL, value: "https://service-registry.service-registry.svc:8100"}
         - {name: SERVICE_REGISTRY_TOKEN_FILE, value: /run/registry/token}
@@ -30,6 +32,7 @@ spec:
     - name: checkout
       image: YOUR.REGISTRY/checkout
       env: [{name: SERVICE_REGISTRY_PROXY, value: "http://127.0.0.1:8180"}]
+      securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
       readinessProbe: {tcpSocket: {port: 8000}}
   volumes:
     - name: registry

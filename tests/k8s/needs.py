@@ -239,7 +239,8 @@ def replicas_are_scraped_as_their_job(manifests: Manifests) -> Iterator[str]:
 
 def pods_are_restricted(manifests: Manifests) -> Iterator[str]:
     """The namespace enforces the pod security standard ``restricted``."""
-    for pods in manifests.pods():
+    bare = (Pods(name, pod, pod) for name, pod in manifests.of("Pod"))
+    for pods in (*manifests.pods(), *bare):
         if any(pods.spec.get(key) for key in ("hostNetwork", "hostPID", "hostIPC")):
             yield f"{pods.name}: shares something with its host"
         has_token = pods.spec.get("automountServiceAccountToken", True)
