@@ -8,6 +8,8 @@ import codecs
 import re
 from pathlib import Path
 
+from registry.parsing.streams import read_at_most
+
 MAX_FILE_BYTES = 16 * 1024 * 1024
 CERTIFICATE = "CERTIFICATE"
 KEY = "PRIVATE KEY"
@@ -24,7 +26,7 @@ def require_pem(file: str | Path, kind: str, *, is_bundle: bool = False) -> None
     with such authorities must start again. Raises OSError if it cannot be read.
     """
     with Path(file).open("rb") as source:
-        content = source.read(MAX_FILE_BYTES)
+        content = read_at_most(source.read, MAX_FILE_BYTES)
     if content.startswith(_BINARY):
         raise ValueError("is binary: convert it to PEM, for example with `openssl`")
     is_hidden = content.startswith(_HIDDEN)

@@ -14,6 +14,7 @@ from urllib.parse import urlsplit
 
 from registry.client.credentials import Authorization
 from registry.outbound import client_tls
+from registry.parsing.streams import read_at_most
 
 CONNECT_TIMEOUT_S = 2.0
 # Longer than a replica's own deadline for a request (5 s).
@@ -32,7 +33,7 @@ def read_answer(
     response: http.client.HTTPResponse, max_bytes: int = MAX_ANSWER_BYTES
 ) -> bytes:
     """Read an answer of ordinary size. Raises OSError beyond it."""
-    answer = response.read(max_bytes + 1)
+    answer = read_at_most(response.read, max_bytes + 1)
     if len(answer) > max_bytes:
         raise OSError(f"its answer is larger than {max_bytes} bytes")
     return answer

@@ -65,6 +65,7 @@ from registry.http.access.grants import (
     Right,
 )
 from registry.parsing.spelling import Names
+from registry.parsing.streams import read_at_most
 from registry.parsing.text_files import decode, parse_toml, toml_texts
 from registry.wording.redaction import HIDDEN, redact
 
@@ -436,7 +437,7 @@ def read_files(path: Path) -> tuple[dict[Path, str], Tokens]:
             )
         for file in files:
             with file.open("rb") as source:
-                content = source.read(left_bytes + 1)
+                content = read_at_most(source.read, left_bytes + 1)
             if (left_bytes := left_bytes - len(content)) < 0:
                 raise ValueError(f"is larger than {MAX_FILE_BYTES} bytes")
             prefix = "" if file == path else f"{file.name}: "

@@ -30,6 +30,7 @@ from registry.commands.printing.waiting import end_notices
 from registry.errors import NotFound, NotPermitted
 from registry.keys.state.limits import MAX_VALUE_BYTES
 from registry.names.prefix_patterns import prefix_of
+from registry.parsing.streams import read_at_most
 from registry.wire.keys import Keys
 from registry.wording.visible import visible
 
@@ -237,7 +238,7 @@ def import_(file: IO[bytes], url: str, output: str, *, force: bool) -> None:
       consul kv export config/ | registry keys import -
     """
     try:
-        wanted = exports.read_export(file.read(store.MAX_JSON_BYTES + 1))
+        wanted = exports.read_export(read_at_most(file.read, store.MAX_JSON_BYTES + 1))
     except ValueError as error:
         raise WrongSetting(f"{getattr(file, 'name', '<stdin>')}: {error}") from None
     urls, changes = parse_urls(url), []
