@@ -1,4 +1,4 @@
-"""The JSON of `consul kv export` and `consul kv import`."""
+"""The JSON of `consul kv export` and `consul kv import`, or of `/v1/kv/?recurse`."""
 
 from base64 import b64decode, b64encode
 
@@ -9,6 +9,9 @@ from registry.parsing.text_files import decode, parse_json
 
 MAX_FLAGS = 2**64 - 1
 TOO_LARGE = f"a value may have at most {MAX_VALUE_BYTES} bytes"
+_PLACES = ("namespace", "partition")
+# These have a meaning only in the cluster that the key comes from.
+_IGNORED = ("createindex", "modifyindex", "lockindex", "session")
 
 
 def entry_of(one: StoredKey) -> dict[str, object]:
@@ -37,11 +40,17 @@ def read_export(content: bytes) -> dict[str, StoredKey]:
 def _read_entry(entry: object) -> StoredKey:
     # Consul ignores the case of fields, and reads null as empty.
     fields = {k.lower(): v for k, v in entry.items()} if isinstance(entry, dict) else {}
-    if fields.keys() - {"flags"} != {"key", "value"}:
+    if fields.keys() - {"flags", *_PLACES, *_IGNORED} != {"key", "value"}:
         raise ValueError('it must have "key" and "value", and besides only "flags"')
     key, text, flags = fields["key"], fields["value"], fields.get("flags") or 0
     if rule := key_mistake(key) if key and isinstance(key, str) else "give a name":
         raise ValueError(f"the key {key!r:.100} is not valid: {rule}")
+    for place in _PLACES:
+        if fields.get(place) not in (None, "", "default"):
+            raise ValueError(
+                f"{key} is in the {place} {fields[place]!r:.100}, and the registry has"
+                f' only "default"; give such keys a prefix, and remove their "{place}"'
+            )
     if type(flags) is not int or not 0 <= flags <= MAX_FLAGS:
         raise ValueError(f"the flags of {key} must be a number from 0 to {MAX_FLAGS}")
     try:

@@ -10,6 +10,7 @@ from unittest import mock
 import pytest
 from click.testing import CliRunner
 
+from bench.launchers.http import ask
 from registry.client.asking import plain_http
 from registry.commands.asking.keys import write_key
 from registry.commands.root import root
@@ -190,3 +191,25 @@ async def test_import_checks_first_and_a_second_run_finishes():
         limit(api, keys=200)
         done = await keys("import -", export_of(*names).encode("utf-16"))
         assert done.stdout == "72 keys written, 128 unchanged\n"
+
+
+async def test_import_takes_a_saved_response_of_the_api():
+    async with replica() as (api, keys):
+        await put(api, "a/b", "a/c")
+        exported = (await keys("export")).stdout
+        saved = await asyncio.to_thread(ask, api.url, f"/v1/kv/?recurse&token={OPS}")
+        await keys("delete a --recurse --yes")
+        await keys("import -", json.dumps(saved.json))
+        assert (await keys("export")).stdout == exported
+
+
+@pytest.mark.parametrize("place", ["namespace", "Partition"])
+async def test_import_never_merges_namespaces(place):
+    names = ("default", "", "team")
+    entries = [{"key": f"k{name}", "value": None, place: name} for name in names]
+    async with replica() as (_, keys):
+        for refused in (entries, entries[2:]):
+            done = await keys("import -", json.dumps(refused), code=2)
+            assert f"{place.lower()} 'team'" in done.stderr
+        done = await keys("import -", json.dumps(entries[:2]))
+        assert done.stdout == "2 keys written, 0 unchanged\n"
