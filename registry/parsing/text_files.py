@@ -109,12 +109,13 @@ def json_mistake(text: str, position: int) -> str:
     """Name the mistake where a parser of JSON stops; '' if it is an unusual one."""
     found = (what for at, what in _JSON_MISTAKES.items() if at.match(text, position))
     mistake = _lookalike(text, position) or next(found, "")
-    if mistake == _MISSING and _is_json(text[:position]):
+    if mistake == _MISSING and is_json(text[:position]):
         return f"a {'comma' if text[position] == ',' else 'bracket'} too many"
     return mistake
 
 
-def _is_json(text: str) -> bool:
+def is_json(text: str) -> bool:
+    """True if the text is JSON, without comments or extra commas."""
     try:
         json.loads(text)
     except (ValueError, RecursionError):

@@ -5,6 +5,7 @@ once more with the position of each key appended to that key.
 """
 
 import datetime
+import json
 import re
 from collections.abc import Iterator
 from contextlib import suppress
@@ -13,7 +14,7 @@ from typing import Any
 
 import yaml
 
-from registry.parsing.text_files import decode, parse_json, parse_toml
+from registry.parsing.text_files import decode, is_json, parse_json, parse_toml
 
 MAX_DEPTH = 32
 # The size of a YAML file with its aliases written out.
@@ -26,6 +27,8 @@ _STRING = r'"(?:[^"\\\n]|\\.)*+"?'
 # These also match comments and other strings, so that nothing in them counts as a key.
 _JSON_OTHER = rf"{_STRING}|(?://|#).*|/\*(?s:.*?)(?:\*/|\Z)"
 _JSON_KEY = re.compile(rf"(?P<key>{_STRING})(?=\s*:)|{_JSON_OTHER}")
+_JSON_TOKEN = re.compile(rf"{_STRING}|[\w.+-]+|[][{{}}\n]")
+_WITH_EXPONENT = re.compile(r"-?[0-9.]+[eE][+-]?[0-9]+")
 _TOML_WORD = rf"{_STRING}|'[^'\n]*'|[\w-]++"
 _TOML_OTHER = r'(?s:"""(?:\\.|.)*?"{3,5}|' + r"'''.*?'{3,5})|#.*"
 _TOML_KEY = re.compile(rf"{_TOML_OTHER}|(?P<key>{_TOML_WORD})(?=[ \t]*=)|{_TOML_WORD}")
@@ -247,7 +250,10 @@ class _Yaml:
     ) -> None:
         self._text, self._marks, self._as_typed = text, marks, as_typed
         loader = yaml.CSafeLoader if yaml.__with_libyaml__ else yaml.SafeLoader
-        self._events: Iterator[Any] = yaml.parse(text, loader)
+        self._is_json = is_json(text)
+        self._events: Iterator[Any] = (
+            _json_events(text) if self._is_json else yaml.parse(text, loader)
+        )
         # Each value with its size.
         self._anchors: dict[str, tuple[object, int]] = {}
         self._size_chars = 0
@@ -294,7 +300,7 @@ class _Yaml:
         if isinstance(event, yaml.ScalarEvent):
             self._size_chars += len(value := event.value)
             if not (event.style or event.tag or (self._as_typed and value)):
-                value = _YAML_WORDS.get(event.value.lower(), _Unquoted(value))
+                value = self._unquoted(event.value)
         elif isinstance(event, yaml.SequenceStartEvent):
             value = [self._value(item, depth + 1) for item in self._items()]
         else:
@@ -302,6 +308,13 @@ class _Yaml:
         if event.anchor:
             self._anchors[event.anchor] = (value, self._size_chars - before_chars)
         return value
+
+    def _unquoted(self, text: str) -> object:
+        # In YAML, 12e3 may be the hash of a commit.
+        is_number = self._is_json and _WITH_EXPONENT.fullmatch(text)
+        if is_number and abs(float(text)) < 2**63:
+            return float(text)
+        return _YAML_WORDS.get(text.lower(), _Unquoted(text))
 
     def _items(self) -> Iterator[Any]:
         while not isinstance(event := next(self._events), yaml.CollectionEndEvent):
@@ -331,6 +344,24 @@ class _Yaml:
         for other in merged:
             found |= {key: value for key, value in other.items() if key not in found}
         return found
+
+
+def _json_events(text: str) -> Iterator[yaml.Event]:
+    """Stand in for PyYAML's parser, which refuses or misreads some valid JSON."""
+    yield yaml.DocumentStartEvent()
+    line = 0
+    for found in _JSON_TOKEN.finditer(text):
+        token, at = found[0], yaml.Mark("", found.end(), line, 0, None, 0)
+        if token == "\n":
+            line += 1
+        elif token in "]}":
+            yield yaml.CollectionEndEvent()
+        elif token in "[{":
+            start = yaml.SequenceStartEvent if token == "[" else yaml.MappingStartEvent
+            yield start(None, None, implicit=True, start_mark=at)
+        else:
+            value, style = (json.loads(token), '"') if token[0] == '"' else (token, "")
+            yield yaml.ScalarEvent(None, None, (True, True), value, at, at, style)
 
 
 class _Unquoted(str):

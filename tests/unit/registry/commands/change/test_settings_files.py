@@ -75,6 +75,8 @@ def test_every_format_gives_the_same_however_it_was_saved(ending):
     ("text", "said"),
     [
         ("secret: {}", "line 1: this name is neither"),
+        ('{"keys": {"a": "",\n"a": "secret"}}', "line 2: the key 'a' appears twice"),
+        ('{"keys": {\n"a": "secret\\ud83d"}}', "line 2: a text has half a character"),
         ("- shop", "expected `services:`"),
         ("services:\n  shop: 3", "line 2: shop must hold names"),
         ("services:\n  shop:\n  expect: 3", "line 3: expect must hold names"),
@@ -97,6 +99,31 @@ def test_a_mistake_has_its_line_and_no_value(text, said):
 
     assert said in mistake
     assert "secret" not in mistake
+
+
+@pytest.mark.parametrize(
+    "text",
+    [
+        '\t{\n\t"keys"\n\t:\t{"a": 1e3, "b": 1.10, "c": true}}\n\t',
+        r'{"keys": {"\ud83d\ude00": "\ud83d\ude00\/\"\\", "<<": "", "[": "}"}}',
+        '{"keys": {"a": "\x7f\x80\uffff"}}',
+        '{"keys": {"a": "b \x85 c \u2028 d"}}',
+        pytest.param('{"keys": {"%s": ""}}' % (r"\u00e4" * 200), id="long key"),
+        '{"services": {"a": {"expect": 1e3}, "b": {"expect": 3.0}}}',
+        '{"services": {"a": {"policy": {"timeout_ms": 1.5E+3}}}}',
+    ],
+)
+def test_json_is_read_wherever_yaml_is(text):
+    right = read("json", text.encode())
+
+    assert isinstance(right, Settings)
+    assert [read("yaml", save(text)) for save in SAVED] == [right] * len(SAVED)
+
+
+def test_json_in_place_of_yaml_keeps_a_version_as_it_was_typed():
+    text = SAME["json"].replace('"1.10"', "1.10")
+
+    assert read("yaml", text.encode()) == read("yaml", SAME["yaml"].encode())
 
 
 def test_a_repeated_key_is_found_quickly_among_many():
