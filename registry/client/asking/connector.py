@@ -12,12 +12,15 @@ from weakref import WeakKeyDictionary
 import aiohttp
 from aiohttp.connector import Connection
 
+from registry.client.asking import uvloop_repair
+
 
 class Connector(aiohttp.TCPConnector):
     """Remembers each TLS connection until the loop has dropped its protocol."""
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)
+        uvloop_repair.repair(self)
         self._with_tls = WeakKeyDictionary[asyncio.Protocol, asyncio.Transport]()
 
     async def connect(

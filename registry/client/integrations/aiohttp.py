@@ -22,6 +22,7 @@ from multidict import CIMultiDict
 from yarl import URL
 
 from registry.client.aio import AsyncRegistry
+from registry.client.asking import uvloop_repair
 from registry.client.blocking import Registry
 from registry.client.calling.calls import Call
 from registry.client.calling.names import UrlName, url_name
@@ -72,6 +73,7 @@ class ServiceSession:
             # Send cookies back as they came, without added quotes, to other hosts too.
             jar = aiohttp.CookieJar(quote_cookie=False)
             session = aiohttp.ClientSession(cookie_jar=jar)
+        uvloop_repair.repair(session.connector)
         if TRACE not in session.trace_configs:
             session.trace_configs.append(TRACE)
         # For URLs that name no service.

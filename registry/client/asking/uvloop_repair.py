@@ -1,0 +1,57 @@
+"""Keeps aiohttp on the application's uvloop from closing a descriptor twice.
+
+aiohttp connects a socket, and gives it to the loop. If the peer has reset it by then,
+the first write of TLS fails. uvloop closes the descriptor, but the socket object keeps
+its number, and at a garbage collection closes whichever file has that number.
+
+Our own processes use ``RepairedUvloop``. The application's loop is not ours to change,
+so the connector does the same repair. aiohttp 3.11 has no public hook for its sockets.
+"""
+
+import socket
+import sys
+from functools import lru_cache
+from typing import Any
+
+import aiohttp
+
+
+def repair(connector: aiohttp.BaseConnector | None) -> None:
+    """Make a connector safe if it runs on uvloop. A subclass keeps its own methods."""
+    if not isinstance(connector, aiohttp.TCPConnector):
+        return
+    uvloop = getattr(sys.modules.get("uvloop"), "Loop", ())
+    if isinstance(connector._loop, uvloop) and not isinstance(connector, _Repaired):
+        kind: type = type(connector)
+        connector.__class__ = _repaired(kind)
+
+
+@lru_cache(32)
+def _repaired(kind: type) -> type:
+    bases = (_Repaired,) if kind is aiohttp.TCPConnector else (kind, _Repaired)
+    return type(kind.__name__, bases, {})
+
+
+class _Repaired(aiohttp.TCPConnector):
+    async def _wrap_create_connection(self, *arguments: Any, **options: Any) -> Any:
+        async def create(*given: Any, sock: socket.socket, **named: Any) -> Any:
+            try:
+                return await self._loop.create_connection(*given, sock=sock, **named)
+            finally:
+                sock.detach()  # uvloop owns the descriptor, also after a failure.
+
+        # Only this call sees the overlay: tasks and sessions need the real loop.
+        seen: Any = _Overlay(self, _loop=_Overlay(self._loop, create_connection=create))
+        connect = aiohttp.TCPConnector._wrap_create_connection
+        return await connect(seen, *arguments, **options)
+
+
+class _Overlay:
+    """Looks like an object, except for some attributes."""
+
+    def __init__(self, original: object, **replaced: object) -> None:
+        self._original = original
+        vars(self).update(replaced)
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._original, name)
