@@ -4,11 +4,13 @@ This module does not import aiohttp, as the command line uses it for every reque
 """
 
 import os
+import time
 from base64 import b64encode
 from collections.abc import Sequence
 from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
+from typing import Self
 from urllib.parse import unquote, urlsplit
 
 from registry.client import file_options
@@ -17,6 +19,8 @@ from registry.wording.redaction import redact_path
 
 # A token file holds one token and white space, so a larger file is the wrong one.
 MAX_FILE_BYTES = 16 * 1024
+# How long a token file may take to get a new secret after the old one has ended.
+NEW_SECRET_S = 10.0
 TOKEN_SETTING = "SERVICE_REGISTRY_TOKEN"
 FILE_SETTING = "SERVICE_REGISTRY_TOKEN_FILE"
 # Passes a token into a container without a file there or a trace in its process list.
@@ -74,14 +78,24 @@ class Authorization:
     token by blocking https.
     """
 
-    def __init__(self, urls: Sequence[str], token: str = "") -> None:
-        """Read the token, to notice a mistake early. Raises ValueError."""
+    def __init__(
+        self, urls: Sequence[str], token: str = "", former: Self | None = None
+    ) -> None:
+        """Read the token, to notice a mistake early. Raises ValueError.
+
+        While the file cannot be used, the last token of ``former`` takes its place.
+        """
         logins = dict(map(_without_login, urls))
         # The addresses without a user and password, which no message may repeat.
         self.urls = list(logins)
         self._logins = {url: header for url, header in logins.items() if header}
         self._token = token
-        self._last = authorization(token)
+        try:
+            self._last: dict[str, str] = authorization(token)
+        except ValueError:
+            if former is None:
+                raise
+            self._last = former._last
         self._is_for_https = any(url.lower().startswith(_SAFE) for url in urls)
 
     def is_withheld_from(self, url: str) -> bool:
@@ -99,6 +113,31 @@ class Authorization:
         with suppress(ValueError):
             self._last = authorization(self._token) or self._last
         return self._last
+
+
+class Rotation:
+    """Gives a token file time to get a new secret, where a refusal would end a wait.
+
+    A replica refuses a blocking request as soon as its secret ends, even if the file
+    has the next one. Without an overlap, the file is written only after that.
+    """
+
+    def __init__(self) -> None:
+        # None while the token works. A token that has never worked gets no time.
+        self._until_s: float | None = 0.0
+
+    def accepted(self) -> None:
+        """Note that a replica knew the token."""
+        self._until_s = None
+
+    def may_be_under_way(self) -> bool:
+        """True if a request whose token was unknown should be sent again."""
+        if self._until_s is None:
+            self._until_s = time.monotonic() + NEW_SECRET_S
+        is_from_file = file_options.given(FILE_SETTING) or (
+            os.environ.get(FILE_SETTING) and not os.environ.get(TOKEN_SETTING)
+        )
+        return bool(is_from_file) and time.monotonic() < self._until_s
 
 
 def _without_login(url: str) -> tuple[str, dict[str, str]]:

@@ -21,6 +21,7 @@ from typing import Any
 from urllib.parse import quote
 
 from registry.client.asking.asker import TRY_S
+from registry.client.credentials import Rotation
 from registry.client.errors import (
     ClientClosed,
     InvalidRequest,
@@ -202,7 +203,7 @@ class Contender:
                     return await self._take(within_s)
                 except RegistryError as error:
                     left_s, refusal = until_s - clock(), error
-                    if left_s <= 0 or not error.retry_safe:
+                    if left_s <= 0 or not waiter.goes_on_after(error):
                         raise
                 with suppress(TimeoutError):
                     async with asyncio.timeout(None if math.isinf(left_s) else left_s):
@@ -384,10 +385,18 @@ class _Waiter:
         self._name = name
         self._ttl_s = ttl_s
         self._logged: set[str] = set()
+        self._rotation = Rotation()
         # When the wait began, or last was an ordinary one for another holder.
         self._usual_s = requests.clock()
         # It grows while a replica shows a free lock that is then refused.
         self._pause_s = 0.0
+
+    def goes_on_after(self, error: RegistryError) -> bool:
+        if isinstance(error, LockHeld):
+            self._rotation.accepted()
+        elif isinstance(error, Refused) and error.code == "unknown_token":
+            return self._rotation.may_be_under_way()
+        return error.retry_safe
 
     async def wait_after(self, error: RegistryError) -> None:
         code = error.code if isinstance(error, Refused) else ""

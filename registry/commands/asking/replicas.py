@@ -32,7 +32,7 @@ from registry.client.asking.plain_http import (
     Reading,
 )
 from registry.client.asking.reasons import NOT_A_REGISTRY, reason
-from registry.client.credentials import Authorization
+from registry.client.credentials import Authorization, Rotation
 from registry.commands.arguments import login_files
 from registry.commands.arguments.options import F
 from registry.commands.asking import own_replica
@@ -59,6 +59,7 @@ from registry.errors import (
     NoAvailableInstance,
     NoLeader,
     TokenRequired,
+    UnknownToken,
     UpgradePending,
 )
 from registry.wire.cluster import Cluster
@@ -193,10 +194,13 @@ def authorization_for(urls: Iterable[str]) -> Authorization:
     Pass the addresses of the members that they name, too: if any address has https, the
     token is never sent by http. An empty address stands for an unknown one.
     """
+    memory = _command_memory()
     try:
-        return Authorization([url for url in urls if url])
+        token = Authorization([url for url in urls if url], former=memory.get("token"))
     except ValueError as error:
         raise WrongSetting(str(error)) from None
+    memory["token"] = token
+    return token
 
 
 # -- why it takes long
@@ -317,6 +321,7 @@ def ask(
         return translated_status or status, content
 
     silent: set[str] = _command_memory().setdefault(SILENT, set())
+    rotation: Rotation = _command_memory().setdefault("rotation", Rotation())
     left = list(urls)
     while left:
         left.remove(url := min(left, key=lambda one: one in silent))
@@ -342,6 +347,7 @@ def ask(
             tried.append({"url": url, "detail": answer.problem(), "problem": problem})
             repeated = repeated or status == HTTPStatus.GATEWAY_TIMEOUT
         elif status < 300 and isinstance(answer.body, dict):
+            rotation.accepted()
             if has and has not in answer.body:
                 tried.append({"url": url, "detail": NOT_A_REGISTRY})
             # A caller with its own ``read``, such as `snapshot save`, judges the age.
@@ -353,6 +359,9 @@ def ask(
             tried.append({"url": url, "detail": answer.problem()})
         elif status == absent:
             return answer
+        elif answer.refusal.code == UnknownToken.code and rotation.may_be_under_way():
+            time.sleep(PAUSE_S)
+            left.append(url)
         else:
             raise CommandFailed(answer.problem(), answer.document())
     if old:
