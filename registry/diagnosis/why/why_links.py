@@ -73,15 +73,25 @@ def of_service(catalog: Catalog, name: str, sees: Sees) -> Iterator[Finding]:
         yield Finding("failed_over", f"{text}: it lists no instance of its own")
         yield from stand_in_findings(catalog, name, sees)
     elif own is None or not own.lists_any:
-        tried = list(destinations_in(catalog, callee_in(catalog, name)))
-        found = taker(tried)
-        if found is not None and found.name != name and sees(found.name):
-            yield Finding("policy_failover", f"{name}: {sent_to_failover(found.name)}")
-            return
-        for there in links_of(catalog, name):
-            yield _not_failed_over(
-                catalog, {d.name: d for d in tried}, name, there, sees
-            )
+        yield from _of_empty_service(catalog, name, sees)
+
+
+def _of_empty_service(catalog: Catalog, name: str, sees: Sees) -> Iterator[Finding]:
+    """A policy's findings stand beside the links', as some callers ignore policies."""
+    every = list(destinations_in(catalog, callee_in(catalog, name)))
+    found = taker(every)
+    # A service is tried several times. It is empty only if it is so each time.
+    tried = {d.name: d for d in every} | {d.name: d for d in every if not d.is_empty}
+    if found is not None and found.name != name and sees(found.name):
+        yield Finding("policy_failover", f"{name}: {sent_to_failover(found.name)}")
+    for there in links_of(catalog, name):
+        of_link = _not_failed_over(catalog, tried, name, there, sees)
+        if stays_local(tried[name]):
+            text = f"{name} does not fail over to {there}: its policy asks for the"
+            yield Finding("no_failover", f"{text} leader, and {LEADER_STAYS}")
+            if of_link.code == "no_failover":
+                continue
+        yield of_link
 
 
 def _not_failed_over(
@@ -90,13 +100,12 @@ def _not_failed_over(
     remote = remote_name(name, there)
     start = f"{name} does not fail over to {there}"
     names = {"service": shlex.quote(name), "remote": shlex.quote(remote)}
-    if stays_local(tried[name]):
-        text = f"{start}: its policy asks for the leader, and {LEADER_STAYS}"
-        return Finding("no_failover", text)
+    if remote in tried and not tried[remote].is_empty:
+        start += " for callers that ignore policies"
     if (source := catalog.instances.service(remote)) is None:
         return _not_copied(catalog, start, there)
     if not _may_fail_over(catalog, name, there):
-        if remote in tried:
+        if remote in tried and tried[remote].is_empty:
             text = (
                 f"{start}: its policy names {remote}, but {why_unused(tried[remote])}"
             )

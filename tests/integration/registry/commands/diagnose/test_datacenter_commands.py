@@ -9,6 +9,7 @@ from tests.support.api.outages import bed
 from tests.support.api.tokens import by
 
 STALE = {"source_error": "connection refused", "source_age_seconds": 90}
+TO_LEADER = {"subset": {"tags": ["leader"]}}
 
 
 @pytest.fixture(autouse=True)
@@ -132,3 +133,24 @@ async def test_commands_show_what_is_remote():
     assert "this instance is in the datacenter west" in pick.stderr
     assert "failed over to west" in history
     assert "lists no instance here now, and is failed over to west" in drained.stderr
+
+
+@pytest.mark.parametrize(
+    ("failover", "copied", "policy", "codes"),
+    [
+        (["*"], "cart", {"failover": ["spare"]}, {"policy_failover", "not_copied"}),
+        ([], "shop", {"failover": ["spare"]}, {"policy_failover", "no_failover"}),
+        ([], "shop", {"failover": ["shop@west"]}, {"policy_failover", "no_failover"}),
+        (["*"], "cart", {"routes": [TO_LEADER]}, {"no_failover", "not_copied"}),
+    ],
+)
+async def test_a_policy_hides_no_finding_about_a_link(failover, copied, policy, codes):
+    async with bed() as at:
+        await at.start("spare")
+        west = await Link(at.api).report(failover=failover)
+        await west.put("10.1.0.1", name=copied)
+        assert (await at.send("PUT", "/services/shop/policy", policy)).status == 200
+        texts = await found(at, "shop")
+
+    assert codes <= texts.keys()
+    assert "its policy names" not in texts.get("no_failover", "")
