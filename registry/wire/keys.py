@@ -42,7 +42,10 @@ class Keys(Struct):
 class KeySession(Struct):
     """A session. `owner` is the name of the token that has created it.
 
-    It holds `key_count` keys. `keys` has the first ten that the client may read.
+    `owner` is `another client` unless the reader has that name, may discover it, or may
+    write the session's keys.
+
+    The session holds `key_count` keys. `keys` has the first ten readable ones.
     """
 
     id: Essential[str]

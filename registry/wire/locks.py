@@ -9,7 +9,11 @@ from registry.wire.reading import Essential
 
 
 class Lock(Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One lock. While it is delayed, the fields are those of its former holder."""
+    """One lock. While it is delayed, the fields are those of its former holder.
+
+    `client` is the name of the holder's token. In an election, it is `another client`
+    unless the reader may discover that name, or register the service.
+    """
 
     name: Essential[str]
     state: Essential[Literal["held", "delayed", "free"]]
@@ -17,7 +21,6 @@ class Lock(Struct, frozen=True, kw_only=True, omit_defaults=True):
     fence: int | None = None
     # What the holder calls itself. Its id is never shown.
     holder: str | None = None
-    # The name of the holder's token.
     client: str | None = None
     ttl_seconds: float | None = None
     # The time since the grant, by wall clocks.

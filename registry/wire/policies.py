@@ -42,7 +42,8 @@ class OwnPolicies(Struct):
 class ChangeOfPolicy(Struct):
     """One change, and the `policy` that it has left; null stands for the defaults.
 
-    `by` is the name of a token, or an address; empty if it is not known.
+    `by` is the name of a token, or an address; empty if it is not known. It is
+    `another client` unless the reader may discover that name, or set the policy.
     `is_automatic`: the leader has adapted the split of a release. An undo `restores`
     the policy of another position. The oldest item is what there was before the others:
     if that is the defaults, its `position` may be 0, and `at` null.

@@ -7,6 +7,7 @@ import pytest
 import schemathesis
 
 from registry.errors import BadRequest, RegistryError
+from registry.names.hidden_names import HIDDEN_TOKEN
 from registry.protocols.native.openapi.document import document, text
 from registry.protocols.native.openapi.problems import leaves
 from tests.support.api.harness import running
@@ -61,3 +62,8 @@ async def test_the_page_shows_the_whole_document() -> None:
         assert f"<b>{path}</b>" in page
     anchors = set(re.findall(r' id="([^"]+)"', page))
     assert set(re.findall(r'href="#([^"]+)"', page)) <= anchors
+
+
+@pytest.mark.parametrize("name", ["KeySession", "Lock", "ChangeOfPolicy"])
+def test_the_document_says_where_a_tokens_name_is_hidden(name: str) -> None:
+    assert HIDDEN_TOKEN in document()["components"]["schemas"][name]["description"]
