@@ -22,8 +22,8 @@ from registry.commands.change.settings.changes import (
     PolicyChange,
     compare,
 )
-from registry.commands.change.settings.files import read_path, written
-from registry.commands.failures import CommandFailed, Unavailable
+from registry.commands.change.settings.files import Settings, read_path, written
+from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
 from registry.commands.look.outages import callers_of
 from registry.commands.look.services import is_known
 from registry.commands.look.states import state_of
@@ -116,6 +116,7 @@ def apply(
     services = {*wanted.expectations, *wanted.policies, *pruned.services}
     _demand(_lacking(access, discover=services, read_keys={*wanted.keys, *pruned.keys}))
     found = compare(wanted, cluster.read(urls, wanted, pruned), pruned)
+    _refuse_doubtful_removals(wanted, found.changes)
     if "*" in prune and wanted.keys and not pruned.keys:
         found.notes.append("to prune keys, give a pattern with a slash: 'config/*'")
     found.changes = [one for one in found.changes if _is_safe(urls, one, found)]
@@ -130,6 +131,8 @@ def apply(
     try:
         if writes:
             _write(urls, found.changes, shown)
+            if shown:
+                _read_back(urls, wanted, pruned, found)
     finally:
         if output == "json":
             changes = list(map(asdict, shown))
@@ -145,6 +148,49 @@ def apply(
         )
     if check and (shown or found.blocked):
         raise CommandFailed("the cluster differs from the files", code="differs")
+
+
+def _refuse_doubtful_removals(wanted: Settings, changes: list[Change]) -> None:
+    removed = {
+        one.name
+        for one in changes
+        if one.after is None
+        or (isinstance(one, PolicyChange) and one.name not in wanted.policies)
+    }
+    if wanted.empty and removed:
+        raise WrongSetting(
+            "nothing was changed: there are no settings in"
+            f" {listed(sorted(wanted.empty), MAX_NAMED)}, and --prune would remove"
+            f" those of {listed(sorted(removed), MAX_NAMED)}"
+        ).with_hint("fetch, fill or delete what is empty; `keys: {}` in a file will do")
+
+
+def _read_back(
+    urls: list[str], wanted: Settings, pruned: Patterns, found: Difference
+) -> None:
+    """A write guards only its own setting, so any other may have changed meanwhile."""
+    try:
+        left = compare(wanted, cluster.read(urls, wanted, pruned), pruned)
+        # Two runs that prune each other's keys must not leave the cluster without any.
+        has_pruned = any(
+            isinstance(c, KeyChange) and c.after is None for c in found.changes
+        )
+        lost = [
+            c for c in left.changes if isinstance(c, KeyChange) and not c.before.index
+        ]
+        for step in cluster.steps(lost if has_pruned else []):
+            cluster.write(urls, step)
+    except CommandFailed as error:
+        raise error.with_hint("all changes were made; run it again to check") from None
+    if found.blocked:  # The run fails anyway, and those settings still differ.
+        return
+    found.blocked += left.blocked
+    if shown := [_shown(one, show_values=False) for one in left.changes]:
+        names = listed([f"{one.kind} {one.name}" for one in shown], MAX_NAMED)
+        raise CommandFailed(
+            f"all changes were made, but then the cluster differed in {names}",
+            code="differs",
+        ).with_hint("another client has written meanwhile; run the command again")
 
 
 def _lacking(access: Access, **needed: Iterable[str]) -> list[str]:

@@ -1,11 +1,13 @@
 """What differs between the files and the cluster. Pure.
 
 A release owns the default route of its service. So policies are compared without its
-split, and the split is put back when a policy is written.
+split, and the split is put back when a policy is written. A file may name the shares
+that the release has replaced, but no new ones.
 """
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import pairwise
 from typing import NamedTuple, Self
 
 from registry.catalog.policies.policy import DEFAULT, Policy
@@ -13,7 +15,7 @@ from registry.catalog.policies.policy_history import default_route
 from registry.commands.asking.keys import StoredKey
 from registry.commands.change.settings.files import Settings
 from registry.names.prefix_patterns import matches
-from registry.traffic.splits import with_default_route, without_split
+from registry.traffic.splits import ANY, split_of, with_default_route, without_split
 
 
 class Patterns(NamedTuple):
@@ -48,12 +50,21 @@ class StoredPolicy(NamedTuple):
         return self._replace(policy=wanted)
 
 
+class PastPolicy(NamedTuple):
+    """One entry of a policy's history. ``is_automatic``: the leader has written it."""
+
+    policy: Policy
+    is_automatic: bool
+
+
 class Stored(NamedTuple):
     """What the cluster has."""
 
     expectations: dict[str, int]
     policies: dict[str, StoredPolicy]
     keys: dict[str, StoredKey]
+    # Newest first. Only where both a release and a file have shares of versions.
+    histories: dict[str, list[PastPolicy]]
 
 
 class KeyChange(NamedTuple):
@@ -112,27 +123,66 @@ def compare(wanted: Settings, stored: Stored, pruned: Patterns) -> Difference:
         if before != after:
             found.changes.append(ExpectationChange(name, before, after))
     for name in _names(wanted.policies, stored.policies, pruned.services):
-        present = stored.policies.get(name, StoredPolicy())
-        _compare_policy(found, name, present, wanted.policies.get(name, DEFAULT))
+        _compare_policy(found, name, stored, wanted.policies.get(name, DEFAULT))
     found.changes += removals
     return found
 
 
 def _compare_policy(
-    found: Difference, name: str, present: StoredPolicy, wanted: Policy
+    found: Difference, name: str, stored: Stored, wanted: Policy
 ) -> None:
+    present = stored.policies.get(name, StoredPolicy())
     after = present.replaced_by(wanted)
     if after != present:
         found.changes.append(PolicyChange(name, present, after))
     if after.own != wanted:
-        # Shares of versions are what the release has replaced, and so no difference.
-        said = found.notes if after.own == without_split(wanted) else found.blocked
-        said.append(
+        text = (
             f"{name}: the route without a match stays as it is: it belongs to the"
             f" release of {present.release}"
         )
+        has_same_conditions = after.own == without_split(wanted)
+        if has_same_conditions and _has_known_shares(
+            wanted, present, stored.histories[name]
+        ):
+            found.notes.append(text)
+        else:
+            found.blocked.append(
+                f"{text}. End the release with `registry policy {name} set`, or leave"
+                " versions out of the file and use `registry canary`"
+            )
     elif present.release and after != present:
         found.notes.append(f"{name}: the release of {present.release} keeps its split")
+
+
+def _has_known_shares(
+    wanted: Policy, present: StoredPolicy, history: list[PastPolicy]
+) -> bool:
+    """True if a file's shares are in force, or were until a release replaced them."""
+    shares, oldest = _shares(wanted), present.policy
+    if shares == _shares(present.policy):
+        return True
+    has_later_step = False
+    for newer, (oldest, is_automatic) in pairwise(history):
+        route, split = default_route(oldest), split_of(oldest)
+        if route == default_route(wanted):
+            return True
+        # Every split of a release gives any version 0 %.
+        if not (is_automatic or (split and split.pcts.get(ANY) == 0)):
+            return shares == _shares(oldest)
+        has_later_step |= not newer.is_automatic and route != default_route(
+            newer.policy
+        )
+        # The file has followed a promotion, and the next release has begun.
+        if has_later_step and len(shares) == 1 and shares == _shares(oldest):
+            return True
+    # The history has lost the release's start. Its steps keep the others' proportions.
+    return shares == _shares(oldest, without=present.release)
+
+
+def _shares(policy: Policy, without: str | None = None) -> dict[str, float]:
+    pcts = split.pcts if (split := split_of(policy)) else {}
+    used = {version: pct for version, pct in pcts.items() if pct and version != without}
+    return {v: round(100 * pct / sum(used.values()), 2) for v, pct in used.items()}
 
 
 def _names(

@@ -16,6 +16,7 @@ from registry.commands.change.settings.changes import (
     Change,
     ExpectationChange,
     KeyChange,
+    PastPolicy,
     Patterns,
     PolicyChange,
     Stored,
@@ -27,8 +28,9 @@ from registry.copying.sync.files.scan import MAX_NAMED
 from registry.errors import NotFound, PolicyChanged
 from registry.names.prefix_patterns import prefix_of
 from registry.routing.policies.document import differing, full
+from registry.traffic.splits import without_split
 from registry.wire.cluster import Access
-from registry.wire.policies import OwnPolicies, OwnPolicy, PolicyPreview
+from registry.wire.policies import OwnPolicies, OwnPolicy, PolicyChanges, PolicyPreview
 from registry.wire.states import Expectations
 from registry.wording.enumerations import listed
 
@@ -40,12 +42,16 @@ def access_at(urls: list[str]) -> Access:
 
 def read(urls: list[str], named: Settings, patterns: Patterns) -> Stored:
     """Return at least what is named or matches, with every acknowledged change."""
-    stored = Stored({}, {}, {})
+    stored = Stored({}, {}, {}, {})
     if named.expectations or named.policies or patterns.services:
         stored.policies.update(_policies(urls))
         answer = ask(urls, "GET", "/expectations?consistent=true", has="expectations")
         for one in answer.read(Expectations).expectations:
             stored.expectations[one.service_name] = one.instances or 0
+    for name, policy in named.policies.items():
+        present = stored.policies.get(name)
+        if present and present.release and policy != without_split(policy):
+            stored.histories[name] = list(_history(urls, name))
     single = set(named.keys)
     for pattern in patterns.keys:
         if (prefix := prefix_of(pattern)) is None:
@@ -68,6 +74,13 @@ def _policies(urls: list[str], service: str | None = None) -> dict[str, StoredPo
             detail = "this replica is too old to list policies; upgrade it"
             raise CommandFailed(detail, error.problem) from None
         raise
+
+
+def _history(urls: list[str], name: str) -> Iterator[PastPolicy]:
+    path = path_of("services", name, "policy", "history", consistent="true")
+    for one in ask(urls, "GET", path, has="changes").read(PolicyChanges).changes:
+        routes = {"routes": (one.policy or {}).get("routes", [])}
+        yield PastPolicy(msgspec.convert(routes, Policy), one.is_automatic)
 
 
 def _understood(sent: OwnPolicy) -> StoredPolicy:

@@ -20,6 +20,7 @@ from registry.errors import InvalidField
 from registry.fields import SERVICE, whole
 from registry.keys.names import key_mistake
 from registry.keys.state.limits import MAX_VALUE_BYTES
+from registry.parsing.streams import read_at_most
 from registry.routing.policies import rules
 from registry.routing.policies.document import Document, differing, full
 
@@ -34,15 +35,17 @@ class Settings:
     expectations: dict[str, int] = field(default_factory=dict)
     policies: dict[str, Policy] = field(default_factory=dict)
     keys: dict[str, bytes] = field(default_factory=dict)
+    # Files and folders that say nothing, such as a submodule that was not fetched.
+    empty: set[str] = field(default_factory=set)
 
 
 def read_path(path: str, *, prunes: bool) -> Settings:
     """Read a file, a folder, or - for stdin. Raises WrongSetting with the mistakes."""
     reader = Reader()
-    for name in _files_in(path) if os.path.isdir(path) else [path]:
+    for name in _files_in(path, reader.settings) if os.path.isdir(path) else [path]:
         try:
             with click.open_file(name, "rb") as file:
-                content = file.read(MAX_BYTES + 1)
+                content = read_at_most(file.read, MAX_BYTES + 1)
         except OSError as error:
             raise WrongSetting(f"{name} {scan.cannot_be_read(error)}") from None
         if len(content) > MAX_BYTES:
@@ -61,12 +64,13 @@ def read_path(path: str, *, prunes: bool) -> Settings:
     return reader.settings
 
 
-def _files_in(folder: str) -> Iterator[str]:
+def _files_in(folder: str, settings: Settings) -> Iterator[str]:
     try:
         found = scan.Scan(folder, MAX_BYTES)
     except scan.Unusable as error:
         raise WrongSetting(str(error)) from None
     note(*(f"registry: {text}" for text in scan.warnings_of(found.ignored)))
+    settings.empty |= found.empty
     for name, stamp in sorted(found.stamps.items()):
         if stamp.error:
             raise WrongSetting(f"{os.path.join(folder, name)} {stamp.error}")
@@ -100,12 +104,15 @@ class Reader:
         except ValueError as error:
             self.mistakes.append(f"{name}: {error}")
             return
+        self.settings.empty.add(name)
         for number, document in enumerate(self._text.documents):
             if not isinstance(document, dict | None):
                 self._wrong((number,), "expected `services:` or `keys:`")
                 continue
             for section, value in (document or {}).items():
-                self.has_section |= value is not None
+                if value is not None:
+                    self.has_section = True
+                    self.settings.empty.discard(name)
                 self._add_section(number, section, value)
 
     def _add_section(self, number: int, section: str, value: object) -> None:

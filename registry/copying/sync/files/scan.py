@@ -67,6 +67,8 @@ class Scan:
         self.stamps: dict[str, Stamp] = {}
         # The files with other endings.
         self.ignored: list[str] = []
+        # The folders that have at most hidden files and backups.
+        self.empty: set[str] = set()
         try:
             self._walk("", (os.stat(path),))
         except NotADirectoryError:
@@ -82,6 +84,7 @@ class Scan:
     def _walk(self, prefix: str, above: tuple[os.stat_result, ...]) -> None:
         folder = os.path.join(self._path, prefix)
         self._on_folder(folder)
+        self.empty.add(folder)
         with os.scandir(folder) as entries:
             for entry in entries:
                 self._entries += 1
@@ -89,6 +92,7 @@ class Scan:
                     raise self._too_large(f"files (over {MAX_ENTRIES:,})")
                 if _HIDDEN_OR_BACKUP.search(entry.name):
                     continue
+                self.empty.discard(folder)
                 name = prefix + entry.name
                 try:
                     found = entry.stat()

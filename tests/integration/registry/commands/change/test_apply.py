@@ -3,11 +3,13 @@
 import json
 import random
 import signal
+import tracemalloc
 from fnmatch import fnmatchcase
 
 import pytest
 
 from bench.launchers.http import ask
+from registry.catalog.policies.policy_history import MAX_UNDONE
 from registry.commands.change.settings import cluster
 from registry.commands.failures import Unavailable
 from registry.protocols.consul.frontend import ConsulFrontend
@@ -158,6 +160,132 @@ def test_a_release_is_left_alone(site, end):
     assert (site.release, site.state) == (release, {("policy", "shop"): 5})
     site.apply("services: {}", "--prune *", 1)
     assert (site.release, site.state) == (release, {("policy", "shop"): 2})
+
+
+def with_shares(**pcts):
+    shares = [
+        {"subset": {} if version == "any" else {"version": version}, "pct": pct}
+        for version, pct in pcts.items()
+    ]
+    return with_route({"split": shares})
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("steps", [1, MAX_UNDONE + 1])
+@pytest.mark.parametrize("end", ["v2 50", "--abort", "--promote"])
+def test_new_shares_are_not_passed_over_for_a_release(site, end, steps):
+    site.apply(with_shares(v1=100))
+    for step in range(steps):
+        site.run(f"canary shop v2 {10 + step}")
+    site.run(f"canary shop {end}")
+    site.run("register shop 127.0.0.1 80 --version v3")
+    release = site.release
+
+    site.apply(with_shares(v1=100))
+    for pcts in ({"v1": 90, "v2": 10}, {"v3": 100}, {"v1": 95, "v3": 5}):
+        file = with_shares(**pcts)
+        site.apply(file, "--check", 1)
+        assert "`registry policy shop set`" in site.apply(file, code=1).stderr
+
+    assert site.release == release
+    site.put(POLICY, file["services"]["shop"]["policy"])
+    site.apply(file, "--check")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("last", [{}, {"any": 0}])
+def test_a_file_that_agreed_stays_valid_through_later_releases(site, last):
+    first, promoted = with_shares(v1=99, v2=1, **last), with_shares(v2=100)
+    site.apply(first)
+    site.run("canary shop v2 10")
+    site.apply(promoted, code=1)
+    site.run("register shop 127.0.0.1 80 --version v3")
+
+    for step in ("--promote", "v3 5", "--promote"):
+        site.run(f"canary shop {step}")
+        site.apply(first, "--check")
+        site.apply(promoted, "--check")
+
+
+def test_an_overlapped_prune_fails_and_restores_its_keys(site, before_step):
+    site.apply("keys: {a/mine: x, a/theirs: x}")
+    before_step[2] = lambda: ask(site.url, "/v1/kv/a/mine", method="DELETE")
+
+    said = site.apply("keys: {a/mine: x}", "--prune a/*", 1).stderr
+
+    assert "differed in key a/mine" in said
+    assert site.state == {("key", "a/mine"): "x"}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "disturb",
+    [
+        lambda site: site.put("/v1/kv/config/new", 1),
+        lambda site: site.lock("config/shop/timeout"),
+        lambda site: site.put("/services/shop/expectation", {"instances": 9}),
+        lambda site: site.put("/services/pay/policy", {"retry": {"attempts": 9}}),
+    ],
+)
+def test_every_kind_of_setting_is_read_back(site, before_step, disturb):
+    before_step[3] = lambda: disturb(site)
+
+    done = site.apply(SHOP, "--prune * --prune config/* --output json", 1)
+
+    assert json.loads(done.stderr)["code"] in ("differs", "blocked")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("name", "content"),
+    [
+        ("team/.git", b"gitdir: elsewhere"),
+        ("all/team/a.yaml.bak", b"keys: {}"),
+        ("team.yaml", "".encode("utf-8-sig")),
+        ("team.json", "\r\n".encode("utf-16")),
+        ("team.yaml", b"# generated\n---\n"),
+        ("team.yaml", b"keys:\n"),
+        ("team.json", b"null"),
+        ("team.json", b"{}"),
+        ("team.toml", b"# generated"),
+        ("team.hcl", b"// generated"),
+    ],
+)
+def test_an_empty_part_of_a_folder_removes_nothing(site, name, content):
+    (site.folder / name).parent.mkdir(parents=True, exist_ok=True)
+    (site.folder / name).write_bytes(content)
+    site.apply(SHOP, "--prune * --prune /*")
+
+    for line in ("expect: 3", "policy: {retry: {attempts: 3}}", "config/"):
+        less = SHOP.replace(line, "#")
+        assert "no settings in" in site.apply(less, "--prune * --prune /*", 2).stderr
+
+    assert len(site.state) == 3
+
+
+def test_a_folder_of_other_files_and_an_empty_section_allow_pruning(site):
+    site.apply(SHOP)
+    (site.folder / "docs/more").mkdir(parents=True)
+    (site.folder / "docs/more/README.md").touch()
+
+    site.apply("keys: {}", "--prune * --prune /*")
+
+    assert site.state == {}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("command", "text"), [("apply", "keys: {}"), ("keys import", "[]")]
+)
+def test_a_small_file_needs_little_memory(site, command, text):
+    (file := site.folder / "small").write_text(text)
+    site.run(f"{command} {file}")  # Imports the command.
+    tracemalloc.start()
+    try:
+        site.run(f"{command} {file}")
+        assert tracemalloc.get_traced_memory()[1] < 4 << 20
+    finally:
+        tracemalloc.stop()
 
 
 def test_a_rollback_just_before_the_write_stays(site, before_step):
