@@ -73,10 +73,10 @@ def may_be_browser(headers: Mapping[str, str]) -> bool:
     """Like ``is_by_browser``, but also True for a read of a headless Chromium.
 
     That browser sends no language, but a page can neither change its ``User-Agent`` nor
-    remove ``Accept-Encoding``. "Mozilla" is no sign, as PowerShell sends that, too.
+    remove ``Accept-Encoding``. Other browsers' names are no sign: programs copy them.
     """
     return is_by_browser(headers) or (
-        "Gecko" in headers.get("user-agent", "")
+        "HeadlessChrome/" in headers.get("user-agent", "")
         and "accept-encoding" in headers
         and "sec-fetch-mode" not in headers
     )
@@ -92,7 +92,7 @@ def foreign_reader(request: web.Request, *, is_known_by_token: bool) -> str:
     return (
         "without tokens, a browser may read this only at localhost or an IP address, as"
         " a foreign site could point any name of its own to this replica. A program"
-        " counts as a browser if it sends Accept-Language or a browser's User-Agent"
+        " counts as a browser if it sends the header Accept-Language"
     )
 
 

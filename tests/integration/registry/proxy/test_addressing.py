@@ -13,7 +13,7 @@ from tests.integration.registry.proxy.bed import proxying
 from tests.support.services.calling import service
 
 BROWSER = {"User-Agent": "Mozilla/5.0", "Accept-Language": "en"}
-HEADLESS = {"User-Agent": "Mozilla/5.0 (KHTML, like Gecko)", "Accept-Encoding": "gzip"}
+HEADLESS = {"User-Agent": "Mozilla/5.0 HeadlessChrome/140", "Accept-Encoding": "gzip"}
 NODE = {"User-Agent": "node", "Accept-Language": "*", "Sec-Fetch-Mode": "cors"}
 PASSED_ON = {"Origin": "https://example.com", "X-Forwarded-For": "10.0.0.9"}
 EACH_KIND_OF_REQUEST = """async at => {
@@ -82,6 +82,7 @@ def test_programs_are_told_from_foreign_pages():
         ("rebound.example.com:8180", BROWSER | PASSED_ON, True),
         ("rebound.example.com:8180", HEADLESS, True),
         # A program may pass on its user's User-Agent.
+        ("proxy.example.com", HEADLESS | {"User-Agent": "Mozilla/5.0 Gecko"}, False),
         ("proxy.team.svc", HEADLESS, False),
         ("10.0.0.1:8180", HEADLESS, False),
     ]:

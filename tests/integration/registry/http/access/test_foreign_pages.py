@@ -218,7 +218,7 @@ async def test_a_browser_reads_no_secrets_at_a_name_that_may_be_rebound():
 
 async def test_programs_read_secrets_at_a_host_name():
     name = {"Host": "registry.example:8100", "Accept-Encoding": "gzip"}
-    headless = name | {"User-Agent": CHROME}
+    headless = name | {"User-Agent": CHROME.replace("Chrome", "HeadlessChrome")}
     async with running_consul() as api:
         # A browser's write would have Origin.
         assert (await api.request("PUT", KEY, raw=b"x", headers=headless)).status == 200
@@ -226,6 +226,7 @@ async def test_programs_read_secrets_at_a_host_name():
             for program in (
                 name,
                 name | {"User-Agent": POWERSHELL},
+                name | {"User-Agent": CHROME},
                 headless | {"Sec-Fetch-Mode": "cors"},  # Node.js
             ):
                 assert (await api.get(path, program)).status == 200, path
