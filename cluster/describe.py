@@ -28,6 +28,7 @@ from cluster.status import (
     other_cluster_text,
     other_history_text,
 )
+from cluster.upgrade import NONE_YET
 
 LEADER_SILENT_S = 1.0
 # A write to the disk that takes so long is reported; later it ends the process.
@@ -66,7 +67,7 @@ def glance(node: RaftNode) -> Glance:
         role=Role.LEADER if core.is_leader else Role.FOLLOWER,
         term=core.term,
         applied_index=node.ledger.index,
-        caught_up=node.leader_contact.caught_up,
+        caught_up=_may_answer(node),
     )
 
 
@@ -100,7 +101,7 @@ def describe(node: RaftNode, *, stopping: bool) -> ClusterView:
         applied_index=node.ledger.index,
         commit_index=core.commit_index,
         last_index=node.journal.last_index,
-        caught_up=node.leader_contact.caught_up,
+        caught_up=_may_answer(node),
         contact_age_s=_state_age_s(node),
         stopping=stopping,
         waiting_for=waiting_for,
@@ -113,6 +114,16 @@ def describe(node: RaftNode, *, stopping: bool) -> ClusterView:
         lags_behind_majority=nearness.is_lagging and nearness.is_majority_near(),
         began_empty_s=_began_empty_s(node),
     )
+
+
+def awaits_schema(node: RaftNode) -> bool:
+    """True while requests must wait, since they would meet the oldest rules."""
+    has_none = node.ledger.min_schema == NONE_YET < node.config.schema
+    return has_none and not node.leader_contact.is_settled()
+
+
+def _may_answer(node: RaftNode) -> bool:
+    return node.leader_contact.caught_up and not awaits_schema(node)
 
 
 def _may_schema_rise(node: RaftNode) -> bool:
@@ -176,7 +187,7 @@ def _waiting_for(node: RaftNode) -> tuple[str, str]:
         peers = ", ".join(node.peers.with_other_history())
         text = f"an operator's choice: {other_history_text(peers)}"
         return WaitingCode.OPERATOR, text
-    if node.leader_contact.caught_up:
+    if _may_answer(node):
         return "", ""
     if node.removal.is_removed:
         me = node.config.node_id

@@ -17,6 +17,7 @@ from cluster.batcher import Batcher
 from cluster.config import ClusterConfig
 from cluster.describe import (
     LEADER_SILENT_S,
+    awaits_schema,
     before_start,
     counters,
     describe,
@@ -25,6 +26,7 @@ from cluster.describe import (
 )
 from cluster.errors import (
     DiskLow,
+    MembersUnknown,
     NoLeader,
     Refused,
     Removed,
@@ -242,6 +244,8 @@ class Replica:
     async def _writable(self, schema: int, deadline_s: float) -> Batcher:
         """Return the batcher once commands of this schema may be proposed."""
         batcher = await self._started(deadline_s)
+        if awaits_schema(self._running()):
+            await self.barrier(deadline_s=deadline_s)
         if self._ledger.min_schema < schema:
             peers = self._running().peers
             await self._agreement.demand(schema, peers, deadline_s)
@@ -255,7 +259,12 @@ class Replica:
         That index is applied here. Raises subclasses of Refused.
         """
         batcher = await self._started(deadline_s)
-        return (await batcher.barrier(deadline_s)).index
+        index = (await batcher.barrier(deadline_s)).index
+        while awaits_schema(self._running()):
+            if asyncio.get_running_loop().time() >= deadline_s:
+                raise MembersUnknown("this new cluster has not agreed on a schema yet")
+            await asyncio.sleep(self._config.timing.append_period_s)
+        return index
 
     async def read_barrier(self, *, deadline_s: float) -> int:
         """Like ``barrier``, but it usually writes nothing; see `read_index`.
@@ -266,7 +275,9 @@ class Replica:
         now_s = asyncio.get_running_loop().time()
         until_s = min(deadline_s, now_s + 2 * self._config.timing.append_period_s)
         index = await self.catch_up(deadline_s=until_s)
-        return await self.barrier(deadline_s=deadline_s) if index is None else index
+        if index is None or awaits_schema(self._running()):
+            return await self.barrier(deadline_s=deadline_s)
+        return index
 
     async def catch_up(self, *, deadline_s: float) -> int | None:
         """Like ``read_barrier``, but it returns None where that would write."""

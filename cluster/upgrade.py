@@ -3,8 +3,9 @@
     new cluster --all members are connected--> the newest schema that all understand
     schema n --all members upgraded, and an operator finalizes--> the newest schema
 
-A new cluster that has lost a member before they agreed still works, but refuses newer
-commands until that member is back, since its version is unknown.
+Requests wait for the first agreement (`describe.awaits_schema`). A new cluster that has
+lost a member before then works after a few seconds, but refuses newer commands until
+that member is back, since its version is unknown.
 
 Until `finalize`, replicas of the former version can return and read everything.
 Afterwards, the log may contain commands that they do not know.

@@ -8,6 +8,9 @@ from cluster.raft import library
 from cluster.raft.core import RaftCore
 from cluster.raft.transport import RaftTransport
 
+# After this time, a new cluster serves without a schema: a member may be gone for days.
+FIRST_SCHEMA_WITHIN_S = 3.0
+
 
 class LeaderContact:
     """A replica catches up in two steps. Neither is ever taken back.
@@ -26,6 +29,7 @@ class LeaderContact:
         self._is_near = is_near
         self.has_leaders_log = False
         self.caught_up = False
+        self._caught_up_s = 0.0
         # The newest term that this replica led since its start.
         self.led_term = 0
         self._led_until_s: float | None = None
@@ -35,10 +39,16 @@ class LeaderContact:
         """True if the leader or the term has changed since the last ``note()``."""
         return self._seen != (self._core.leader, self._core.term)
 
+    def is_settled(self) -> bool:
+        """True if it caught up so long ago that a new cluster should have a schema."""
+        since_s = library.now_s() - self._caught_up_s
+        return self.caught_up and since_s >= FIRST_SCHEMA_WITHIN_S
+
     def note(self) -> tuple[str | None, int] | None:
         """Return (leader, term) if they have changed since the last call, else None."""
         core = self._core
         if not self.caught_up:
+            self._caught_up_s = library.now_s()
             self.has_leaders_log = self.has_leaders_log or self._has_leaders_log()
             self.caught_up = self.has_leaders_log and (
                 core.applied_term == self.led_term or self._is_near()

@@ -18,6 +18,7 @@ from registry.keys.state.commands import AnyKeyCommand
 from registry.locks.state.commands import AnyLockCommand
 from registry.ports import LEFT_OUT, Applied, Clock, Consensus, Withdrawn
 from registry.replication.readiness import is_leader_silent
+from registry.wire.versions import NONE_YET
 
 TOOK_EFFECT = frozenset((Code.OK, Code.REVIVED, Code.UNCHANGED))
 
@@ -63,7 +64,8 @@ class Proposals:
     def agreed_rules(self) -> SchemaRules:
         """Return the rules that a new command will meet; the newest if not known."""
         view = self._consensus.view()
-        return rules_of(view.written_schema if view.caught_up else SCHEMA)
+        is_known = view.caught_up and view.written_schema > NONE_YET
+        return rules_of(view.written_schema if is_known else SCHEMA)
 
     async def propose(
         self, command: Proposable, *, deadline_s: float, alone: bool = True

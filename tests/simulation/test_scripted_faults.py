@@ -142,3 +142,31 @@ def test_no_second_disk_is_lost_before_the_first_replica_votes_again():
         await reach(world.nemesis.wipe)
 
     play(script, WORKLOADS["lists"]())
+
+
+@pytest.mark.parametrize("size", [1, 3, 5])
+def test_no_request_to_a_new_cluster_meets_an_old_schema(size):
+    stage = with_duties()
+    world, met = make_world(Seed(run_seed(), "calm", nodes=size), stage), []
+
+    async def ready(replica):
+        while not replica.status().caught_up:
+            await asyncio.sleep(0.0005)
+        met.append(replica.status().written_schema)
+
+    async def barrier(replica):
+        await replica.barrier(deadline_s=asyncio.get_running_loop().time() + DEADLINE_S)
+        met.append(replica.status().written_schema)
+
+    async def first_requests(node):
+        node.start()
+        while not node.serving:
+            await asyncio.sleep(0.0005)
+        await asyncio.gather(node.call(ready), node.call(barrier))
+
+    async def story():
+        async with asyncio.timeout(DEADLINE_S):
+            await asyncio.gather(*map(first_requests, world.nodes))
+
+    assert world.run(story()).violation is None
+    assert met == [SCHEMA] * 2 * size

@@ -1,7 +1,8 @@
-"""A new cluster that lost a replica before all of them had agreed on a schema."""
+"""A new cluster, before all of its replicas have agreed on a schema."""
 
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import orjson
@@ -56,6 +57,14 @@ def test_it_waits_for_that_replica_and_not_for_an_operator(tmp_path: Path) -> No
         refused, advice = try_register(cluster["a"].url, **CHECKED), findings(cluster)
 
         assert (refused.status, refused["code"]) == (503, "members_unknown")
+        named = try_register(
+            cluster["a"].url,
+            "web",
+            "127.0.0.1",
+            CHECKED["port"],
+            checks=[{"path": "/"}],
+        )
+        assert (named.status, named["code"]) == (503, "members_unknown")
         assert "start c" in str(refused["detail"])
         assert "start the missing replica" in advice["members_unknown"]
         assert "finaliz" not in str(advice)
@@ -89,3 +98,25 @@ def test_replica_with_an_empty_disk_does_not_deny_the_keys(tmp_path: Path) -> No
 
         assert ask(replica.url, "/v1/kv/a").status == 500
         assert ask(replica.url, "/v1/session/create", method="PUT").status == 500
+
+
+def test_writes_from_before_the_founding_meet_the_newest_schema(tmp_path: Path) -> None:
+    with (
+        process_cluster(tmp_path, start=False) as cluster,
+        ThreadPoolExecutor() as pool,
+    ):
+        first = cluster["a"]
+        first.settings["SERVICE_REGISTRY_REQUEST_DEADLINE"] = "30"
+        first.start()
+        wait_until(lambda: first.get("/health") is not None, "the port of a")
+        service = {"Service": "db", "Port": 1}
+        entry = {"Node": "n1", "Address": "127.0.0.1", "Service": service}
+        path = "/v1/catalog/register"
+        early = pool.submit(
+            ask, first.url, path, method="PUT", body=entry, timeout_s=40
+        )
+        for other in cluster.others(first):
+            other.start()
+
+        assert early.result().status == 200
+        assert "n1" in str(ask(first.url, "/v1/catalog/nodes").body)

@@ -231,7 +231,7 @@ class TokenManager:
         until_s = self._context.clock.now_s() + by.within_s
         await self._consensus.read_barrier(deadline_s=until_s)
         by.judge()
-        if not (rules := self._context.proposals.agreed_rules()).tokens:
+        if not (rules := self._context.catalog.rules).tokens:
             raise feature_is_off(
                 rules.schema,
                 "the cluster stores tokens after `registry upgrade finalize`; until"

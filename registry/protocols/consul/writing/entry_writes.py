@@ -84,7 +84,7 @@ async def _write_entry(writer: Writer, entry: CatalogEntry) -> None:
         writer.need_machines("checks without ServiceID")
     for consul_id in by_service:
         await look_ups.service(writer, consul_id)
-    if not writer.catalog.rules.machines:
+    if not writer.context.write_rules().machines:
         _warn_of_lost_node(writer, entry)
     elif of_node or service or not (by_service and entry.node.keeps_known):
         # First, so that a failing node never lists its new service.

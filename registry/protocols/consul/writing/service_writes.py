@@ -55,7 +55,7 @@ async def try_to_register(
         writer.client,
         former,
         keeps_checks=keeps_checks,
-        rules=writer.catalog.rules,
+        rules=writer.context.write_rules(),
         last_holder=writer.scope.last_holder(chosen.wanted),
     )
     if must_be_new:

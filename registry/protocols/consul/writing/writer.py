@@ -57,7 +57,7 @@ class Writer(BaseWriter):
 
     def need_machines(self, what: str) -> None:
         """Raise NotReplicated if the cluster cannot store machines yet."""
-        if not self.catalog.rules.machines:
+        if not self.context.write_rules().machines:
             raise feature_is_off(
                 self.catalog.rules.schema,
                 f"This registry offers {what} after {FINALIZE}. Until then, `registry"

@@ -59,7 +59,7 @@ class Writes:
         _warn_of_options(request)
         document = bodies.document_of(await self._body(request), noted)
         sent = instances.sent_instance(document, app, noted)
-        if not self._context.catalog.rules.eureka_original_ids:
+        if not self._context.write_rules().eureka_original_ids:
             sent = instances.under_released_id(sent)
         subject["name"] = stored.names_of(sent.original)[0]
         writer = self._writer(request, sent.original.instance_id)
