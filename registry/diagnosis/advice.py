@@ -54,6 +54,8 @@ COMPLAINTS = {
     " that issuer cannot log in",
     "issuer_keys_stale": "it cannot renew or store the keys of an issuer of tokens."
     " Logins go on with the keys that it has",
+    "check_ca_file_invalid": "its new health_check.tls_ca_file cannot be used, so the"
+    " former authorities stay in force",
     "tls_files_invalid": "its new certificate cannot be used, so the former one stays"
     " in force",
     "raft_files_invalid": "its Raft key or certificate files cannot be used. Their"
@@ -302,6 +304,7 @@ ADVICE = {
     "tokens_file_invalid": "correct the file before the replica restarts",
     "issuer_keys_missing": _REACH_ISSUER,
     "issuer_keys_stale": _REACH_ISSUER,
+    "check_ca_file_invalid": "correct the file before the replica restarts",
     "tls_files_invalid": "correct the files before the replica restarts",
     "raft_files_invalid": "correct the files before the replica restarts; its log then"
     " says `Changed Raft key or certificate is in force`",

@@ -1,8 +1,8 @@
 """The program of a health check worker, and how a replica calls it.
 
 A worker may start months after its replica, and must still judge alike. So it gets the
-replica's settings, search path and certificate authorities as they were at the start.
-It refuses to run if its code has been replaced since.
+replica's settings and search path as they were at the start, and the certificate
+authorities that the replica uses. It refuses to run if its code has been replaced.
 """
 
 import asyncio
@@ -50,18 +50,23 @@ class Setup(msgspec.Struct):
     code: dict[str, tuple[int, int]]
 
 
-def program_of(health: HealthCheckConfig) -> Program:
-    """Return how to start a worker. Call it on the loop, while the replica starts."""
+def setup_of(health: HealthCheckConfig, former: Setup | None = None) -> Setup:
+    """Read the authorities. The marks of the code stay those of ``former``."""
     authorities = b""
-    with suppress(OSError):  # The replica has judged the file already.
+    with suppress(OSError):  # The replica judges the file itself.
         if file := health.tls_ca_file or ssl.get_default_verify_paths().cafile:
             authorities = Path(file).read_bytes()
+    return Setup(health, authorities, former.code if former else _code())
+
+
+def program_of(setup: Setup) -> Program:
+    """Return how to start a worker. Call it on the loop."""
     has_uvloop = isinstance(asyncio.get_running_loop(), RepairedUvloop)
     loop = "uvloop" if has_uvloop else "asyncio"
     return Program(
         [sys.executable, "-P", "-c", _START, loop, *map(os.path.abspath, sys.path)],
         {name: text for name, text in os.environ.items() if name.startswith(INHERITED)},
-        framed(Setup(health, authorities, _code())),
+        framed(setup),
     )
 
 

@@ -66,7 +66,7 @@ from registry.node.reload import Reload
 from registry.node.replica import EXIT_FATAL, FLUSH_S, Replication, end_process
 from registry.node.routing import Routing
 from registry.node.signals import Signals
-from registry.node.tls_and_tokens import Protection
+from registry.node.tls_and_tokens import CHECK_CA_INVALID, Protection
 from registry.ports import ClusterView
 from registry.protocols import PROTOCOLS, known_ids
 from registry.protocols.frontend import CannotListen, Context
@@ -214,17 +214,20 @@ class RegistryNode:
         try:
             check_aiohttp()
             check_tls = health_checks.tls_of(config.health_check)
-            worker_program = check_worker.program_of(config.health_check)
+            self._worker_setup = check_worker.setup_of(config.health_check)
             self.protection = Protection(config)
         except ValueError as error:
             raise StartRefused(str(error)) from error
+        loop = asyncio.get_running_loop()
+        if ca_file := config.health_check.tls_ca_file:
+            renew = partial(self._renew_check_ca, loop)
+            self.protection.watch([Path(ca_file)], CHECK_CA_INVALID, renew)
 
         # The log and the catalog.
         self.replication = Replication(config)
         self.protection.expiry.follow(RAFT, self.replication.links.certificate)
         if shipper is not None:
             shipper.start()
-        loop = asyncio.get_running_loop()
         replica, machine = self.replication.replica, self.replication.machine
         self._clock = clock = LoopClock(loop)
         self.consensus = ReplicaConsensus(
@@ -261,9 +264,9 @@ class RegistryNode:
         guarded = GuardedProber(self.prober, shared.clock)
         self.workers = WorkerPool(
             guarded,
-            self.prober.kept.keep_share,
+            self.prober.keep_share,
             self.prober.resolver,
-            worker_program,
+            check_worker.program_of(self._worker_setup),
             WorkerCount(config.health_check.workers, cgroups.cores()),
         )
         self.duties = Duties(
@@ -370,6 +373,19 @@ class RegistryNode:
             read_now=self.protection.read_now,
             problems=self._reasons,
         )
+
+    def _renew_check_ca(self, loop: asyncio.AbstractEventLoop) -> None:
+        """Runs in a thread. Raises ValueError if the file cannot be used."""
+        setup = check_worker.setup_of(self._config.health_check, self._worker_setup)
+        tls = health_checks.tls_of(self._config.health_check)
+
+        def use() -> None:
+            if setup != self._worker_setup:
+                self._worker_setup = setup
+                self.prober.trust(tls)
+                self.workers.restart_with(check_worker.program_of(setup))
+
+        loop.call_soon_threadsafe(use)
 
     async def _listen(self) -> None:
         try:

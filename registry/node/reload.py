@@ -21,12 +21,13 @@ READ_AGAIN = (
     "tls.cert_file",
     "tls.key_file",
     "tls.client_ca_file",
+    "health_check.tls_ca_file",
     "cluster.raft_key_file",
     "cluster.raft_tls_cert_file",
     "cluster.raft_tls_key_file",
     "cluster.raft_tls_ca_file",
 )
-READ_ONCE = ("health_check.tls_ca_file", "hana.tls_ca_file", "hana.password_file")
+READ_ONCE = ("hana.tls_ca_file", "hana.password_file")
 # A reload that takes longer is logged as stuck. Ten thousand tokens take seconds.
 SLOW_S = 15.0
 NOT_SEEN = "changed variables, such as those in systemd's EnvironmentFile"

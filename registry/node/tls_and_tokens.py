@@ -101,6 +101,7 @@ def _mark_of_file(file: Path) -> Mark:
 
 TOKENS_INVALID = "tokens_file_invalid"
 TLS_INVALID = "tls_files_invalid"
+CHECK_CA_INVALID = "check_ca_file_invalid"
 HTTP_REFUSED = "http_certificate_refused"
 LOOK_AS_A_CLIENT_EVERY_S = 60.0
 
@@ -123,7 +124,7 @@ class Protection:
         self._watched: list[WatchedFiles] = []
         self.expiry = CertificateExpiry()
         if tokens_file:
-            self._watch([self._tokens_file], TOKENS_INVALID, self._renew_tokens)
+            self.watch([self._tokens_file], TOKENS_INVALID, self._renew_tokens)
         if tls.cert_file:
             files = TlsFiles(tls.cert_file, tls.key_file, tls.client_ca_file)
             self.certificates = certificates = Certificates(
@@ -139,7 +140,7 @@ class Protection:
                 self._lifetime = lifetime_in(cert_file)
                 self._look_as_a_client()
 
-            self._tls_files = self._watch(list(files.paths), TLS_INVALID, renew)
+            self._tls_files = self.watch(list(files.paths), TLS_INVALID, renew)
             self.expiry.follow(HTTP, lambda: self._lifetime)
 
     def is_open_at(self, where: Address) -> bool:
@@ -216,9 +217,11 @@ class Protection:
                 await asyncio.to_thread(self._tls_files.read_again)
             await asyncio.sleep(LOOK_AS_A_CLIENT_EVERY_S)
 
-    def _watch(
+    def watch(
         self, files: list[Path], problem: str, renew: Callable[[], None]
     ) -> WatchedFiles:
+        """Call ``renew`` after a change, and report its ValueError as ``problem``."""
+
         def changed() -> None:
             try:
                 renew()

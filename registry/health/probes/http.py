@@ -4,11 +4,11 @@ The client knows no proxies, cookies or decompression. A named check chooses its
 (`http_request.py`), and only the status of the answer counts, whatever becomes of the
 body. A failure may keep the beginning of the body (`bodies.py`).
 
-Connections are kept between checks (`kept_connections.py`), and each is used a few
-times. A failure on a kept connection before an answer says little: the peer may close
-it at any time, and a firewall in between may have forgotten it, so that nothing comes
-back at all. The target is then asked on a new connection, and only the failure of that
-one counts:
+Connections are kept between checks (`kept_connections.py`) if that blocks no server
+(`trials.py`), and each is used a few times. A failure on a kept connection before an
+answer says little: the peer may close it at any time, and a firewall in between may
+have forgotten it, so that nothing comes back at all. The target is then asked on a new
+connection, and only the failure of that one counts:
 
     kept --no answer for half of the time-out, or broken--> new one --> its result
        |                                                        |
@@ -24,14 +24,16 @@ machine sends nothing there but a GET or HEAD without a body.
 
 import asyncio
 import time
-from contextlib import suppress
+from collections.abc import Callable
+from contextlib import closing, suppress
+from functools import partial
 from itertools import zip_longest
 
 import msgspec
 from msgspec.structs import replace
 
 from registry.health.networks import reaches_loopback
-from registry.health.probes import bodies, tls
+from registry.health.probes import bodies, tls, trials
 from registry.health.probes.aliases import Aliases, better, may_try_again
 from registry.health.probes.causes import (
     ONLY_READS_AT_LOOPBACK,
@@ -68,6 +70,8 @@ class _Redirect(msgspec.Struct):
 
 
 _Outcome = ProbeResult | _Redirect
+# Takes over a connection after a complete answer with this status.
+_Keep = Callable[[Connection, int], None]
 
 
 class _NoAnswer(Exception):
@@ -170,10 +174,14 @@ class _Visit:
             name = request.server_name or request.alias or request.host
             peer = (request.host, request.port, context, name.rstrip("."))
         may_keep &= self._may_repeat
+        proven = ""
         if may_keep and (kept := self._kept.take(peer)):
-            return await self._ask_kept(request, peer, kept)
+            if not self._kept.is_used_up(kept):
+                return await self._ask_kept(request, peer, kept)
+            kept.close()
+            proven = kept.address
         try:
-            return await self._ask_new(request, peer, may_keep)
+            return await self._ask_new(request, peer, may_keep, proven)
         except _NoAnswer:
             # Checks with TLS settings of their own have never had this second try.
             if not self._may_repeat or _has_own_tls(self._target):
@@ -203,7 +211,7 @@ class _Visit:
         timer = asyncio.get_running_loop().call_later(self._left_s() / 2, ask_again)
         try:
             with suppress(_NoAnswer):
-                outcome = await self._exchange(request, kept, is_kept=True)
+                outcome = await self._exchange(request, kept, self._keep)
                 if second is None or not second.done():
                     return outcome
             timer.cancel()
@@ -214,19 +222,60 @@ class _Visit:
                 second.cancel()
                 second = None  # Its exception refers to this frame.
 
-    async def _ask_new(self, request: Request, peer: Peer, may_keep: bool) -> _Outcome:
+    async def _ask_new(
+        self, request: Request, peer: Peer, may_keep: bool, proven: str = ""
+    ) -> _Outcome:
+        """``proven`` is an address that is known to serve several connections."""
         addresses = await self._tools.resolver.addresses(request.host)
         if self._is_from_elsewhere:
             addresses = tuple(a for a in addresses if not reaches_loopback(a))
             if not addresses:
                 raise NotReached(ONLY_READS_AT_LOOPBACK)
+        began_s = time.monotonic()
         if len(addresses) > 1:
             connection = await self._connect_to_any(addresses, peer)
         else:
             connection = await connect(addresses[0], request.port)
             await self._secure(connection, peer)
-        is_kept = may_keep and self._kept.admit(connection, peer)
-        return await self._exchange(request, connection, is_kept=is_kept)
+        keep: _Keep | None = None
+        if connection.address == proven:
+            keep = self._keep
+        elif may_keep and self._tools.trials.is_due(peer):
+            keep = partial(self._keep_after_trial, request, peer, began_s)
+        if keep and not self._kept.admit(connection, peer, is_first=not proven):
+            keep = None
+        return await self._exchange(request, connection, keep)
+
+    def _keep(self, connection: Connection, _status: int) -> None:
+        self._kept.give_back(connection)
+
+    def _keep_after_trial(
+        self,
+        request: Request,
+        peer: Peer,
+        began_s: float,
+        first: Connection,
+        status: int,
+    ) -> None:
+        async def ask() -> bool:
+            answer = Answer(
+                is_to_head=request.method == "HEAD", is_named=self._is_named
+            )
+            with closing(answer):
+                async with asyncio.timeout(trials.TRIAL_S + self._target.timeout_s):
+                    with closing(await connect(first.address, request.port)) as second:
+                        await self._secure(second, peer)
+                        second.write(request.encoded(keeps_alive=False))
+                        while not answer.is_over:
+                            answer.feed(await second.read())
+            return answer.status == status
+
+        # A slow or failing server is spared the second request.
+        is_fast = time.monotonic() - began_s < trials.TRIAL_S
+        if is_fast and _is_expected(status, self._target.expected_status):
+            self._tools.trials.begin(peer, first, ask)
+        else:
+            first.close()
 
     async def _connect_to_any(
         self, addresses: tuple[str, ...], peer: Peer
@@ -253,31 +302,23 @@ class _Visit:
             await connection.shake_hands(context, name, self._tools.handshakes)
 
     async def _exchange(
-        self, request: Request, connection: Connection, *, is_kept: bool
+        self, request: Request, connection: Connection, keep: _Keep | None
     ) -> _Outcome:
         """Send a request and judge its answer. Then keep or close the connection."""
         answer = Answer(is_to_head=request.method == "HEAD", is_named=self._is_named)
         try:
-            connection.write(request.encoded(keeps_alive=is_kept))
+            connection.write(request.encoded(keeps_alive=keep is not None))
             while answer.status is None:
                 if not (data := await connection.read()):
                     raise _NoAnswer(connection.failure or "closed without an answer")
                 answer.feed(data)
-                if answer.is_broken:
+                if answer.is_broken and answer.status is None:
                     return failed("not HTTP")
-            # Another server name may be tried next, on another connection, and some
-            # servers serve only one at a time.
-            if answer.status >= 400 and (check := self._target.check) and check.alias:
-                is_kept &= request.scheme == "http"
-            # Python's `http.server` may be such a server. It has always worked with
-            # these checks, since versions up to 0.4.0 kept no connections for them.
-            if is_kept and _has_own_tls(self._target):
-                is_kept = " Python/" not in answer.header(b"server")
             return await self._judged(answer.status, answer, connection)
         finally:
             answer.close()
-            if is_kept and answer.allows_reuse:
-                self._kept.give_back(connection)
+            if keep and answer.status is not None and answer.allows_reuse:
+                keep(connection, answer.status)
             else:
                 connection.close()
 

@@ -1,6 +1,7 @@
 """Parses the answer to one request of a probe, within limits. No I/O.
 
-It accepts what aiohttp's client accepts, with which earlier versions probed.
+It accepts what aiohttp's client accepts, with which earlier versions probed. Surplus
+bytes after a complete answer only prevent the reuse of the connection.
 """
 
 import re
@@ -27,7 +28,7 @@ class Answer:
     """Its owner must close it, since it forms a reference cycle with its parser."""
 
     def __init__(self, *, is_to_head: bool, is_named: bool) -> None:
-        # None until the head of the final answer is complete.
+        # None until the head of the final answer is complete and valid.
         self.status: int | None = None
         self.beginning = b""
         self.body_bytes = 0
@@ -101,7 +102,7 @@ class Answer:
 
     def on_headers_complete(self) -> None:
         status = self._parser.get_status_code()
-        if self.status is not None:
+        if self.status is not None or self.is_broken:
             self._keeps_alive = False
         elif 100 <= status < 200 and status != 101:
             self._headers, self._reason_bytes = [], 0
@@ -120,7 +121,7 @@ class Answer:
             self.beginning += data[: MAX_READ_BYTES - len(self.beginning)]
 
     def on_message_complete(self) -> None:
-        self.is_complete = self.status is not None and not self.is_broken
+        self.is_complete |= self.status is not None and not self.is_broken
 
     def _has_framing(self) -> bool:
         """False if the body ends with the connection."""

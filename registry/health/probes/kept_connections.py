@@ -8,7 +8,6 @@ of a plain one, since it saves ten times as much.
 import asyncio
 import itertools
 import ssl
-from collections import OrderedDict
 from dataclasses import dataclass
 
 from registry.health.probes.connection import Connection
@@ -46,14 +45,14 @@ class KeptConnections:
         # A peer's first connection gets fewer uses, so that peers that began together
         # make their next handshakes in different rounds.
         self._first_uses = itertools.cycle(range(MAX_USES, 0, -1))
-        # The peers whose last connection was used up, oldest first.
-        self._used_up: OrderedDict[Peer, None] = OrderedDict()
 
     @property
     def tls_count(self) -> int:
         return len(self._tls)
 
-    def admit(self, connection: Connection, peer: Peer) -> bool:
+    def admit(
+        self, connection: Connection, peer: Peer, *, is_first: bool = True
+    ) -> bool:
         """Give a new connection a place; False if there is none."""
         is_tls = peer[2] is not None
         if connection.is_closed or (
@@ -64,8 +63,7 @@ class KeptConnections:
             if not is_tls or not self._plain:
                 return False
             self._evict(self._plain)
-        uses = MAX_USES if peer in self._used_up else next(self._first_uses)
-        self._used_up.pop(peer, None)
+        uses = next(self._first_uses) if is_first else MAX_USES
         self._places[connection] = _Place(peer, uses)
         (self._tls if is_tls else self._plain)[connection] = None
         connection.on_close = self._remove
@@ -80,16 +78,15 @@ class KeptConnections:
         connection.is_idle = False
         return connection
 
+    def is_used_up(self, connection: Connection) -> bool:
+        """True if a taken connection only shows that its server is still the same."""
+        return not self._places[connection].left_uses
+
     def give_back(self, connection: Connection) -> None:
         """Keep a connection after a complete answer, or close it."""
         place = self._places.get(connection)
         if place is None or not connection.is_reusable:
             connection.close()
-        elif place.left_uses == 1:
-            connection.close()
-            self._used_up[place.peer] = None
-            if len(self._used_up) > self._max_kept:
-                self._used_up.popitem(last=False)
         else:
             place.left_uses -= 1
             place.expiry = self._loop.call_later(self._idle_s, connection.close)

@@ -10,16 +10,18 @@ from registry.health.networks import Network
 from registry.health.probes.connection import Handshakes
 from registry.health.probes.kept_connections import KeptConnections
 from registry.health.probes.resolver import Resolver
+from registry.health.probes.trials import Trials
 from registry.ports import ProbeResult, ProbeTarget
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class Tools:
     """What all probes share."""
 
     resolver: Resolver
     tls: ssl.SSLContext
     kept: KeptConnections
+    trials: Trials
     # The bodies of failed answers from there are kept, whoever registered the check.
     keep_body_from: tuple[Network, ...] = ()
     handshakes: Handshakes = field(default_factory=Handshakes)

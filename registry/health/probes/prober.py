@@ -24,6 +24,7 @@ from registry.health.probes.kept_connections import KeptConnections
 from registry.health.probes.kind import Tools
 from registry.health.probes.resolver import Resolver
 from registry.health.probes.tls import unverified
+from registry.health.probes.trials import Trials
 from registry.outbound import client_tls
 from registry.parsing.pem_files import CERTIFICATE, require_pem
 from registry.ports import ProbeResult, ProbeTarget
@@ -81,7 +82,10 @@ class TableProber:
         self.resolver = Resolver(rules, nameservers=nameservers)
         networks = tuple(map(parse_network, keep_body_from))
         self.kept = KeptConnections(max_kept=max_kept, idle_s=keep_s)
-        tools = Tools(self.resolver, tls, self.kept, networks)
+        self.trials = Trials(self.kept, max_running=max(1, max_kept // 8))
+        self._tools = tools = Tools(
+            self.resolver, tls, self.kept, self.trials, networks
+        )
         self._probes = {
             kind: line.make(tools) for kind, line in PROBES.items() if line.is_available
         }
@@ -96,6 +100,7 @@ class TableProber:
         self._spare_files -= 1
         if self._spare_files < self._max_kept:
             self.kept.shrink(self._spare_files)
+        self.trials.probe_begins(port := (target.host.strip("[]"), target.port))
         deadline = Deadline(self._deadlines, target.timeout_s)
         try:
             with deadline:
@@ -108,6 +113,16 @@ class TableProber:
             return timed_out(target.timeout_s)
         finally:
             self._spare_files += 1
+            self.trials.probe_ends(port)
+
+    def keep_share(self, share: float) -> None:
+        """Close all kept connections, and begin again with this share of the places."""
+        self.kept.keep_share(share)
+        self.trials.forget()
+
+    def trust(self, tls: ssl.SSLContext) -> None:
+        """Verify with these settings from now on, and so on new connections."""
+        self._tools.tls = tls
 
     async def load_grpc(self) -> None:
         """Import the library now. If that fails, each gRPC probe will say why."""
@@ -116,6 +131,7 @@ class TableProber:
                 await probe.load()
 
     async def close(self) -> None:
+        self.trials.close()
         self.kept.shrink(0)
         self.kept.keep_share(0)
         await asyncio.sleep(0)  # The sockets close in the next turn of the loop.

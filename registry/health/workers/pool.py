@@ -115,6 +115,12 @@ class WorkerPool:
                 task.cancel()
             await asyncio.wait(tasks, timeout=REAP_WITHIN_S)
 
+    def restart_with(self, program: Program) -> None:
+        """Replace all workers. They finish the probes that they have."""
+        self._program = program
+        for worker in self._workers:
+            worker.retire()
+
     def pids(self) -> list[int]:
         """Return the processes, including those that start or retire."""
         return [worker.pid for worker in self._workers if worker.pid]

@@ -57,7 +57,7 @@ class Worker:
             order = await receive(reader, Order)
             if order.kept_share != share:
                 share = order.kept_share
-                self._prober.kept.keep_share(share)
+                self._prober.keep_share(share)
             self._prober.kept.limit_tls(order.max_kept_tls)
             self._prober.resolver.learn(order.names)
             for number, target in order.probes:

@@ -43,12 +43,18 @@ def faults(outcomes):
 
 def unexplained(case, released, today):
     """Return a line for each difference that has no reason below."""
-    found, has_drifted = [], False
+    found, has_drifted, uses = [], False, Counter()
     for at, (probe, old, new) in enumerate(
         zip(case.probes, released, today, strict=True)
     ):
         before, now = _aspects(old), _aspects(new)
         differing = {name for name in _ALL if before[name] != now[name]}
+        uses.update(number for number, _, _ in new.requests)
+        # A used-up connection now stays open until the next probe.
+        surplus = new.open_connections - old.open_connections
+        is_waiting = 0 < surplus <= list(uses.values()).count(MAX_USES)
+        if is_waiting and before["connections"][0] == now["connections"][0]:
+            differing.remove("connections")
         allowed = set().union(
             *_for_answers(probe, old, new),
             *_for_requests(probe, old, new),
@@ -98,6 +104,9 @@ def _for_answers(probe, old, new):
     was_no_http = was == "not HTTP" or _has_alias(probe)
     # A body after HEAD was "not HTTP", but only if it came in one packet with the head.
     if is_head and was_no_http and re.search(rb"\n\r?\n[^|]", sent):
+        yield _ALL
+    # So were surplus bytes and faulty chunks.
+    if was_no_http and any(map(_may_have_faulty_body, sent.split(b"|"))):
         yield _ALL
     # aiohttp refuses this header of an early draft of WebSocket.
     if b"Sec-WebSocket-Key1" in sent and was_no_http:
@@ -195,6 +204,13 @@ def _sent(probe, old, new):
 
 def _bytes_of(script):
     return b"".join(step for step in script if isinstance(step, bytes))
+
+
+def _may_have_faulty_body(answer):
+    head, _, body = answer.partition(b"\r\n\r\n")
+    if length := re.search(rb"Length: (\d{1,9})$", head):
+        return len(body) > (0 if re.search(rb" [23]04 ", head) else int(length[1]))
+    return head.endswith(b"chunked")
 
 
 def _splits_empty_coding(script):

@@ -128,6 +128,10 @@ class Player:
         if hasattr(prober, "kept"):
             # Some first connections get fewer uses, which would shift all that follow.
             prober.kept._first_uses = itertools.repeat(next(prober.kept._first_uses))
+        if hasattr(prober, "trials"):
+            # A trial's request would take the script of a probe. So all pass unasked.
+            visit = sys.modules["registry.health.probes.http"]._Visit
+            visit._keep_after_trial = lambda own, *given: own._keep(*given[-2:])
         outcomes = [await self._probe(prober, probe) for probe in case.probes]
         await self._run(1.0, asyncio.ensure_future(prober.close()))
         await self._run(1.0)

@@ -40,8 +40,9 @@ async def prober(
     ca_file: Path | str = "",
     max_kept: int = 100,
     keep_body_from: Sequence[str] = (),
+    has_trials: bool = False,
 ) -> AsyncIterator[TableProber]:
-    """Run one."""
+    """Run one. Without trials, a scripted server gets only the checks' requests."""
     made = TableProber(
         NetworkRules(allow=(), deny=deny),
         tls=tls_context(verify=True, ca_file=str(ca_file)),
@@ -49,10 +50,16 @@ async def prober(
         max_kept=max_kept,
         keep_body_from=keep_body_from,
     )
+    if not has_trials:
+        pass_all_trials(made)
     try:
         yield made
     finally:
         await made.close()
+
+
+def pass_all_trials(made: TableProber) -> None:
+    made.trials.begin = lambda _peer, first, _ask: made.kept.give_back(first)
 
 
 class Serving:

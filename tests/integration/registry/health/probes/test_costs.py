@@ -25,11 +25,11 @@ from tests.integration.registry.health.probes.servers import OK, Reader, Serving
 
 
 @asynccontextmanager
-async def serving_tls(authority: Authority, says: bytes = OK) -> AsyncIterator[Serving]:
+async def serving_tls(authority: Authority) -> AsyncIterator[Serving]:
     async def answer(reader: Reader, writer: Writer) -> None:
         while True:
             await reader.readuntil(b"\r\n\r\n")
-            writer.write(says)
+            writer.write(OK)
 
     files = authority.issue("server", dns=("shop",))
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -221,13 +221,3 @@ async def test_alert_after_the_handshake_is_a_tls_error(tmp_path: Path) -> None:
 
     async with servers.serving(demand_certificate) as web, servers.prober() as prober:
         assert (await prober.probe(https(web.port))).cause == causes.TLS_ERROR
-
-
-async def test_own_tls_keeps_no_connection_that_could_block_http_server(tmp_path):
-    says = b"HTTP/1.1 204 OK\r\nServer: BaseHTTP/0.6 Python/3.11.2\r\n\r\n"
-    async with (
-        serving_tls(Authority(tmp_path), says) as web,
-        servers.prober() as prober,
-    ):
-        assert (await prober.probe(https(web.port))).passed
-        assert prober.kept.tls_count == 0

@@ -239,3 +239,26 @@ async def test_name_of_digits_is_resolved_as_a_name(end: str) -> None:
 
         assert result.passed, result
         assert f"Host: {name}:{running.port}\r\n".encode() in running.requests[0]
+
+
+@pytest.mark.parametrize(
+    "answer",
+    [
+        b"204 No Content\r\nContent-Length: 2\r\n\r\nok",
+        b"204 No Content\r\nTransfer-Encoding: chunked\r\n\r\n2\r\nok\r\n0\r\n\r\n",
+        b"200 OK\r\nContent-Length: 2\r\n\r\nokay",
+        b"200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\nok",
+        b"503 Down\r\nContent-Length: 2\r\n\r\ndown",
+    ],
+)
+async def test_surplus_bytes_only_end_the_connection(answer: bytes) -> None:
+    status = int(answer[:3])
+    async with (
+        servers.answering(b"HTTP/1.1 " + answer) as web,
+        servers.prober() as prober,
+    ):
+        for _ in range(2):
+            result = await prober.probe(servers.target(web.port))
+            assert (result.passed, result.cause) == (status < 300, str(status))
+
+        assert web.connections == 2

@@ -16,6 +16,7 @@ async def test_kept_connection_gives_way_only_if_probes_need_its_file(monkeypatc
     health = HealthCheckConfig(tls_verify=False)
     rules, tls = health_checks.rules_of(health), health_checks.tls_of(health)
     prober = health_checks.prober_of(health, rules, tls)
+    servers.pass_all_trials(prober)
     connections = []
     async with servers.answering(OK) as kept, servers.answering(b"no\r\n") as other:
         for at_once in (0, 3, 3, 4):

@@ -9,7 +9,7 @@ from registry.config.settings import HealthCheckConfig
 from registry.health.guarded_prober import GuardedProber
 from registry.health.workers.pool import WorkerPool
 from registry.health.workers.process import Program
-from registry.node.check_worker import program_of
+from registry.node.check_worker import program_of, setup_of
 from tests.integration.registry.health.probes import servers
 from tests.support.until import until
 
@@ -53,7 +53,7 @@ async def staffed(
     waits: bool = True,
     **of_local: object,
 ) -> AsyncIterator[Staffed]:
-    made, program = Staffed(size), program or program_of(HealthCheckConfig())
+    made, program = Staffed(size), program or program_of(setup_of(HealthCheckConfig()))
     async with servers.prober(**of_local) as local:
         guarded = GuardedProber(local, LoopClock())
         made.pool = WorkerPool(
@@ -72,7 +72,7 @@ async def staffed(
 
 def beginning_with(code: str, health: HealthCheckConfig | None = None) -> Program:
     """Return a worker's program that first runs this code."""
-    program = program_of(health or HealthCheckConfig())
+    program = program_of(setup_of(health or HealthCheckConfig()))
     at = program.command.index("-c") + 1
     program.command[at] = program.command[at].replace("; main()", f"\n{code}\nmain()")
     return program

@@ -20,7 +20,7 @@ from registry.config.settings import HealthCheckConfig
 from registry.health.workers import pool, process
 from registry.health.workers.pool import LOST
 from registry.model import NamedCheck
-from registry.node.check_worker import program_of
+from registry.node.check_worker import program_of, setup_of
 from tests.integration.registry.health.probes import servers
 from tests.integration.registry.health.probes.names import NameServer
 from tests.integration.registry.health.workers.pools import (
@@ -229,7 +229,9 @@ async def test_worker_has_the_authorities_and_the_code_of_the_start(
     context.load_cert_chain(issued.cert_file, issued.key_file)
     if is_of_system:
         monkeypatch.setenv("SSL_CERT_FILE", file)
-    program = program_of(HealthCheckConfig(tls_ca_file="" if is_of_system else file))
+    program = program_of(
+        setup_of(HealthCheckConfig(tls_ca_file="" if is_of_system else file))
+    )
     authority.ca_file.write_text("replaced")
     (tmp_path / "registry").mkdir()
     (tmp_path / "registry/__init__.py").write_text("raise SystemExit")
@@ -251,6 +253,9 @@ async def test_target_stays_with_one_worker_and_its_share_of_connections() -> No
     program = beginning_with(
         "import logging\n"
         "from registry.health.probes.kept_connections import KeptConnections\n"
+        "from registry.health.probes import trials\n"
+        "trials.TRIAL_S = 60\n"
+        "trials.Trials.begin = lambda own, _, first, ask: own._kept.give_back(first)\n"
         "KeptConnections.keep_share = lambda _, share: logging.error(f'Share {share}')"
     )
     with capture_logs() as lines:
