@@ -11,6 +11,8 @@ from registry.protocols.xds.resources import Document, extension
 
 # Its value is the key of ``consistent_hash``.
 KEY_HEADER = "x-registry-key"
+# A gateway derives this number below 100,000 from a route's key. It chooses the share.
+SPLIT_HEADER = "x-registry-split"
 # The router's log tells a retry from a first try only by this header.
 ATTEMPT_HEADER = "x-envoy-attempt-count"
 GRPC_STATUS = "grpc-status"
@@ -57,7 +59,7 @@ def _logger(grpc_service: Document) -> Document:
     return extension(
         "reports",
         "access_loggers.grpc.v3.HttpGrpcAccessLogConfig",
-        additional_request_headers_to_log=[ATTEMPT_HEADER, KEY_HEADER],
+        additional_request_headers_to_log=[ATTEMPT_HEADER, KEY_HEADER, SPLIT_HEADER],
         additional_response_headers_to_log=[GRPC_STATUS, LENGTH_HEADER],
         additional_response_trailers_to_log=[GRPC_STATUS],
         common_config={

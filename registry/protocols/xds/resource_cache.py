@@ -130,8 +130,12 @@ class ResourceCache:
 
     def listing_for(self, client: Client, caller: Caller) -> Listing:
         """Return a value that is equal for clients with the same wildcards."""
-        is_stable = self.has_stable_names(client, caller)
-        return Listing(is_stable, caller.wants_remote_services, caller.has_opted_in)
+        return Listing(
+            self.has_stable_names(client, caller),
+            caller.wants_remote_services,
+            caller.has_opted_in,
+            caller.wants_sticky_splits,
+        )
 
     async def names(
         self, kind: ResourceType, client: Client, caller: Caller = ANY_CALLER

@@ -28,6 +28,8 @@ REMOTE_SERVICES_KEY = "registry_remote_services"
 OPT_IN_KEY = "registry_envoy_config"
 # Also there: the services that its wildcard stands for, as Envoy cannot name clusters.
 SERVICES_KEY = "registry_services"
+# Also there: splits follow ``SPLIT_HEADER``, which this Envoy lets no client set.
+STICKY_SPLITS_KEY = "registry_sticky_splits"
 # The runtime layer of ``grpc.ejection_lease``.
 EJECTION_LAYER = "registry/ejections"
 VERSION_CHARS = 16
@@ -77,6 +79,8 @@ class Caller:
     has_opted_in: bool = False
     # Whether it has named services in SERVICES_KEY. It matters for clusters.
     is_gateway: bool = False
+    # Whether it has set STICKY_SPLITS_KEY. It matters for routes.
+    wants_sticky_splits: bool = False
 
 
 ANY_CALLER = Caller()
@@ -88,6 +92,7 @@ class Listing(NamedTuple):
     has_stable_names: bool
     has_remote_services: bool = False
     has_opted_in: bool = False
+    has_sticky_splits: bool = False
 
 
 @dataclass(frozen=True, slots=True)

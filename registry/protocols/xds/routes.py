@@ -11,7 +11,7 @@ from registry.catalog.policies.policy import (
     attribute_name,
 )
 from registry.protocols.xds.clusters import ADS
-from registry.protocols.xds.log_config import KEY_HEADER, ROUTE_PREFIX
+from registry.protocols.xds.log_config import KEY_HEADER, ROUTE_PREFIX, SPLIT_HEADER
 from registry.protocols.xds.resources import (
     Client,
     Document,
@@ -104,9 +104,9 @@ def virtual_host(
     listing: Listing,
 ) -> Document:
     """Return the routes of a service. ``strategy`` is the registry's default policy."""
-    is_stable, _, has_opted_in = listing
+    is_stable, _, has_opted_in, is_sticky = listing
     targets = [
-        (_headers(route), _target(route, clusters))
+        (_headers(route), _target(route, clusters, is_sticky=is_sticky))
         for route, clusters in usable_routes(service, policy, is_stable=is_stable)
     ]
     if not targets or targets[-1][0]:
@@ -175,7 +175,7 @@ def _header_name(attribute: str) -> str:
     return ":authority" if name == "host" else name
 
 
-def _target(route: Route, clusters: list[str]) -> Document:
+def _target(route: Route, clusters: list[str], *, is_sticky: bool) -> Document:
     if not route.split:
         return {"cluster": clusters[0]}
     weights = [round(share.pct * _WEIGHT_PER_PCT) for share in route.split]
@@ -184,7 +184,8 @@ def _target(route: Route, clusters: list[str]) -> Document:
         for name, weight in zip(clusters, weights, strict=True)
         if weight
     ]
-    return {"weighted_clusters": {"clusters": shares}}
+    chooser = {"header_name": SPLIT_HEADER} if is_sticky else {}
+    return {"weighted_clusters": {"clusters": shares, **chooser}}
 
 
 def _grpc_retries(retry: Retry) -> Document:
