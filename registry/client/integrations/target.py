@@ -234,9 +234,9 @@ class Attempts:
         took_s = time.monotonic() - self._began_s + has_lookup * self._lookup_s
         return max(limit_s - took_s, 0.001) if limit_s else limit_s
 
-    def failed(self, outcome: str) -> bool:
+    def failed(self, outcome: str, *, reported_as: str = "") -> bool:
         """Record a try without an answer; return True if another one has begun."""
-        self.call.outcome = outcome
+        self.call.outcome = reported_as or outcome
         return outcome in self._retried and self._try_again()
 
     def answered(self, status: int) -> bool:
