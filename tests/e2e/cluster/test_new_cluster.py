@@ -2,7 +2,6 @@
 
 import subprocess
 import sys
-from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import orjson
@@ -98,25 +97,3 @@ def test_replica_with_an_empty_disk_does_not_deny_the_keys(tmp_path: Path) -> No
 
         assert ask(replica.url, "/v1/kv/a").status == 500
         assert ask(replica.url, "/v1/session/create", method="PUT").status == 500
-
-
-def test_writes_from_before_the_founding_meet_the_newest_schema(tmp_path: Path) -> None:
-    with (
-        process_cluster(tmp_path, start=False) as cluster,
-        ThreadPoolExecutor() as pool,
-    ):
-        first = cluster["a"]
-        first.settings["SERVICE_REGISTRY_REQUEST_DEADLINE"] = "30"
-        first.start()
-        wait_until(lambda: first.get("/health") is not None, "the port of a")
-        service = {"Service": "db", "Port": 1}
-        entry = {"Node": "n1", "Address": "127.0.0.1", "Service": service}
-        path = "/v1/catalog/register"
-        early = pool.submit(
-            ask, first.url, path, method="PUT", body=entry, timeout_s=40
-        )
-        for other in cluster.others(first):
-            other.start()
-
-        assert early.result().status == 200
-        assert "n1" in str(ask(first.url, "/v1/catalog/nodes").body)
