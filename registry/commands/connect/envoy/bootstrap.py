@@ -9,17 +9,24 @@ called, and the token needs no other service. Envoy cannot nest route configurat
 """
 
 import ipaddress
+from importlib.resources import files
 
 from registry.commands.connect.envoy.settings import KeyPair, Route, Settings
 from registry.config.settings import Address
 from registry.protocols.xds.clusters import ADS, UNLIMITED, http_options
-from registry.protocols.xds.log_config import access_log, router_logs
+from registry.protocols.xds.log_config import (
+    KEY_HEADER,
+    SPLIT_HEADER,
+    access_log,
+    router_logs,
+)
 from registry.protocols.xds.resources import (
     ALL_ROUTES,
     EJECTION_LAYER,
     OPT_IN_KEY,
     SERVICES_KEY,
     STABLE_NAMES_KEY,
+    STICKY_SPLITS_KEY,
     Document,
     extension,
     typed,
@@ -70,13 +77,17 @@ _FORGEABLE = [
     "x-real-ip",
     "x-rewrite-url",
 ]
-_CLIENT_ADDRESS = {
-    "header": {
-        "key": "x-forwarded-for",
-        "value": "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%",
-    },
-    "append_action": "OVERWRITE_IF_EXISTS_OR_ADD",
+_CLIENT_ADDRESS = {"x-forwarded-for": "%DOWNSTREAM_REMOTE_ADDRESS_WITHOUT_PORT%"}
+# What gateway.lua has found. Envoy adds no header whose value is empty.
+_KEYS = {
+    KEY_HEADER: "%DYNAMIC_METADATA(gateway:key)%",
+    SPLIT_HEADER: "%DYNAMIC_METADATA(gateway:split)%",
 }
+_NEW_COOKIE = {"key": "set-cookie", "value": "%DYNAMIC_METADATA(gateway:cookie)%"}
+# Java's clients offer h2c or TLS, and Envoy would answer 403. RE2 has no negation.
+_NOT_WEBSOCKET = "(?i).{0,8}|.{10,}|" + "|".join(
+    f".{{{place}}}[^{letter}].*" for place, letter in enumerate("websocket")
+)
 # Java's servers read /api/..;/admin as /admin.
 _REFUSE_DOTS = {
     "match": {"safe_regex": {"regex": r"(?i).*/(\.|%2e){2}(;|%3b).*"}},
@@ -99,6 +110,7 @@ def bootstrap(settings: Settings) -> Document:
                 STABLE_NAMES_KEY: True,
                 OPT_IN_KEY: True,
                 SERVICES_KEY: services,
+                STICKY_SPLITS_KEY: any(route.key for route in settings.routes),
             },
             "locality": {"zone": settings.zone},
         },
@@ -129,8 +141,8 @@ def bootstrap(settings: Settings) -> Document:
 
 def secrets(certificate: KeyPair) -> Document:
     """Return the SDS file. Envoy watches only the certificates in such a file."""
-    files = _files(certificate)
-    return {"resources": [typed(f"{TLS}.Secret", name=_SECRET, tls_certificate=files)]}
+    pair = _files(certificate)
+    return {"resources": [typed(f"{TLS}.Secret", name=_SECRET, tls_certificate=pair)]}
 
 
 def _overload_manager(settings: Settings) -> Document:
@@ -180,15 +192,34 @@ def _edge(settings: Settings) -> Document:
         by_host.setdefault(route.host, [_REFUSE_DOTS]).extend(_edge_routes(route))
     routes = {
         "ignore_port_in_host_matching": True,
-        "request_headers_to_remove": [*_FORGEABLE, *settings.removed_headers],
-        "request_headers_to_add": [_CLIENT_ADDRESS],
+        "request_headers_to_remove": [
+            *_FORGEABLE,
+            SPLIT_HEADER,
+            *settings.removed_headers,
+        ],
+        "request_headers_to_add": _overwriting(_CLIENT_ADDRESS),
+        "most_specific_header_mutations_wins": True,  # A route's own are not removed.
         "virtual_hosts": [
             {"name": host, "domains": [host], "routes": its}
             for host, its in by_host.items()
         ],
     }
-    hops = settings.trusted_proxies
-    return _http("edge", {}, route_config=routes, xff_num_trusted_hops=hops, **_EDGE)
+    filters = []
+    if any(route.key or route.path != route.new_path for route in settings.routes):
+        code = {"inline_string": (files(__package__) / "gateway.lua").read_text()}
+        filters = [
+            extension("lua", "filters.http.lua.v3.Lua", default_source_code=code)
+        ]
+    first_host = settings.routes[0].host.replace("*", "localhost")
+    return _http(
+        "edge",
+        {},
+        *filters,
+        default_host="localhost" if "*" in by_host else first_host,
+        route_config=routes,
+        xff_num_trusted_hops=settings.trusted_proxies,
+        **_EDGE,
+    )
 
 
 def _edge_routes(route: Route) -> list[Document]:
@@ -198,8 +229,25 @@ def _edge_routes(route: Route) -> list[Document]:
         matches.append(({"path": route.path}, route.new_path or "/"))
     return [
         {"match": match, "route": action | {"prefix_rewrite": new_path}}
+        | _header_changes(route)
         for match, new_path in matches
     ]
+
+
+def _header_changes(route: Route) -> Document:
+    headers = dict(_KEYS) if route.key else {}
+    if route.path != route.new_path and route.path.endswith(route.new_path):
+        headers["x-forwarded-prefix"] = route.path.removesuffix(route.new_path)
+    return {
+        "metadata": {"filter_metadata": {"lua": route._asdict()}},
+        "request_headers_to_add": _overwriting(headers),
+        "response_headers_to_add": [{"header": _NEW_COOKIE}] if route.key else [],
+    }
+
+
+def _overwriting(headers: dict[str, str]) -> list[Document]:
+    action = {"append_action": "OVERWRITE_IF_EXISTS_OR_ADD"}
+    return [{"header": {"key": k, "value": v}, **action} for k, v in headers.items()]
 
 
 def _calling(routes: str, settings: Settings) -> Document:
@@ -216,16 +264,29 @@ def _calling(routes: str, settings: Settings) -> Document:
     )
 
 
-def _http(name: str, router: Document, **fields: object) -> Document:
+def _http(
+    name: str,
+    router: Document,
+    *filters: Document,
+    default_host: str = "",
+    **fields: object,
+) -> Document:
     router = router | {"suppress_envoy_headers": True}
     manager = extension(
         "http",
         "filters.network.http_connection_manager.v3.HttpConnectionManager",
         stat_prefix=name,
         upgrade_configs=[{"upgrade_type": "websocket"}],
-        # Java offers this upgrade with every call, and Envoy would answer 403.
-        http_protocol_options={"ignore_http_11_upgrade": [{"exact": "h2c"}]},
-        http_filters=[extension("router", "filters.http.router.v3.Router", **router)],
+        http_protocol_options={
+            "ignore_http_11_upgrade": [{"safe_regex": {"regex": _NOT_WEBSOCKET}}],
+            # nginx and HAProxy's checks use it by default, the latter without a Host.
+            "accept_http_10": True,
+            "default_host_for_http_10": default_host,
+        },
+        http_filters=[
+            *filters,
+            extension("router", "filters.http.router.v3.Router", **router),
+        ],
         **fields,
     )
     return {"filters": [manager]}

@@ -35,7 +35,8 @@ _CERTIFICATE = re.compile("-+BEGIN CERTIFICATE-+[^-]+-+END CERTIFICATE-+")
     "--route",
     multiple=True,
     metavar="HOST/PATH=SERVICE",
-    help="Be a gateway that exposes this service; may be repeated.",
+    help="Be a gateway that exposes this service; may be repeated. For sticky"
+    " sessions, append ;key=cookie, ;key=cookie:NAME or ;key=address.",
 )
 @click.option(
     "--listen",

@@ -14,7 +14,8 @@ from registry.names.remote_names import SUFFIX_PATTERN
 _PATH = r"(?:/(?!\.\.?(?:[/=]|$))[\w.~:@+,-]+)*/?"
 _ROUTE = re.compile(
     rf"(?P<host>\*?|(?:\*\.)?[\w.-]+)(?P<path>{_PATH})"
-    rf"=(?P<service>{NAME_PATTERN}{SUFFIX_PATTERN})(?P<new_path>{_PATH})",
+    rf"=(?P<service>{NAME_PATTERN}{SUFFIX_PATTERN})(?P<new_path>{_PATH})"
+    r"(?:;key=(?P<key>address|cookie(?::[\w.-]+)?))?",
     re.ASCII,
 )
 
@@ -27,6 +28,8 @@ class Route(NamedTuple):
     service: str
     # What the service gets in place of ``path``.
     new_path: str
+    # The source of the routing key, if any: "address", "cookie" or "cookie:NAME".
+    key: str
 
 
 class Replicas(NamedTuple):
@@ -69,11 +72,13 @@ def parse_routes(texts: Iterable[str]) -> list[Route]:
         if found is None or text.startswith("="):
             raise WrongSetting(
                 f"--route {text!r} must be HOST/PATH=SERVICE, such as"
-                " shop.example.com/api=shop, without a scheme, a port or a path pattern"
+                " shop.example.com/api=shop, without a scheme, a port or a path"
+                " pattern. It can end in ;key=cookie, ;key=cookie:NAME or ;key=address"
             )
         host, path = found["host"].lower() or "*", found["path"].rstrip("/")
         if (host, path) in routes:
             raise WrongSetting(f"--route names {host}{path} twice")
         new_path = (found["new_path"] or path).rstrip("/")
-        routes[host, path] = Route(host, path, found["service"], new_path)
+        key = found["key"] or ""
+        routes[host, path] = Route(host, path, found["service"], new_path, key)
     return list(routes.values())

@@ -30,7 +30,8 @@ async def answer(request: web.Request) -> web.StreamResponse:
         return events
     headers = {name.lower(): value for name, value in request.headers.items()}
     return web.json_response(
-        {"name": NAME, "path": request.raw_path, "size": size, "headers": headers}
+        {"name": NAME, "path": request.raw_path, "size": size, "headers": headers},
+        headers=[("Set-Cookie", each) for each in request.query.getall("cookie", [])],
     )
 
 

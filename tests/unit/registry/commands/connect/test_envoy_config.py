@@ -41,6 +41,8 @@ def test_only_a_gateway_listens_beyond_loopback(options: str, host: str) -> None
         "--route a/b/*=shop",
         "--route a/..=shop",
         "--route a=shop;tag=leader",
+        "--route a=shop;key=header",
+        "--route a=shop;key=cookie:",
         "--route a/b=shop --route A/b/=web",
         "--listen 0",
         "--listen localhost:8080",
