@@ -119,6 +119,8 @@ class SchemaRules:
         self.given_up_calls: Final = schema >= 14
         # A policy can have the ``newer_fields``. An older replica would drop them.
         self.newer_policy_fields: Final = schema >= 14
+        # Every replica tells links the scheme and protocol that checks imply.
+        self.exports_schemes: Final = schema >= 14
 
 
 rules_of = lru_cache(maxsize=64)(SchemaRules)

@@ -46,6 +46,8 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True):
     datacenter: str = ""
     # True if that datacenter has rolled back or retired its version.
     held_back: bool = False
+    # What the replica has found; empty if it has not said. Use ``scheme``.
+    _scheme: str = msgspec.field(default="", name="scheme")
 
     @property
     def address(self) -> str:
@@ -66,8 +68,8 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True):
         """``https`` if the instance speaks it, else ``http``.
 
         Its metadata decides: ``scheme`` or ``protocol`` (``https``), or ``secure``
-        (``true``). Without them it is https if the registry checks it by https, or if
-        the port is 443.
+        (``true``). Without them it is https if the registry checks that port with TLS,
+        if it is Eureka's secure port, or if it is 443.
 
         >>> Instance(service_id="x", host="pay", port=443).scheme
         'https'
@@ -75,7 +77,8 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True):
         >>> Instance(service_id="x", host="pay", port=8443, metadata=mine).scheme
         'https'
         """
-        return scheme_at(self.port, self.metadata, self.health_endpoint)
+        known_url = f"{self._scheme}://" if self._scheme else self.health_endpoint
+        return scheme_at(self.port, self.metadata, known_url)
 
     def url(self, path: str = "/", *, scheme: str = "") -> str:
         """Return the URL of a path on this instance; a query may follow the path.

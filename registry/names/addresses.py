@@ -3,6 +3,7 @@
 import ipaddress
 import re
 from collections.abc import Mapping
+from enum import StrEnum
 from functools import lru_cache
 
 # Enough for all IPv6 hosts that are busy at one time.
@@ -21,6 +22,14 @@ _WILDCARD = re.compile(r"(?:0x)?0+(?:\.(?:0x)?0+){0,3}|::|\*|\+")
 _LOOPBACK = re.compile(
     r"localhost\.?|::1|127(?:\.(?:25[0-5]|2[0-4][0-9]|1[0-9]{2}|[1-9]?[0-9])){3}"
 )
+
+
+class AppProtocol(StrEnum):
+    """What a port serves: HTTP/1.1, HTTP/2, or gRPC and perhaps HTTP/1.1."""
+
+    HTTP = "http"
+    HTTP2 = "http2"
+    HTTP_AND_GRPC = "http+grpc"
 
 
 def canonical_host(host: str) -> str:
@@ -87,8 +96,8 @@ def split_host_port(text: str) -> tuple[str, int] | None:
     return (host, int(port)) if host and is_port else None
 
 
-def scheme_at(port: int, metadata: Mapping[str, object], health_endpoint: str) -> str:
-    """Return how to call an instance. ``Instance.scheme`` explains the rule."""
+def scheme_at(port: int, metadata: Mapping[str, object], known_url: str) -> str:
+    """The metadata decides, then a URL of that port, then the port's number."""
     if metadata:
         for name in ("scheme", "protocol"):
             said = str(metadata.get(name, "")).strip().lower()
@@ -97,7 +106,7 @@ def scheme_at(port: int, metadata: Mapping[str, object], health_endpoint: str) -
         secure = str(metadata.get("secure", "")).strip().lower()
         if secure in _TRUE or secure in _FALSE:
             return "https" if secure in _TRUE else "http"
-    checked = health_endpoint[:8].lower()
+    checked = known_url[:8].lower()
     if checked.startswith("http:"):
         return "http"
     is_https = checked == "https://" or port == HTTPS_PORT

@@ -139,10 +139,15 @@ class CheckRules:
         """Raise InvalidField or AddressDenied for a check that cannot be made."""
         if not self.kinds.get(kind, False):
             able = ", ".join(name for name, is_able in self.kinds.items() if is_able)
-            why = "needs what is not installed here: it " if kind in self.kinds else ""
-            raise InvalidField(
-                f"check.kind {why}must be one of {able}", field="check.kind"
-            )
+            rule = f"must be one of {able}"
+            if kind in self.kinds:
+                rule = (
+                    f"{kind} needs the package extra {kind}, which is not installed"
+                    f" here. On every replica, run `pip install '.[server,{kind}]'` in"
+                    " a clone of its version (or name the wheel in place of the dot),"
+                    f" and restart it. Until then, use the kind tcp and the tag {kind}"
+                )
+            raise InvalidField(f"check.kind {rule}", field="check.kind")
         refusal = self.literal_refusal(host)
         if refusal:
             raise AddressDenied(

@@ -102,9 +102,9 @@ class ExportPages:
     async def page(self, cluster_id: str, scope: Scope, cursor: Cursor | None) -> Page:
         """Return the next page at once. The catalog must have reached ``seen``."""
         index, digest = self._catalog.index, scope.digest()
-        if self._catalog.rules.exports_held_back:
-            # List once more after the upgrade, as pages of 0.4.0 lacked ``held_back``.
-            digest += "+"
+        # List once more after each upgrade that adds to the pages.
+        rules = self._catalog.rules
+        digest += "+" * (rules.exports_held_back + rules.exports_schemes)
         if cursor and (cursor.cluster_id, cursor.scope) == (cluster_id, digest):
             if cursor.is_listing:
                 return await self._listed(scope, cursor)

@@ -6,6 +6,7 @@ from msgspec import UNSET, Struct, UnsetType, field
 
 from registry.catalog.causes.cause_kinds import CauseKind
 from registry.model import Status
+from registry.names.addresses import AppProtocol
 from registry.wire.findings import Finding
 from registry.wire.instances import (
     Drain,
@@ -149,11 +150,13 @@ class Found(Registered, kw_only=True):
 
     `service_ids` is there if it has several registrations, the oldest first.
     `client_ids` has the ids that their clients know, where those differ.
+    `app_protocol` says how Envoy calls it.
     """
 
     probes: list[Probe] | UnsetType = UNSET
     service_ids: list[str] | UnsetType = UNSET
     client_ids: dict[str, str] | UnsetType = UNSET
+    app_protocol: AppProtocol | UnsetType = UNSET
 
 
 class Counts(Struct):

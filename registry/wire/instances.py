@@ -78,6 +78,7 @@ class Shown(Struct, kw_only=True):
     origin: str | UnsetType = UNSET
     datacenter: str | UnsetType = UNSET
     held_back: bool | UnsetType = UNSET
+    scheme: str | UnsetType = UNSET
 
 
 class Instance(Shown, kw_only=True):

@@ -55,6 +55,7 @@ class PickedInstance(Struct, kw_only=True):
     inflight: int | UnsetType = UNSET
     datacenter: str | UnsetType = UNSET
     held_back: bool | UnsetType = UNSET
+    scheme: str | UnsetType = UNSET
 
 
 class Candidate(Struct, kw_only=True):

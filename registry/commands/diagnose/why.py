@@ -62,6 +62,7 @@ MAX_LINES = 60
 MAX_DESCRIBED = 5
 
 _CHECKS_MATTER = ("unhealthy", "starting")
+_PROTOCOLS = {"http2": ", with HTTP/2", "http+grpc": ", with HTTP/2 for gRPC"}
 _AFTER_TIME = re.compile(r"(.*?Z: )(.*)")
 
 
@@ -400,6 +401,9 @@ def _healthy_line(one: Found, where: str) -> str:
     breaker = f", breaker {plain(one.breaker)}" if one.breaker else ""
     ids = _ids(one.service_id, one.client_id)
     details = f"{plain(one.cause)} ({ids}{breaker})"
+    protocol = _PROTOCOLS.get(one.app_protocol or "", "")
+    if protocol or one.scheme == "https":
+        details += f"; called by {plain(one.scheme)}{protocol}"
     if there := one.datacenter:
         details += f"; it comes from the datacenter {plain(there)}"
     elif origin := one.origin:

@@ -4,7 +4,7 @@ gRPC gets only what it knows: gRFC A27 (clusters), A32 (open calls), A42 (ring h
 A48 (least request), A50 (outlier detection) and A52 (lists of balancing policies).
 """
 
-from collections.abc import Sequence
+from collections.abc import Set
 
 from registry.catalog.policies.policy import (
     Balancing,
@@ -15,7 +15,7 @@ from registry.catalog.policies.policy import (
     ZoneUse,
 )
 from registry.config.settings import LoadBalancingConfig
-from registry.model import Instance
+from registry.names.addresses import AppProtocol
 from registry.protocols.xds.resources import (
     Caller,
     Client,
@@ -30,13 +30,14 @@ from registry.selection.outliers import compares
 from registry.selection.retries import NO_ANSWER, retry_rules
 from registry.selection.routes import is_releasing
 
-# As a tag, or as the value of ``protocol`` in the metadata.
-HTTP2_WORDS = frozenset(("grpc", "http2", "h2c"))
 # How an Envoy that got a cluster over REST asks for its endpoints.
 REST_REFRESH_MS, REST_TIMEOUT_MS = 50, 30_000
 ADS: Document = {"ads": {}, "resource_api_version": "V3"}
 
 _HTTP_OPTIONS = "upstreams.http.v3.HttpProtocolOptions"
+# A POST fails if the instance closes an idle connection just then, so Envoy must close
+# first. gunicorn waits 2 s; uvicorn, Node.js and Apache wait 5 s.
+_IDLE_MS = 1_000
 # How many instances are compared for a call. gRPC allows at most 10.
 _CHOICES = {"p2c": 2, "adaptive": 3, "least_connections": 10}
 # With more, all draws of a retry may hit the two dead ones of three instances.
@@ -52,15 +53,6 @@ _CONNECT_ERRORS = frozenset(("connect_error", "reset"))
 _FREE_RETRIES = 1_000
 # Clients allow 1,024 unless they get a number. This one also fits a signed integer.
 UNLIMITED = 2**31 - 1
-
-
-def speaks_http2(instances: Sequence[Instance]) -> bool:
-    """Return True if there are instances, and all say that they speak HTTP/2."""
-    return bool(instances) and all(
-        not HTTP2_WORDS.isdisjoint(each.registration.tags)
-        or each.registration.metadata.get("protocol") in HTTP2_WORDS
-        for each in instances
-    )
 
 
 def may_retry_at_canary(policy: Policy, strategy: str) -> bool:
@@ -81,12 +73,13 @@ def cluster(
     client: Client,
     caller: Caller,
     *,
-    is_http2: bool,
+    protocols: Set[AppProtocol],
     spans_zones: bool = False,
     is_remote: bool = False,
 ) -> Document:
     """Return a cluster whose endpoints have the same name.
 
+    ``protocols``: what the service's instances serve.
     ``spans_zones``: the client has a zone, and the instances are in several.
     ``is_remote``: another datacenter's instances take the calls. They have no breakers.
     """
@@ -129,9 +122,21 @@ def cluster(
                 "enforcing_failure_percentage_local_origin": 0,
             }
     document["circuit_breakers"] = _envoy_limits(policy, caller)
-    if is_http2:
-        document |= http_options(explicit_http_config={"http2_protocol_options": {}})
-    return document
+    return document | _envoy_http(protocols, caller)
+
+
+def _envoy_http(protocols: Set[AppProtocol], caller: Caller) -> Document:
+    http1: Document = {"http_protocol_options": {}}
+    http2: Document = {"http2_protocol_options": {}}
+    if protocols == {AppProtocol.HTTP2}:
+        return http_options(explicit_http_config=http2)
+    idle = {"common_http_protocol_options": {"idle_timeout": duration(_IDLE_MS)}}
+    # One instance without a check or tag must not end the gRPC calls to all others.
+    if caller.passes_http2 and protocols - {AppProtocol.HTTP}:
+        return http_options(use_downstream_protocol_config=http1 | http2, **idle)
+    if caller.has_opted_in:
+        return http_options(explicit_http_config=http1, **idle)
+    return {}
 
 
 def http_options(**fields: object) -> Document:

@@ -20,6 +20,7 @@ from registry.catalog.policies.policy import Policy
 from registry.http.access.grants import EVERY
 from registry.names.remote_names import is_remote
 from registry.protocols.frontend import Context
+from registry.protocols.schemes import app_protocol_of
 from registry.protocols.spellings import absent
 from registry.protocols.xds import clusters, routes, tls
 from registry.protocols.xds.changes import Changes, OnChange
@@ -52,7 +53,7 @@ _PIECE_VIRTUAL_HOSTS = 20
 
 # The last part is the caller's zone for endpoints, its cluster for clusters, and its
 # listing for routes. The first two come with ``has_opted_in``, and the cluster also
-# with whether the caller has a zone, and is a gateway.
+# with whether the caller has a zone, is a gateway, and passes HTTP/2.
 _Detail = tuple[str | bool, ...] | Listing | None
 _Key = tuple[ResourceType, str, Client, _Detail]
 
@@ -188,6 +189,7 @@ class ResourceCache:
                 caller.has_opted_in,
                 bool(caller.zone),
                 caller.is_gateway,
+                caller.passes_http2,
             ),
         }
         key = (kind, name, client, detail.get(kind))
@@ -262,16 +264,19 @@ class ResourceCache:
         views = [*filter(None, map(self._catalog.service, (service, *policy.failover)))]
         groups = [tuple(view.every()) for view in views if client is Client.ENVOY]
         # While a service has no instance, those of its failover take the calls.
-        is_http2 = bool(groups) and clusters.speaks_http2(groups[0])
-        own = groups[0] if groups and caller.has_opted_in and caller.zone else ()
+        called = groups[0] if groups else ()
+        own = called if caller.has_opted_in and caller.zone else ()
         first = next((one for view in views for one in view.listed), None)
+        protocols = {
+            app_protocol_of(one.registration) async for one in self.lane.paced(called)
+        }
         document = clusters.cluster(
             name,
             policy,
             self._defaults,
             client,
             caller,
-            is_http2=is_http2,
+            protocols=protocols,
             spans_zones=len({one.registration.zone for one in own}) > 1,
             is_remote=bool(first and first.registration.datacenter),
         )

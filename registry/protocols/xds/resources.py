@@ -30,6 +30,9 @@ OPT_IN_KEY = "registry_envoy_config"
 SERVICES_KEY = "registry_services"
 # Also there: splits follow ``SPLIT_HEADER``, which this Envoy lets no client set.
 STICKY_SPLITS_KEY = "registry_sticky_splits"
+# Also there: a call that arrives by HTTP/2 may go on by HTTP/2 to a port with gRPC.
+# That would be wrong for browsers, as many such ports take only gRPC by HTTP/2.
+PASSES_HTTP2_KEY = "registry_passes_http2"
 # The runtime layer of ``grpc.ejection_lease``.
 EJECTION_LAYER = "registry/ejections"
 VERSION_CHARS = 16
@@ -79,6 +82,8 @@ class Caller:
     has_opted_in: bool = False
     # Whether it has named services in SERVICES_KEY. It matters for clusters.
     is_gateway: bool = False
+    # Whether it has set PASSES_HTTP2_KEY. It matters for clusters.
+    passes_http2: bool = False
     # Whether it has set STICKY_SPLITS_KEY. It matters for routes.
     wants_sticky_splits: bool = False
 

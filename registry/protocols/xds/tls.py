@@ -11,7 +11,8 @@ import re
 from collections.abc import AsyncIterable
 
 from registry.model import Instance, Registration
-from registry.names.addresses import canonical_host, scheme_at
+from registry.names.addresses import canonical_host
+from registry.protocols.schemes import scheme_of
 from registry.protocols.xds.resources import Document, extension
 
 TLS = "transport_sockets.tls.v3"
@@ -22,7 +23,7 @@ _IP = re.compile(r"[0-9.]+|[0-9a-f]*:[0-9a-f:.]+")
 
 def tls_host(one: Registration) -> str:
     """Return the host that an instance's certificate must have; empty without TLS."""
-    is_https = scheme_at(one.port, one.metadata, one.health_endpoint) == "https"
+    is_https = scheme_of(one) == "https"
     return canonical_host(one.host).removesuffix(".") if is_https else ""
 
 

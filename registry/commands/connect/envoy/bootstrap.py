@@ -24,6 +24,7 @@ from registry.protocols.xds.resources import (
     ALL_ROUTES,
     EJECTION_LAYER,
     OPT_IN_KEY,
+    PASSES_HTTP2_KEY,
     SERVICES_KEY,
     STABLE_NAMES_KEY,
     STICKY_SPLITS_KEY,
@@ -88,6 +89,9 @@ _NEW_COOKIE = {"key": "set-cookie", "value": "%DYNAMIC_METADATA(gateway:cookie)%
 _NOT_WEBSOCKET = "(?i).{0,8}|.{10,}|" + "|".join(
     f".{{{place}}}[^{letter}].*" for place, letter in enumerate("websocket")
 )
+# The endings of internal clusters, and their calls. Only gRPC goes on by HTTP/2, as
+# PASSES_HTTP2_KEY requires.
+_KINDS: dict[str, Document] = {"/grpc": {"grpc": {}}, "": {}}
 # Java's servers read /api/..;/admin as /admin.
 _REFUSE_DOTS = {
     "match": {"safe_regex": {"regex": r"(?i).*/(\.|%2e){2}(;|%3b).*"}},
@@ -101,6 +105,7 @@ def bootstrap(settings: Settings) -> Document:
     """Return the whole file."""
     services = sorted({route.service for route in settings.routes})
     internal = [_internal_listener(service, settings) for service in services]
+    hops = [_internal_cluster(service, kind) for service in services for kind in _KINDS]
     instance_ca = _trusting(settings.instance_ca_pem)
     document: Document = {
         "node": {
@@ -109,6 +114,7 @@ def bootstrap(settings: Settings) -> Document:
             "metadata": {
                 STABLE_NAMES_KEY: True,
                 OPT_IN_KEY: True,
+                PASSES_HTTP2_KEY: True,
                 SERVICES_KEY: services,
                 STICKY_SPLITS_KEY: any(route.key for route in settings.routes),
             },
@@ -124,7 +130,7 @@ def bootstrap(settings: Settings) -> Document:
         },
         "static_resources": {
             "listeners": [_public_listener(settings), *internal],
-            "clusters": [_replicas(settings), *map(_internal_cluster, services)],
+            "clusters": [_replicas(settings), *hops],
             "secrets": [{"name": CA_SECRET, "validation_context": instance_ca}],
         },
         "overload_manager": _overload_manager(settings),
@@ -223,14 +229,18 @@ def _edge(settings: Settings) -> Document:
 
 
 def _edge_routes(route: Route) -> list[Document]:
-    action = {"cluster": _internal_name(route.service), "timeout": "0s"}
+    name = _internal_name(route.service)
     matches = [({"prefix": f"{route.path}/"}, f"{route.new_path}/")]
     if route.path:
         matches.append(({"path": route.path}, route.new_path or "/"))
     return [
-        {"match": match, "route": action | {"prefix_rewrite": new_path}}
+        {
+            "match": match | calls,
+            "route": {"cluster": name + kind, "timeout": "0s", "prefix_rewrite": to},
+        }
         | _header_changes(route)
-        for match, new_path in matches
+        for match, to in matches
+        for kind, calls in _KINDS.items()
     ]
 
 
@@ -303,23 +313,21 @@ def _internal_listener(service: str, settings: Settings) -> Document:
     return {"name": name, "internal_listener": {}, "filter_chains": [chain]}
 
 
-def _internal_cluster(service: str) -> Document:
+def _internal_cluster(service: str, kind: str) -> Document:
     name = _internal_name(service)
     listener = {"address": {"envoy_internal_address": {"server_listener_name": name}}}
     limits = ("max_connections", "max_pending_requests", "max_requests")
     # Envoy closes a connection after 250 cancelled calls. That must hit no other call.
+    http2 = {"http2_protocol_options": {"max_concurrent_streams": 1, **_WINDOWS}}
     options = http_options(
         common_http_protocol_options={
             "max_requests_per_connection": 200,
             "idle_timeout": "5s",  # Idle connections would prolong a lack of memory.
         },
-        use_downstream_protocol_config={
-            "http_protocol_options": {},
-            "http2_protocol_options": {"max_concurrent_streams": 1, **_WINDOWS},
-        },
+        explicit_http_config=http2 if kind else {"http_protocol_options": {}},
     )
     breakers = {"circuit_breakers": {"thresholds": [dict.fromkeys(limits, UNLIMITED)]}}
-    return _cluster(name, [listener]) | _BUFFER | breakers | options
+    return _cluster(name + kind, [listener]) | _BUFFER | breakers | options
 
 
 def _replicas(settings: Settings) -> Document:

@@ -3,22 +3,10 @@
 
 import { address } from "../stream.js";
 
-// What people write into metadata, and what it says of the scheme.
-const SAYS = {
-  scheme: { http: "http", https: "https" },
-  protocol: { http: "http", https: "https" },
-  secure: { true: "https", false: "http" },
-  tls: { true: "https" },
-  ssl: { true: "https" },
-};
-
-function scheme({ metadata = {}, checks = [], check, health_endpoint: endpoint }) {
-  for (const [key, value] of Object.entries(metadata)) {
-    const said = SAYS[key.toLowerCase()]?.[String(value).toLowerCase()];
-    if (said) return said;
-  }
-  const probed = check?.path ?? endpoint ?? "";
-  if (/^https:/i.test(probed)) return "https";
+// The replica says the scheme. This only decides whether the port looks like one for browsers.
+function scheme({ scheme: found, metadata = {}, checks = [], check, health_endpoint: endpoint }) {
+  if (found) return found;
+  if ([metadata.scheme, metadata.protocol].some((said) => /^http$/i.test(said)) || "secure" in metadata) return "http";
   if (endpoint || check) return endpoint || (check.kind ?? "http") === "http" ? "http" : null;
   const kinds = checks.map(({ kind }) => kind).filter((kind) => kind !== "reported");
   if (kinds.length && !kinds.includes("http")) return null;

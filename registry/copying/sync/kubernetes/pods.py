@@ -19,9 +19,10 @@ from typing import Protocol
 from registry.copying.sync.kubernetes.lives import Lives, Pod, pods_in
 from registry.copying.sync.kubernetes.objects import PREFIX, Key, Port, Service, Slice
 from registry.copying.sync.kubernetes.pod_labels import UNKNOWN, Labels
-from registry.copying.sync.kubernetes.schemes import scheme_of
+from registry.copying.sync.kubernetes.schemes import scheme_of, serves_grpc
 from registry.copying.sync.kubernetes.settings import Reading, Settings, read
 from registry.copying.sync.source_listing import Wanted, stored
+from registry.names.addresses import AppProtocol
 from registry.wire.syncs import Copy
 
 # How many ports the metadata names, as its keys are limited.
@@ -211,8 +212,11 @@ class Joined:
         for name, number, _ in sorted(pod.ports)[:MAX_PORTS]:
             if name != settings.port:
                 metadata[f"port_{name}"] = str(number)
-        if scheme := scheme_of(_port(service, settings, pod), port, settings.metadata):
+        declared = _port(service, settings, pod)
+        if scheme := scheme_of(declared, port, settings.metadata):
             metadata["scheme"] = scheme
+        if serves_grpc(declared):
+            metadata["protocol"] = AppProtocol.HTTP_AND_GRPC.value
         body = {
             "name": settings.name,
             "host": pod.host,

@@ -1,4 +1,4 @@
-"""Whether the pods behind a port of a Service speak https. Pure."""
+"""Whether the pods behind a port of a Service speak https or gRPC. Pure."""
 
 from collections.abc import Mapping
 
@@ -23,6 +23,11 @@ def scheme_of(port: Port, pod_port: int, metadata: Mapping[str, str]) -> str:
     # Callers read ``scheme`` first, so it must not contradict the user's other keys.
     other = HTTPS_PORT if scheme == "https" else 0
     return scheme if scheme_at(other, metadata, "") == scheme else ""
+
+
+def serves_grpc(port: Port) -> bool:
+    """Return True if the port's ``appProtocol`` allows gRPC."""
+    return port.app_protocol.lower().removeprefix("kubernetes.io/") in ("grpc", "h2c")
 
 
 def _guess(port: Port, pod_port: int) -> str:

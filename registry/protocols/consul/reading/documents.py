@@ -21,6 +21,7 @@ from registry.protocols.consul.reading.checks import (
     machine_checks,
 )
 from registry.protocols.consul.reading.entries import ServiceEntry
+from registry.protocols.schemes import scheme_of
 
 Document = dict[str, Any]
 
@@ -159,6 +160,9 @@ def _service(registration: Registration) -> Document:
     meta = {key: as_text(value) for key, value in registration.metadata.items()}
     for name, text in labels_of(registration).items():
         meta.setdefault(name, text)
+    # Spring Cloud Consul reads this key. Consul's own clients get back what they wrote.
+    if scheme_of(registration) == "https" and registration.protocol != "consul":
+        meta.setdefault("secure", "true")
     warning = annotations.text(registration, annotations.WARNING_WEIGHT)
     tagged = annotations.json_object(registration, annotations.TAGGED_ADDRESSES)
     overrides = annotations.text(registration, annotations.TAG_OVERRIDE) == "true"

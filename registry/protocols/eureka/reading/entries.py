@@ -7,7 +7,6 @@ import msgspec
 from registry.catalog.commands import InstanceKey
 from registry.catalog.instances.name_claims import SPELLING
 from registry.catalog.views import Catalog, is_listed
-from registry.discovery.reads import as_text
 from registry.model import Instance, Registration, Status
 from registry.names.remote_names import is_remote, plain_name, remote_name
 from registry.protocols.eureka.stored import (
@@ -16,6 +15,7 @@ from registry.protocols.eureka.stored import (
     original_of,
     override_of,
 )
+from registry.protocols.schemes import scheme_of
 
 # The application and the id.
 Identity = tuple[str, str]
@@ -129,8 +129,7 @@ def described(registration: Registration) -> Original:
         return _without_barred_vips(original, registration)
     name = plain_name(registration.name)
     host, port = registration.host.strip("[]"), registration.port
-    # Spring Cloud Consul marks TLS like this.
-    is_secure = as_text(registration.metadata.get("secure", "")) == "true"
+    is_secure = scheme_of(registration) == "https"
     return Original(
         app=name.upper(),
         instance_id=registration.service_id,

@@ -44,6 +44,7 @@ from registry.protocols.native.messages.render import (
     without_secrets,
 )
 from registry.protocols.registrations.checks import lenient_fields
+from registry.protocols.schemes import app_protocol_of, scheme_of
 from registry.replication.readiness import degraded
 from registry.service_states.answers import States
 from registry.service_states.dependencies import Dependencies
@@ -282,6 +283,8 @@ def _found(instance: Instance, of: Explanation, why: Why) -> wire.Found:
     found = explained(wire.Found, instance, why)
     ids = of.sharing.get(instance.registration.service_id, ())
     found.probes = probes_of(instance.registration, why) or UNSET
+    found.scheme = scheme_of(instance.registration)
+    found.app_protocol = app_protocol_of(instance.registration)
     found.service_ids = [*ids] or UNSET
     found.client_ids = {i: of.client_ids[i] for i in ids if i in of.client_ids} or UNSET
     return found

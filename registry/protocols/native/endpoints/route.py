@@ -43,6 +43,7 @@ from registry.protocols.native.messages import (
     parameters,
     route_options,
 )
+from registry.protocols.schemes import shown_scheme
 from registry.routing.picks.request import Candidacy, Picked, PickRequest
 from registry.selection.pools import ROUND_ROBIN
 from registry.syncs.linked import source_of
@@ -271,6 +272,8 @@ def _fields(instance: Instance) -> dict[str, object]:
         fields["tags"] = registration.tags
     if registration.metadata:
         fields["metadata"] = registration.metadata
+    if scheme := shown_scheme(registration):
+        fields["scheme"] = scheme
     return fields
 
 

@@ -2,6 +2,7 @@
 
 from base64 import urlsafe_b64decode, urlsafe_b64encode
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any
 
 import msgspec
@@ -12,6 +13,7 @@ from registry.catalog.commands import Key
 from registry.catalog.instances.name_claims import SPELLING, WHOLE, WITH_PORT
 from registry.catalog.policies.policy import DEFAULT
 from registry.catalog.views import Catalog, is_listed
+from registry.errors import InvalidField
 from registry.fields import FLAG, Kind, invalid, list_schema, text
 from registry.model import Instance, Registration, Status
 from registry.names.labels import labels_of
@@ -20,6 +22,8 @@ from registry.names.remote_names import plain_name
 from registry.protocols.native.messages.parameters import Option
 from registry.protocols.native.messages.syncs import PATTERN
 from registry.protocols.registrations import shared_annotations
+from registry.protocols.schemes import implied_metadata
+from registry.protocols.writes import by_our_rule
 from registry.selection.routes import UNROUTED, Split, ordinary_split
 from registry.syncs.export import Cursor
 from registry.wire.syncs import ExportedAddress, ExportedInstance
@@ -110,7 +114,11 @@ def _instance(
 def _registration(r: Registration, tags: Sequence[str]) -> dict[str, object]:
     name = plain_name(r.name)
     body = {"name": name, "host": r.host, "port": r.port, "weight": r.weight}
-    more = {"tags": tags, "metadata": r.metadata, **labels_of(r)}
+    metadata = r.metadata
+    if implied := implied_metadata(r):
+        with suppress(InvalidField):  # Beyond the limits, the copy would be refused.
+            metadata = by_our_rule("metadata", {**implied, **metadata}, "metadata")
+    more = {"tags": tags, "metadata": metadata, **labels_of(r)}
     return body | {name: value for name, value in more.items() if value}
 
 

@@ -18,6 +18,7 @@ from registry.model import (
 )
 from registry.names.labels import labels_of
 from registry.protocols.registrations.checks import fields_of
+from registry.protocols.schemes import shown_scheme
 from registry.wire.times import time_of
 from registry.wording.redaction import redact_url
 
@@ -72,6 +73,8 @@ def instance_fields(instance: Instance) -> dict[str, Any]:
                 fields["datacenter"] = datacenter
                 if registration.is_held_back:
                     fields["held_back"] = True
+    if scheme := shown_scheme(registration):
+        fields["scheme"] = scheme
     return fields
 
 

@@ -470,6 +470,7 @@ class Stream:
             wants_remote_services=_is_set(node, REMOTE_SERVICES_KEY),
             has_opted_in=_is_set(node, OPT_IN_KEY),
             is_gateway=bool(self._only),
+            passes_http2=_is_set(node, resources.PASSES_HTTP2_KEY),
             wants_sticky_splits=_is_set(node, resources.STICKY_SPLITS_KEY),
         )
         self._node_id = node.id[:_SHOWN_CHARS]

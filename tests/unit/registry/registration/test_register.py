@@ -168,7 +168,7 @@ async def test_a_denied_address_is_refused_if_it_has_a_check_and_only_then() -> 
 
 @pytest.mark.parametrize(
     ("kind", "words"),
-    [("ping", "check.kind must be one of http, tcp"), ("grpc", "not installed here")],
+    [("ping", "check.kind must be one of http, tcp"), ("grpc", "run `pip install")],
 )
 async def test_a_kind_of_check_that_cannot_be_made_is_refused(
     kind: str, words: str

@@ -88,5 +88,5 @@ async def test_unknown_kind_does_not_count_against_the_target() -> None:
     async with servers.prober() as prober:
         result = await prober.probe(servers.target(refusing_port(), "smtp"))
 
-    assert result.cause == "this kind cannot be checked here"
+    assert "install the extra [grpc]" in result.cause
     assert result.is_inconclusive

@@ -4,6 +4,7 @@ import pytest
 
 from registry.balancing import NAMES
 from registry.config.settings import Config, LoadBalancingConfig
+from registry.model import Check
 from registry.protocols.xds.resources import Caller, Client, Document, ResourceType
 from tests.unit.registry.protocols.xds.bed import Bed, running_bed
 
@@ -104,6 +105,23 @@ async def test_envoy_speaks_http2_only_if_all_instances_do() -> None:
         assert "http2_protocol_options" not in str(
             await bed.get(ResourceType.CLUSTER, "shop")
         )
+
+
+async def test_grpc_check_changes_only_clusters_of_an_envoy_that_asks() -> None:
+    async with running_bed() as bed:
+        bed.add("shop", 1, check=Check(kind="grpc"))
+        bed.add("shop", 2)
+        for caller in (
+            Caller(),
+            Caller(has_opted_in=True),
+            Caller(has_opted_in=True, passes_http2=True),
+        ):
+            got = await bed.cache.get(
+                ResourceType.CLUSTER, "shop", Client.ENVOY, caller
+            )
+            assert got
+            assert ("http2" in str(got.document)) == caller.passes_http2
+            assert ("idle_timeout" in str(got.document)) == caller.has_opted_in
 
 
 async def test_routes_match_by_headers_and_splits_have_no_empty_share() -> None:

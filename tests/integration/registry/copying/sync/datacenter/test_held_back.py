@@ -73,8 +73,8 @@ async def test_link_reads_the_whole_list_again_when_its_source_finalizes():
     async with datacenters() as (sites, _, _):
         west = await sites.add("w2", schema=12)
         pages = [(await west.get("/export")).json]
-        for schema in (12, 13, 13):
+        for schema in (12, 13, 13, 14):
             west.cases.machine.agreed(schema)
             pages.append((await west.get(f"/export?cursor={pages[-1]['cursor']}")).json)
 
-    assert [page["first"] for page in pages] == [True, False, True, False]
+    assert [page["first"] for page in pages] == [True, False, True, False, True]

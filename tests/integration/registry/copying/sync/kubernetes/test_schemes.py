@@ -16,12 +16,16 @@ from tests.integration.registry.copying.sync.kubernetes.fake import (
 API, UNNAMED = {"name": "https-api", "port": 9000}, {"port": 443}
 
 
-def called(port, pod_port, notes=None, others=()):
+def copied(port, pod_port, notes=None, others=()):
     joined = joined_with(notes, ports=[port, *others])
     ports = [port | {"port": pod_port}, *others]
     joined.set_slice("a", msgspec.convert(slice_of(pod(A), ports=ports), Slice), 0)
     (one,) = joined.copies().wanted.values()
-    return msgspec.convert({"service_id": "a", **one.body}, Instance).url()
+    return msgspec.convert({"service_id": "a", **one.body}, Instance)
+
+
+def called(*arguments, **options):
+    return copied(*arguments, **options).url()
 
 
 @pytest.mark.parametrize(
@@ -70,3 +74,12 @@ def test_metadata_has_the_last_word(port, key, value, scheme):
 def test_scheme_does_not_depend_on_the_number_of_other_ports():
     others = [{"name": f"a{n}", "port": n + 1} for n in range(MAX_PORTS)]
     assert called(API, 9000, others=others).startswith("https://")
+
+
+@pytest.mark.parametrize(
+    ("declared", "protocol"),
+    [("grpc", "http+grpc"), ("kubernetes.io/h2c", "http+grpc"), ("http", None)],
+)
+def test_app_protocol_lets_grpc_pass(declared, protocol):
+    found = copied(UNNAMED | {"appProtocol": declared}, 9000)
+    assert found.metadata.get("protocol") == protocol

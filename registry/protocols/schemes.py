@@ -1,0 +1,83 @@
+"""The one rule for an instance's scheme and HTTP version. Pure.
+
+Callers see neither annotations nor the targets of named checks, so replicas apply the
+rule and send its result. Nothing is stored.
+"""
+
+from collections.abc import Iterator
+
+import msgspec
+
+from registry.catalog.instances.name_claims import EUREKA
+from registry.model import Check, NamedCheck, Registration
+from registry.names.addresses import HTTPS_PORT, AppProtocol, canonical_host, scheme_at
+from registry.protocols.registrations.eureka_original import Original
+
+# As a tag, or as the value of ``protocol`` in the metadata.
+_HTTP2_WORDS = frozenset(("grpc", "http2", "h2c"))
+_decode_eureka = msgspec.json.Decoder(Original).decode
+
+
+def scheme_of(one: Registration) -> str:
+    """Return ``http`` or ``https``."""
+    hint = one.health_endpoint
+    if one.annotations and _is_eurekas_secure_port(one):
+        hint = "https://"
+    elif (one.check or one.checks) and hint[:4].lower() != "http":
+        # If checks use both schemes, the port serves both, and http sorts first.
+        hint = min(filter(None, map(_url_of, _own_checks(one))), default="")
+    return scheme_at(one.port, one.metadata, hint)
+
+
+def shown_scheme(one: Registration) -> str:
+    """Return the field ``scheme`` of responses; empty if http goes without saying."""
+    scheme = scheme_of(one)
+    return scheme if scheme == "https" or one.port == HTTPS_PORT else ""
+
+
+def app_protocol_of(one: Registration) -> AppProtocol:
+    """A gRPC check proves HTTP/2 only for gRPC: the port may also serve HTTP/1.1."""
+    said = one.metadata.get("protocol")
+    if said in _HTTP2_WORDS or not _HTTP2_WORDS.isdisjoint(one.tags):
+        return AppProtocol.HTTP2
+    if said in (AppProtocol.HTTP, AppProtocol.HTTP_AND_GRPC):
+        return AppProtocol(str(said))
+    has_grpc = any(check.kind == "grpc" for check in _own_checks(one))
+    return AppProtocol.HTTP_AND_GRPC if has_grpc else AppProtocol.HTTP
+
+
+def implied_metadata(one: Registration) -> dict[str, str]:
+    """Return the metadata that gives a copy without checks the same results."""
+    implied = {}
+    if (scheme := scheme_of(one)) != scheme_at(one.port, one.metadata, ""):
+        implied["secure"] = "true" if scheme == "https" else "false"
+    if app_protocol_of(one) is AppProtocol.HTTP_AND_GRPC:
+        implied["protocol"] = AppProtocol.HTTP_AND_GRPC.value
+    return implied
+
+
+def _is_eurekas_secure_port(one: Registration) -> bool:
+    """With TLS, Spring leaves the plain port enabled, with the same number."""
+    for key, text in one.annotations:
+        # The text has no defaults, so most instances need no decoding.
+        if key == EUREKA and "is_secure_port_enabled" in text:
+            said = _decode_eureka(text)
+            return said.is_secure_port_enabled and said.secure_port == one.port
+    return False
+
+
+def _own_checks(one: Registration) -> Iterator[Check]:
+    """Yield the checks of the registered address. A lenient one need never pass."""
+    if one.check and not one.check.is_lenient:
+        yield one.check
+    for check in one.checks:
+        if check.port in (0, one.port) and (
+            not check.host or canonical_host(check.host) == canonical_host(one.host)
+        ):
+            yield check
+
+
+def _url_of(check: Check) -> str:
+    if check.kind == "http":
+        return check.path.lower() if check.path[:1] != "/" else ""
+    return "https://" if isinstance(check, NamedCheck) and check.uses_tls else ""
