@@ -1,7 +1,9 @@
 """A real gateway keeps sessions: by routing keys, and under a stripped prefix."""
 
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack
+from itertools import count
 
 import httpx
 import pytest
@@ -93,6 +95,41 @@ def test_growing_share_keeps_its_users(site: Site) -> None:
     site.ask("PUT", "/services/grows/policy", split(60))
     wait_until(lambda: len(at_canary()) >= 30, "the next step")
     assert first < at_canary()
+
+
+@pytest.mark.parametrize("is_broken", [False, True])
+def test_stranger_with_many_cookies_decides_no_verdict(
+    site: Site, is_broken: bool
+) -> None:
+    """The stranger fails at a good canary, and succeeds at a broken one."""
+    name = f"judged-{is_broken:d}"
+    url = gateway(
+        site, name, split(50), f"--route /={name};key=cookie --trusted-proxies 1"
+    ).url
+
+    def call(key: int, address: str, query: str) -> set[str]:
+        headers = {"Cookie": f"registry-key={key}", "X-Forwarded-For": address}
+        return reached(site, f"{url}/?{query}", headers, 1)
+
+    at_canary = [u for u in USERS if call(u, f"192.0.2.{u}", "a") == {"two"}]
+    if is_broken:  # Or its calls would move before the verdict.
+        site.ask(
+            "PUT",
+            f"/services/{name}/policy",
+            split(50) | {"breaker": {"mode": "monitor"}},
+        )
+    turns = count()
+    verdict, until_s = "", time.monotonic() + 180
+    while verdict not in ("good", "worse") and time.monotonic() < until_s:
+        for user in USERS:
+            fails = is_broken and user in at_canary and next(turns) % 7 < 3
+            call(user, f"192.0.2.{user}", "status=500" if fails else "a")
+        for key in at_canary * 4:
+            call(key, f"2001:db8:0:{key}::1", "a" if is_broken else "status=500")
+        versions = site.ask("GET", f"/services/{name}/traffic")["versions"]
+        verdict = next(one["verdict"] for one in versions if one["version"] == "v2")
+        assert is_broken or name not in str(site.ask("GET", "/breakers"))
+    assert verdict == ("worse" if is_broken else "good"), versions
 
 
 def test_first_call_already_has_the_key_of_its_new_cookie(site: Site) -> None:

@@ -16,6 +16,7 @@ from math import inf
 
 from msgspec import Struct, field
 
+from registry.protocols.xds.grpc.log_clients import Quotas
 from registry.protocols.xds.grpc.log_entries import LoggedCall
 from registry.selection.hung_calls import ALONE_S, HungCalls, without_ids
 from registry.selection.results import FIRST_ERROR_STATUS
@@ -34,7 +35,7 @@ WORKS_FOR_S = 60.0
 GAPS, MIN_WORKS_FOR_S = 5, 10.0
 ASK_EVERY_S = 2.0
 # A path takes about so much memory, and an instance.
-PATH_BYTES, INSTANCE_BYTES = 2_200, 600
+PATH_BYTES, INSTANCE_BYTES = 2_200, 1_000
 
 
 class _Clients(Struct, gc=False):
@@ -64,6 +65,7 @@ class _Instance(Struct, gc=False):
     # Until then, failures with chosen keys do not count.
     works_until_s: float = -inf
     clients: _Clients = field(default_factory=_Clients)
+    quotas: Quotas = field(default_factory=Quotas)
 
 
 class Blame:
@@ -163,6 +165,11 @@ class Blame:
     def is_quick(self, call: LoggedCall, now_s: float) -> bool:
         """True if the call's instance has responded quickly of late."""
         return now_s - self._of(call).quick_s < WORKS_FOR_S
+
+    def apply_quota(self, call: LoggedCall, now_s: float) -> None:
+        """Mark a surplus call. Like a retry, it is left out of the comparison."""
+        if not call.retry and not self._of(call).quotas.admits(call.key_hash, now_s):
+            call.retry = call.is_surplus = True
 
     def _of(self, call: LoggedCall) -> _Instance:
         return self._instances.get(call.instance) or _Instance()

@@ -23,6 +23,7 @@ from envoy.data.accesslog.v3.accesslog_pb2 import UpstreamEnd, UpstreamPeriodic
 from msgspec import Struct
 
 from registry.names.addresses import NO_INSTANCE
+from registry.protocols.xds.grpc.log_clients import key_hash_of_client
 from registry.protocols.xds.log_config import (
     ATTEMPT_HEADER,
     GRPC_STATUS,
@@ -31,6 +32,7 @@ from registry.protocols.xds.log_config import (
     LABEL,
     LENGTH_HEADER,
     ROUTE_PREFIX,
+    SPLIT_HEADER,
 )
 from registry.selection.results import FIRST_ERROR_STATUS, key_hash_of
 
@@ -74,6 +76,9 @@ class LoggedCall(Struct, gc=False):
     path: str = ""
     # A hash of the address that a gateway has seen.
     client: int = 0
+    # Its key has also chosen its version. A surplus call exceeds its client's quota.
+    is_sticky: bool = False
+    is_surplus: bool = False
     # True if the response had not ended, and nothing had broken it.
     is_unfinished: bool = False
     # How long it waited for the whole response; 0 if its caller may be the cause.
@@ -142,6 +147,8 @@ def call_in(
     call = LoggedCall(service, instance, outcome, status, waited_ms, is_retry, key_hash)
     call.method, call.path = request.request_method, request.path[:_MAX_PATH_CHARS]
     call.client = hash(request.forwarded_for)
+    if key_hash and SPLIT_HEADER in headers:
+        call.is_sticky, call.key_hash = True, key_hash_of_client(request.forwarded_for)
     if status and common.HasField("time_to_last_upstream_rx_byte"):
         call.waited_s = _waited_s(common) if took_s else duration.nanos / 1e9
     elif not has_flags and status < FIRST_ERROR_STATUS and status != _UPGRADED:

@@ -61,6 +61,7 @@ class LogSums:
         strategy = policy.balancing.policy or context.config.load_balancing.strategy
         excuses = compares(settings)
         excuses_keys = excuses and strategy == "consistent_hash"
+        is_split = any(0 < s.pct < 100 for route in policy.routes for s in route.split)
         if excuses and blame.needs_traffic(now_s):
             seen = await context.versions.last_minute.of_instances(
                 service, MAX_INSTANCES
@@ -76,6 +77,9 @@ class LogSums:
                 else meaning_of(call.outcome, call.status, 0, settings)
             )
             is_chosen, can_wait = excuses_keys and call.key_hash > 0, False
+            if call.is_sticky and is_split and excuses:
+                is_chosen = True  # Its version may have only one instance.
+                blame.apply_quota(call, now_s)
             if call.is_unfinished and blame.has_hung(call, now_s):
                 call.outcome = _HUNG
                 call.is_excused = excuses and blame.works_elsewhere()
@@ -116,7 +120,10 @@ class LogSums:
         calls, in_a_row = self._kept.pop(key, []), []
         while calls and calls[-1].outcome != "success":
             in_a_row.append(calls.pop())
-        for some in filter(None, (calls, in_a_row)):
+        # A sum's latencies stand for all its calls, so surplus calls need their own.
+        surplus = [call for call in calls if call.is_surplus]
+        others = [call for call in calls if not call.is_surplus]
+        for some in filter(None, (surplus, others, in_a_row)):
             self._report(key[0], _sum(some))
 
     def _report(self, envoy: Envoy, report: Report) -> None:
@@ -130,7 +137,7 @@ def _ends_well(calls: list[LoggedCall]) -> bool:
 
 
 def _sum(calls: list[LoggedCall]) -> Report:
-    timed = [call for call in calls if call.latency_ms]
+    timed = [call for call in calls if call.latency_ms and not call.is_surplus]
     sample = random.sample(timed, SAMPLE) if len(timed) > SAMPLE else timed
     by_key: dict[int, list[float]] = defaultdict(list)
     for call in sample:

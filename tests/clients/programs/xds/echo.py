@@ -31,6 +31,7 @@ async def answer(request: web.Request) -> web.StreamResponse:
     headers = {name.lower(): value for name, value in request.headers.items()}
     return web.json_response(
         {"name": NAME, "path": request.raw_path, "size": size, "headers": headers},
+        status=int(request.query.get("status", 200)),
         headers=[("Set-Cookie", each) for each in request.query.getall("cookie", [])],
     )
 

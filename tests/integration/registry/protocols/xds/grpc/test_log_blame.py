@@ -8,7 +8,13 @@ import pytest
 from bench.fakes.access_logs import entry
 from bench.fakes.clock import FakeClock
 from registry.budgets.pacer import Pacer
-from registry.catalog.policies.policy import BreakerSettings, Policy
+from registry.catalog.policies.policy import (
+    BreakerSettings,
+    Policy,
+    Route,
+    Share,
+    Subset,
+)
 from registry.protocols.xds.grpc.log_entries import call_in
 from registry.protocols.xds.grpc.log_sums import LogSums
 
@@ -17,11 +23,13 @@ STREAM = GIVEN_UP | {"status": 200}
 IN_BODY = STREAM | {"length": 9}
 SLOW = {"took_s": 2.5, "time_to_first_upstream_rx_byte": {"seconds": 3}}
 FAILED = {"status": 500}
+SPLIT = (Route(split=tuple(Share(Subset(version=v), 50) for v in ("v1", "v2"))),)
 
 
 class Gateway:
-    def __init__(self, strategy="round_robin", **breaker):
-        self.clock, policy = FakeClock(), Policy(breaker=BreakerSettings(**breaker))
+    def __init__(self, strategy="round_robin", routes=(), **breaker):
+        self.clock = FakeClock()
+        policy = Policy(routes=routes, breaker=BreakerSettings(**breaker))
         self._context = Mock(clock=self.clock)
         self._context.catalog.policies.in_force.return_value = policy
         self._context.config.load_balancing.strategy = strategy
@@ -37,6 +45,8 @@ class Gateway:
         logged = entry(f"shop {at}:80", **fields)
         logged.request.path, logged.request.forwarded_for = path, by
         logged.common_properties.duration.FromMilliseconds(int(took_s * 1_000))
+        if fields.get("key") and by:  # As on a sticky route.
+            logged.request.request_headers["x-registry-split"] = "7"
         if length:
             logged.response.response_headers["content-length"] = str(length)
         # An early hang-up flushes the sum.
@@ -161,3 +171,31 @@ async def test_failures_of_one_client_count_only_once_the_others_stop_succeeding
     assert [await blames(by="bob"), await blames()] == [(True, 1)] * 2
     gateway.clock.advance(60)
     assert await blames() == (True, 1)
+
+
+@pytest.mark.parametrize("bad", [FAILED, SLOW, GIVEN_UP])
+async def test_keys_that_choose_a_version_eject_no_working_instance(bad):
+    gateway = Gateway(routes=SPLIT)
+    await gateway.call(key="ann", by="ann")
+    gateway.clock.advance(4)
+    for key in "uvwxyz":
+        assert not await gateway.call(key=key, by=key, **bad)
+    gateway.clock.advance(60)
+    assert await gateway.call(key="ann", by="ann", **bad)
+
+
+async def test_flood_from_one_network_is_compared_as_one_key_within_a_quota():
+    gateway, compared, timed = Gateway(routes=SPLIT), [], 0
+    for user in ("ann", "bob", "cyd"):
+        await gateway.call(key=user, by=user)
+    for number in range(20):
+        await gateway.call(key=str(number), by=f"2001:db8:0:{number}::1")
+        assert gateway.last.ok == 1
+        compared += gateway.last.first_tries
+        timed += len(gateway.last.sample_ms)
+    assert (len(compared), timed, len({one.key_hash for one in compared})) == (7, 7, 1)
+
+    gateway.clock.advance(30)  # The others have left.
+    for _ in range(20):
+        await gateway.call(key="eve", by="2001:db8::1")
+        assert gateway.last.first_tries

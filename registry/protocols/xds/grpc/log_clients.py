@@ -1,0 +1,48 @@
+"""Keeps one client of a sticky route from deciding a release. Pure.
+
+A stranger can collect cookies that all lead to one version. So:
+
+1. A call is reported with its client as its key. One key never proves a version worse.
+2. A client's calls beyond its quota are not compared. A flood of good calls could
+   otherwise hide a version's faults, or make the other version look bad.
+"""
+
+from contextlib import suppress
+from socket import AF_INET6, inet_pton
+from statistics import median_low
+
+from registry.selection.results import GROUPS, key_hash_of
+
+# A quota is this multiple of the median client's calls, plus the free calls.
+FACTOR, FREE_CALLS = 2, 5
+HALF_LIFE_S = 30
+# One person can have all addresses of a /48.
+_NETWORK_BYTES = 6
+
+
+def key_hash_of_client(address: str) -> int:
+    """Return the group of an IPv4 address, or of an IPv6 address's network."""
+    if ":" in address:
+        with suppress(OSError, ValueError):
+            address = inet_pton(AF_INET6, address)[:_NETWORK_BYTES].hex()
+    return key_hash_of(address)
+
+
+class Quotas:
+    """The recently compared calls of one instance, by the groups of their clients."""
+
+    __slots__ = ("_counts", "_period")
+
+    def __init__(self) -> None:
+        self._counts, self._period = [0] * (GROUPS + 1), 0
+
+    def admits(self, key_hash: int, now_s: float) -> bool:
+        """Count a call, unless its client has used up its quota."""
+        if (periods := int(now_s / HALF_LIFE_S) - self._period) > 0:
+            self._counts = [count >> periods for count in self._counts]
+            self._period += periods
+        own = self._counts[key_hash]
+        if own and own >= FREE_CALLS + FACTOR * median_low(filter(None, self._counts)):
+            return False
+        self._counts[key_hash] += 1
+        return True
