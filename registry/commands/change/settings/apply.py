@@ -133,6 +133,10 @@ def apply(
             _write(urls, found.changes, shown)
             if shown:
                 _read_back(urls, wanted, pruned, found)
+    except CommandFailed as error:
+        if error.has_code("key_changed") or error.has_code("differs"):
+            _put_back_keys(urls, found.changes, shown, error)
+        raise
     finally:
         if output == "json":
             changes = list(map(asdict, shown))
@@ -171,26 +175,40 @@ def _read_back(
     """A write guards only its own setting, so any other may have changed meanwhile."""
     try:
         left = compare(wanted, cluster.read(urls, wanted, pruned), pruned)
-        # Two runs that prune each other's keys must not leave the cluster without any.
-        has_pruned = any(
-            isinstance(c, KeyChange) and c.after is None for c in found.changes
-        )
-        lost = [
-            c for c in left.changes if isinstance(c, KeyChange) and not c.before.index
-        ]
-        for step in cluster.steps(lost if has_pruned else []):
-            cluster.write(urls, step)
     except CommandFailed as error:
         raise error.with_hint("all changes were made; run it again to check") from None
-    if found.blocked:  # The run fails anyway, and those settings still differ.
-        return
-    found.blocked += left.blocked
+    if found.blocked:  # The run fails anyway, and a blocked policy still differs.
+        left.changes = [c for c in left.changes if not isinstance(c, PolicyChange)]
+    else:
+        found.blocked += left.blocked
     if shown := [_shown(one, show_values=False) for one in left.changes]:
         names = listed([f"{one.kind} {one.name}" for one in shown], MAX_NAMED)
         raise CommandFailed(
             f"all changes were made, but then the cluster differed in {names}",
             code="differs",
         ).with_hint("another client has written meanwhile; run the command again")
+
+
+def _put_back_keys(
+    urls: list[str], changes: list[Change], shown: list[_Shown], error: CommandFailed
+) -> None:
+    """Undo the pruning of keys: a run that needs them may have exited with 0."""
+    removed = [
+        (change.before, one)
+        for change, one in zip(changes, shown, strict=True)
+        if isinstance(change, KeyChange) and change.after is None and one.done
+    ]
+    if not removed:
+        return
+    try:
+        cluster.put_back(urls, [key for key, _ in removed])
+        done, text = False, "the pruned keys were put back"
+    except CommandFailed as failure:
+        done, text = None, f"not all pruned keys were put back: {failure.message}"
+    for _, one in removed:
+        one.done = done
+    hint = f"{error.problem['hint']}; {text}"
+    raise CommandFailed(f"{error.message}; {text}", error.problem, hint=hint) from None
 
 
 def _lacking(access: Access, **needed: Iterable[str]) -> list[str]:

@@ -141,10 +141,15 @@ def _compare_policy(
             f" release of {present.release}"
         )
         has_same_conditions = after.own == without_split(wanted)
-        if has_same_conditions and _has_known_shares(
+        if has_same_conditions and _shares(wanted) == _shares(present.policy):
+            found.notes.append(text)
+        elif has_same_conditions and _has_replaced_shares(
             wanted, present, stored.histories[name]
         ):
-            found.notes.append(text)
+            found.notes.append(
+                f"{text}. The file's shares are not in force; see"
+                f" `registry canary {name}`"
+            )
         else:
             found.blocked.append(
                 f"{text}. End the release with `registry policy {name} set`, or leave"
@@ -154,13 +159,11 @@ def _compare_policy(
         found.notes.append(f"{name}: the release of {present.release} keeps its split")
 
 
-def _has_known_shares(
+def _has_replaced_shares(
     wanted: Policy, present: StoredPolicy, history: list[PastPolicy]
 ) -> bool:
-    """True if a file's shares are in force, or were until a release replaced them."""
+    """True if a file's shares were in force until a release replaced them."""
     shares, oldest = _shares(wanted), present.policy
-    if shares == _shares(present.policy):
-        return True
     has_later_step = False
     for newer, (oldest, is_automatic) in pairwise(history):
         route, split = default_route(oldest), split_of(oldest)
@@ -175,8 +178,29 @@ def _has_known_shares(
         # The file has followed a promotion, and the next release has begun.
         if has_later_step and len(shares) == 1 and shares == _shares(oldest):
             return True
-    # The history has lost the release's start. Its steps keep the others' proportions.
-    return shares == _shares(oldest, without=present.release)
+    seen = [_shares(one.policy) for one in history]
+    return _may_precede(shares, oldest, seen, present.release)
+
+
+def _may_precede(
+    shares: dict[str, float],
+    oldest: Policy,
+    seen: list[dict[str, float]],
+    release: str | None,
+) -> bool:
+    """Judge by the oldest split, if the history has lost the first release's start."""
+    used, split = _shares(oldest), split_of(oldest)
+    if split is None:
+        return False
+    # A promotion leaves the former versions in the split, at 0 %.
+    if shares.keys() <= split.pcts.keys() - {*used, ANY, release}:
+        return True
+    # A canary comes last, and the others keep their proportions. An earlier release
+    # shows by its rollback or promotion.
+    canary = release if release in used else [*used][-1]
+    others = _shares(oldest, without=canary)
+    was_running = canary == release or others in seen or {canary: 100} in seen
+    return shares == (others if was_running and others else used)
 
 
 def _shares(policy: Policy, without: str | None = None) -> dict[str, float]:

@@ -130,6 +130,18 @@ def write(urls: list[str], step: Sequence[Change]) -> None:
                 raise CommandFailed(detail, code="key_changed")
 
 
+def put_back(urls: list[str], removed: list[keys.StoredKey]) -> None:
+    """Create keys again, except those that another client has created meanwhile."""
+    for batch in keys.batches(replace(one, index=0) for one in removed):
+        for _ in range(MAX_TRIES):
+            present = keys.read_keys(urls, (one.key for one in batch))
+            absent = [one for one in batch if one.key not in present]
+            if not absent or keys.write_batch(urls, absent):
+                break
+        else:
+            raise CommandFailed("another client keeps changing them")
+
+
 def _as_sent(change: KeyChange) -> keys.StoredKey:
     return replace(change.before, value=change.after or b"")
 

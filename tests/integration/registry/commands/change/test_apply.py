@@ -10,6 +10,7 @@ import pytest
 
 from bench.launchers.http import ask
 from registry.catalog.policies.policy_history import MAX_UNDONE
+from registry.commands.asking.keys import MAX_OPERATIONS
 from registry.commands.change.settings import cluster
 from registry.commands.failures import Unavailable
 from registry.protocols.consul.frontend import ConsulFrontend
@@ -207,14 +208,45 @@ def test_a_file_that_agreed_stays_valid_through_later_releases(site, last):
         site.apply(promoted, "--check")
 
 
-def test_an_overlapped_prune_fails_and_restores_its_keys(site, before_step):
-    site.apply("keys: {a/mine: x, a/theirs: x}")
-    before_step[2] = lambda: ask(site.url, "/v1/kv/a/mine", method="DELETE")
+@pytest.mark.slow
+@pytest.mark.parametrize("end", ["--promote", "--abort"])
+@pytest.mark.parametrize("pcts", [{"v1": 100}, {"v1": 80, "v2": 20}])
+def test_an_unchanged_file_outlasts_the_history(site, pcts, end):
+    site.apply(file := with_shares(**pcts))
 
-    said = site.apply("keys: {a/mine: x}", "--prune a/*", 1).stderr
+    for port, version in enumerate(("v3", "v4", "v5", "v6"), 80):
+        site.run(f"register shop 127.0.0.1 {port} --version {version}")
+        for step in (5, 25, 50, end):
+            site.run(f"canary shop {version} {step}")
+            site.apply(file)
+        site.apply(with_shares(v1=95, v3=5), code=1)
 
-    assert "differed in key a/mine" in said
-    assert site.state == {("key", "a/mine"): "x"}
+
+def test_a_file_with_replaced_shares_is_told_that_they_are_not_in_force(site):
+    site.apply(with_shares(v1=100))
+    site.run("canary shop v2 --promote")
+
+    assert "not in force" not in site.apply(with_shares(v2=100)).stderr
+    assert "not in force" in site.apply(with_shares(v1=100)).stderr
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("last_value", ["x", "changed"])
+def test_an_overtaken_prune_leaves_the_keys_of_the_winner(
+    site, before_step, last_value
+):
+    theirs = {f"a/{number:03}": "x" for number in range(MAX_OPERATIONS + 1)}
+    site.put("/v1/kv/a/000?flags=7", 1)
+    site.apply({"keys": theirs | {"a/mine": "x"}})
+    theirs[max(theirs)] = last_value
+    before_step[3] = lambda: site.apply({"keys": theirs}, "--prune a/*")
+
+    done = site.apply("keys: {a/mine: x}", "--prune a/* --output json", 1)
+
+    assert site.state == {("key", name): value for name, value in theirs.items()}
+    assert site.harness.context.keys.store.pairs["a/000"].flags == 7
+    assert not any(one["done"] for one in json.loads(done.stdout)["changes"])
+    assert "put back" in json.loads(done.stderr)["hint"]
 
 
 @pytest.mark.slow
