@@ -19,7 +19,7 @@ import logging
 import math
 import os
 import random
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from enum import StrEnum
 from functools import lru_cache
@@ -197,6 +197,7 @@ class Keeper:
         own_host: OwnHost | None,
         is_id_given: bool,
         drain_s: float,
+        drain: Callable[[float], Awaitable[None]],
         locks: Locks,
     ) -> None:
         """``own_host`` finds the host; None if it was given.
@@ -214,6 +215,7 @@ class Keeper:
         # The addresses at which the service was last seen to take connections.
         self._listening: set[str] = set()
         self.drain_s = drain_s
+        self._drain = drain
         self._renewal = Renewal(claim.ttl_seconds or 0.0, random.random)
         self._report: dict[str, str] | None = None
         # The last report of each check, and the ids of those that are still to be sent.
@@ -517,7 +519,7 @@ class Keeper:
         was_listed = may_be_listed and await self._deregister(until_s)
         self._status = RegistrationStatus.LEFT
         if was_listed:
-            await asyncio.sleep(self.drain_s)
+            await self._drain(self.drain_s)
         if stopping:  # They are done after STOP_S, which is within LEAVE_S.
             await asyncio.wait(stopping)
 

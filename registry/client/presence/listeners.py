@@ -1,4 +1,4 @@
-"""Tells where a port of this machine takes connections, without connecting.
+"""Tells where a local port listens, and if it has connections, without connecting.
 
 Linux answers that by netlink: see ``man 7 sock_diag``. Reading ``/proc/net/tcp`` would
 take milliseconds, or far longer on a machine with many connections.
@@ -14,7 +14,8 @@ from registry.names.addresses import canonical_host
 
 _SOCK_DIAG = 4
 _BY_FAMILY, _DUMP_REQUEST = 20, 0x301
-_LISTENS = 1 << 10
+# Sets of TCP states: LISTEN; ESTABLISHED and CLOSE_WAIT.
+_LISTENS, _CONNECTED = 1 << 10, 1 << 1 | 1 << 8
 # Type and length of a message; then the family and the first address of a socket.
 _HEAD = struct.Struct("=IHHII")
 _REQUEST = struct.Struct("=BBxxI2s46x")
@@ -31,11 +32,20 @@ def listening_hosts(port: int) -> set[str]:
 
     Empty if there are none, or if the system does not tell, as others than Linux.
     """
+    return _hosts(port, _LISTENS)
+
+
+def is_idle(port: int) -> bool:
+    """True if the port listens here, and has no connection. False if it is unknown."""
+    return bool(_hosts(port, _LISTENS)) and not _hosts(port, _CONNECTED)
+
+
+def _hosts(port: int, states: int) -> set[str]:
     found: set[str] = set()
     if sys.platform == "linux":
         for family in (socket.AF_INET, socket.AF_INET6):
             try:
-                found |= _listening(family, port)
+                found |= _ask_kernel(family, port, states)
             except (OSError, struct.error):
                 continue
     return found
@@ -47,8 +57,8 @@ def is_reached_at(host: str, listening: Collection[str]) -> bool:
     return host in listening or _ANY[family] in listening
 
 
-def _listening(family: int, port: int) -> set[str]:
-    wanted = _REQUEST.pack(family, socket.IPPROTO_TCP, _LISTENS, port.to_bytes(2))
+def _ask_kernel(family: int, port: int, states: int) -> set[str]:
+    wanted = _REQUEST.pack(family, socket.IPPROTO_TCP, states, port.to_bytes(2))
     head = _HEAD.pack(_HEAD.size + len(wanted), _BY_FAMILY, _DUMP_REQUEST, 0, 0)
     with socket.socket(socket.AF_NETLINK, socket.SOCK_DGRAM, _SOCK_DIAG) as kernel:
         kernel.settimeout(_WITHIN_S)

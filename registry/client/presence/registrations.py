@@ -3,7 +3,7 @@
 import asyncio
 import random
 import uuid
-from collections.abc import Iterator
+from collections.abc import Awaitable, Callable, Iterator
 
 import msgspec
 
@@ -31,6 +31,8 @@ class Registrations:
     ) -> None:
         self._locks = locks
         self.caller = caller
+        # Waits for at most ``drain_s`` after an instance has left the list.
+        self.drain: Callable[[float], Awaitable[None]] = asyncio.sleep
         self._asker = asker
         self._timeout_s = timeout_s
         self._own_host = OwnHost(asker)
@@ -69,6 +71,7 @@ class Registrations:
             own_host=None if host else self._own_host,
             is_id_given=claim.service_id != new_id,
             drain_s=drain_s,
+            drain=self.drain,
             locks=self._locks,
         )
 

@@ -18,13 +18,16 @@ import signal
 import socket
 from collections.abc import Sequence
 from contextlib import AsyncExitStack, ExitStack
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Unpack
 
 import click
+from click.core import ParameterSource
 
 from registry.catalog.limits import MAX_TTL_SECONDS, MIN_TTL_SECONDS
 from registry.client.asking.caller import CALLER_SETTING, NO_CALLER
+from registry.client.presence.listeners import is_idle
 from registry.client.presence.switch import is_off, off_notice
 from registry.commands.arguments.options import (
     LOOPBACK,
@@ -69,6 +72,9 @@ if TYPE_CHECKING:
 LOOK_EVERY_S = 0.1
 CONNECT_S = 1.0
 WARN_AFTER_S = 10.0
+# Without --drain. Docker kills after 10 s, of which the deregistration may take 3, and
+# the program needs some for its own shutdown.
+MIN_DRAIN_S, MAX_DRAIN_S = 1.0, 4.0
 ROLE_SIGNALS = ("HUP", "USR1", "USR2", "WINCH")
 
 
@@ -90,9 +96,10 @@ ROLE_SIGNALS = ("HUP", "USR1", "USR2", "WINCH")
     "--drain",
     "drain_s",
     type=Seconds(0, 600),
-    default=1.0,
-    show_default=True,
-    help="Seconds between taking the instance off the list and passing on SIGTERM.",
+    default=MIN_DRAIN_S,
+    help="Seconds between taking the instance off the list and passing on SIGTERM."
+    f" Default: {MIN_DRAIN_S:g}; without --elect, up to {MAX_DRAIN_S:g} while the port"
+    " has connections.",
 )
 @click.option(
     "--proxy",
@@ -154,6 +161,10 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
     if voting and not elects:
         raise WrongSetting(f"--{next(iter(voting)).replace('_', '-')} needs --elect")
     fields = instance_fields(given)
+    source = click.get_current_context().get_parameter_source("drain_s")
+    # A service has no leader while its former leader drains.
+    if source is ParameterSource.DEFAULT and not elects:
+        fields["drain_s"] = None
     fields["ttl_s"] = ttl_s = fields.pop("ttl_seconds")
     # A bad TTL, token or authority must be noticed before the program is started.
     if ttl_s and not MIN_TTL_SECONDS <= ttl_s <= MAX_TTL_SECONDS:
@@ -247,7 +258,7 @@ async def _serve(
     name: str,
     host: str,
     port: int,
-    drain_s: float,
+    drain_s: float | None,
     **details: "Unpack[Details]",
 ) -> int:
     """Start the program, and keep it registered until it ends."""
@@ -279,6 +290,9 @@ async def _serve(
             AsyncExitStack() as after_leaving,
             AsyncExitStack() as registered,
         ):
+            if drain_s is None:
+                drain_s = MAX_DRAIN_S
+                registry.registrations.drain = partial(_drain, port, ended)
             with waiting_for_cluster(urls):
                 registration = await registered.enter_async_context(
                     registry.registered(
@@ -300,6 +314,15 @@ async def _serve(
         await ended
         raise CommandFailed(f"{name} cannot be registered: {error}") from None
     return await ended
+
+
+async def _drain(port: int, ended: asyncio.Future[int], within_s: float) -> None:
+    """Wait for callers with an old list, and then for the calls in flight."""
+    loop = asyncio.get_running_loop()
+    until_s = loop.time() + within_s
+    await asyncio.wait([ended], timeout=MIN_DRAIN_S)
+    while loop.time() < until_s and not ended.done() and not is_idle(port):
+        await asyncio.sleep(LOOK_EVERY_S)
 
 
 def _is_crash(code: int, received: set[int]) -> bool:
