@@ -34,7 +34,7 @@ def consul(*checks):
     return "PUT", "/v1/agent/service/register", body
 
 
-async def register(api, request):
+async def send(api, request):
     method, path, body = request
     assert (await api.request(method, path, body=body)).status < 300
 
@@ -63,7 +63,7 @@ async def register(api, request):
 async def test_lists_picks_why_and_links_agree(sent, scheme, protocol, monkeypatch):
     monkeypatch.setitem(KINDS, "grpc", value=True)
     async with datacenters() as (sites, east, west):
-        await register(west, sent)
+        await send(west, sent)
         await sites.link(east, "west", west).round()
 
         for api, name in ((west, "shop"), (east, "shop@west")):
@@ -81,7 +81,7 @@ async def test_lists_picks_why_and_links_agree(sent, scheme, protocol, monkeypat
 
 async def test_springs_load_balancers_learn_of_https():
     async with datacenters() as (_, east, _):
-        await register(east, native(health_endpoint=URL))
+        await send(east, native(health_endpoint=URL))
 
         (entry,) = (await east.get("/v1/health/service/shop")).json
         assert entry["Service"]["Meta"] == {"secure": "true"}
@@ -92,7 +92,7 @@ async def test_springs_load_balancers_learn_of_https():
 async def test_instance_with_full_metadata_still_crosses_a_link():
     full = {f"k{n}": n for n in range(limits.MAX_METADATA_KEYS)}
     async with datacenters() as (sites, east, west):
-        await register(west, native(health_endpoint=URL, metadata=full))
+        await send(west, native(health_endpoint=URL, metadata=full))
         await sites.link(east, "west", west).round()
 
         assert len(copies(east)) == 1
