@@ -2,6 +2,7 @@
 
 GET /shop/cart          with any Host, as a program may pass on its client's
 GET /cart               only with --by-host; Host: shop, or shop.localhost
+GET /cart               at the service's own port, from --http
 GET http://shop/cart    from a client that has ``http_proxy``
 """
 
@@ -37,10 +38,12 @@ class Target(NamedTuple):
     """What a request asks for."""
 
     name: UrlName
-    # The part of the caller's path that names the service; empty: the host does.
+    # The part of the caller's path that names the service; empty if none does.
     prefix: str
     # With the query, and encoded as the caller sent it.
     path: str
+    # True at the service's own port, where `Host` stays unchanged.
+    has_port: bool = False
 
 
 class _Host(NamedTuple):
@@ -49,8 +52,14 @@ class _Host(NamedTuple):
     is_address: bool
 
 
-def target_of(request: web.BaseRequest, *, is_local: bool, by_host: bool) -> Target:
-    """Raises ProxyError. ``is_local``: the proxy listens only on loopback."""
+def target_of(
+    request: web.BaseRequest,
+    *,
+    is_local: bool,
+    by_host: bool,
+    only: UrlName | None = None,
+) -> Target:
+    """Raises ProxyError. ``is_local``: on loopback. ``only``: the port's service."""
     if request.method == "CONNECT":
         detail = "the proxy opens no tunnels: call http://PROXY/SERVICE/PATH"
         raise ProxyError("method_not_allowed", detail)
@@ -64,10 +73,12 @@ def target_of(request: web.BaseRequest, *, is_local: bool, by_host: bool) -> Tar
     else:
         raise ProxyError("bad_request", "the target must be a path or an http:// URL")
     if may_be_browser(request.headers):
-        if is_own:
+        if is_own or only:
             _refuse_rebinding(request, host, is_local=is_local)
         if is_by_browser(request.headers):
             _refuse_foreign_page(request, host)
+    if only:
+        return Target(only, "", path if path[:1] == "/" else f"/{path}", has_port=True)
     if not is_own:
         name, prefix = host.name.removesuffix(".localhost"), ""
     elif (parts := _PREFIXED.fullmatch(path)) and parts[1]:
@@ -82,6 +93,7 @@ def with_advice(error: ProxyError, target: Target) -> ProxyError:
     if error.code not in _ABOUT_THE_NAME or isinstance(error, TokenRefused):
         return error
     part = "path's first part" if target.prefix else "host"
+    part = "port" if target.has_port else part
     advice = f"The {part} names the service; see `registry why {target.name.name}`"
     return ProxyError(error.code, f"{error.detail}. {advice}")
 
@@ -113,14 +125,15 @@ def _check_length(text: str) -> None:
         raise ProxyError("invalid_name", detail)
 
 
-def _is_forwarded(request: web.BaseRequest) -> bool:
+def is_forwarded(request: web.BaseRequest) -> bool:
+    """True if a server passes on the request of its own client."""
     return "X-Forwarded-For" in request.headers or "Forwarded" in request.headers
 
 
 def _refuse_rebinding(request: web.BaseRequest, host: _Host, *, is_local: bool) -> None:
     if is_local:
         # A page at a rebound name can add headers, but its Host has the proxy's port.
-        is_safe = _is_forwarded(request) and host.port == 80 != _own_port(request)
+        is_safe = is_forwarded(request) and host.port == 80 != _own_port(request)
     else:
         is_safe = _PRIVATE_NAME.fullmatch(host.name) is not None
     if not (is_safe or host.is_address or is_localhost(host.name)):
@@ -134,7 +147,7 @@ def _refuse_rebinding(request: web.BaseRequest, host: _Host, *, is_local: bool) 
 def _refuse_foreign_page(request: web.BaseRequest, host: _Host) -> None:
     """``registry/http/access/pages.py`` explains what browsers send."""
     headers = request.headers
-    if _is_forwarded(request):
+    if is_forwarded(request):
         return  # A server passes it on. A page would need a preflight, which we refuse.
     if site := headers.get("Sec-Fetch-Site"):
         is_foreign = site not in ("same-origin", "none")

@@ -2,18 +2,20 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import cast
+from typing import Any, cast
 
 import structlog
 from aiohttp import web
 from aiohttp.http_exceptions import LineTooLong
 
-from registry.http.connections.sockets import hang_up, has_unread
+from registry.http.connections.sockets import hang_up, has_unread, limit_unsent
 from registry.http.problems import PROBLEM_JSON
+from registry.proxy import http2
+from registry.proxy.buffers import BUFFER_BYTES, UNSENT_BYTES, ReadBudget
 from registry.proxy.counters import ProxyCounters
 from registry.proxy.errors import ERROR_HEADER, ProxyError
 from registry.proxy.exchange import MAX_HEADERS, MAX_LINE_BYTES
-from registry.proxy.pool import BUFFER_BYTES
+from registry.proxy.parser import LenientParser
 
 # Longer than any usual client's, so that we close no connection that it reuses.
 IDLE_S = 3_600.0
@@ -31,6 +33,7 @@ class CallerConnections:
     def __init__(self, most: int, counters: ProxyCounters) -> None:
         self.most = most
         self.counters = counters
+        self.reads = ReadBudget()
         # For each, a test of whether it has a call in flight.
         self.open: dict[asyncio.Transport, Callable[[], bool]] = {}
         # Refused ones, which stay open for a moment so that the refusal arrives.
@@ -42,6 +45,8 @@ class CallerConnections:
             detail = f"the proxy has {self.most} connections; see --max-connections"
             raise ProxyError("too_many_connections", detail)
         self.open[transport] = is_busy
+        self.reads.limit(transport)
+        limit_unsent(transport, UNSENT_BYTES)
 
     def count_busy(self) -> int:
         """Return the calls in flight, with those whose answers are not sent yet."""
@@ -98,6 +103,10 @@ class _CallerProtocol(web.RequestHandler):
             auto_decompress=False,
         )
         self._connections = connections
+        self._parser = cast(Any, LenientParser(self._parser, self._messages))
+        # What a caller that speaks HTTP/2 has sent.
+        self._http2 = b""
+        self._is_refused = False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # aiohttp forgets its transport when it begins to close it.
@@ -111,6 +120,15 @@ class _CallerProtocol(web.RequestHandler):
             super().connection_made(transport)
 
     def data_received(self, data: bytes) -> None:
+        if self._is_refused:
+            return
+        if self._http2 or (not self._request_count and data.startswith(http2.PREFACE)):
+            if not self._http2:
+                self._own.write(http2.GREETING)
+            self._http2 += data
+            if refusal := http2.refusal(self._http2):
+                self._refuse(ProxyError("bad_request", http2.ADVICE), refusal)
+            return
         super().data_received(data)
         request = self._current_request
         # aiohttp queues the error behind the request, which would wait for its body.
@@ -120,11 +138,11 @@ class _CallerProtocol(web.RequestHandler):
                 self._refuse(ProxyError("bad_request", "the body has an invalid chunk"))
             self.force_close()
 
-    def _refuse(self, error: ProxyError) -> None:
+    def _refuse(self, error: ProxyError, answer: bytes = b"") -> None:
         connections, own = self._connections, self._own
         connections.counters.failed(error)
-        self.close()  # From now on, aiohttp ignores what it reads.
-        own.write(_unasked_answer(error))
+        self._is_refused = True
+        own.write(answer or _unasked_answer(error))
         if len(connections.refused) < connections.most:
             connections.refused.add(own)
             hang_up(own, self._loop)

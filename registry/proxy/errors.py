@@ -48,6 +48,14 @@ class ProxyError(Exception):
         return problem_response(error, {ERROR_HEADER: self.code})
 
 
+class StaleConnection(ProxyError):
+    """The proxy has reused a connection that its instance was about to close."""
+
+    def __init__(self) -> None:
+        detail = "it closed a kept connection; let it send `Connection: close`"
+        super().__init__("reset", detail)
+
+
 class TokenRefused(ProxyError):
     """The registry's 401. Its own advice would have the caller send a token."""
 

@@ -20,9 +20,10 @@ from registry.client.calling.outcomes import RESET
 from registry.client.integrations.progress import HeadersTimer, pieces
 from registry.client.integrations.target import TIMEOUT
 from registry.http.connections.sockets import LINGER_S, limit_unsent
-from registry.proxy.errors import ProxyError
+from registry.proxy.buffers import BUFFER_BYTES, UNSENT_BYTES
+from registry.proxy.errors import ProxyError, StaleConnection
 from registry.proxy.heads import CONTINUE
-from registry.proxy.pool import BUFFER_BYTES, InstanceProtocol
+from registry.proxy.pool import InstanceProtocol
 
 MAX_HEADERS = 128
 MAX_LINE_BYTES = 32 * 1024
@@ -52,7 +53,7 @@ class Exchange:
 
         Without ``body``, the request's body is streamed.
         """
-        self.protocol.is_idle, self.protocol.awaits_head = False, True
+        self.protocol.idle_since_s, self.protocol.awaits_head = 0.0, True
         if request.method == "HEAD":
             self.protocol.force_close()  # Some servers send a body all the same.
         self.protocol.set_response_params(
@@ -87,6 +88,8 @@ class Exchange:
                 RESET, f"invalid HTTP/1.1 in the answer: {cause}"
             ) from None
         except (aiohttp.ClientError, OSError):
+            if self.protocol.was_stale:
+                raise StaleConnection from None
             if call.waits_for_caller:
                 call.resume()
                 if call.has_paused:
@@ -103,9 +106,8 @@ class Exchange:
         if transport is not None and transport.get_write_buffer_size():
             self._is_sent = False
             self._loop.call_later(LINGER_S, transport.abort)
-        if self._is_sent and self._call.status:
-            self.protocol.is_idle = True
-            self._connection.release()
+        if self._is_sent and self._call.status and not self.answer.should_close:
+            self.protocol.release(self._connection)
         else:
             self._connection.close()
 
@@ -114,12 +116,12 @@ class Exchange:
             self.writer.enable_chunking()
         call = self._call
         if call.timeout_s and self._connection.transport:
-            limit_unsent(self._connection.transport, 2 * BUFFER_BYTES)
+            limit_unsent(self._connection.transport, UNSENT_BYTES)
         call.pause()
         with suppress(OSError):  # The reader of the answer notices that, too.
             while part := await self._next_part(request):
                 for piece in pieces(part, call):
-                    await self.writer.write(piece)
+                    await self.writer.write(piece, LIMIT=0)
             call.resume()
             await self.writer.write_eof()
             self._is_sent = True

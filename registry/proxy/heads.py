@@ -5,15 +5,16 @@ drop bytes that are not UTF-8, such as those of a Latin-1 file name.
 """
 
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 
 from aiohttp import web
 from aiohttp.http import RawResponseMessage
 
 from registry.client.instance import Instance
 from registry.client.integrations.target import host_header
-from registry.proxy.addressing import Target
+from registry.proxy.addressing import Target, is_forwarded
 from registry.proxy.errors import ERROR_HEADER
+from registry.proxy.parser import SUFFIX, unhidden
 
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 UPGRADE = b"Connection: Upgrade\r\nUpgrade: websocket\r\n"
@@ -22,10 +23,11 @@ _HOP_BY_HOP = frozenset(
     b"connection keep-alive proxy-connection proxy-authorization proxy-authenticate"
     b" te trailer upgrade http2-settings".split()
 )
-_NOT_IN_REQUESTS = _HOP_BY_HOP | {b"host"}
+_NOT_IN_REQUESTS = _HOP_BY_HOP | {b"host", b"upgrade" + SUFFIX}
 _NOT_IN_ANSWERS = _HOP_BY_HOP | {b"transfer-encoding", ERROR_HEADER.lower().encode()}
 # Without these, the receiver would read a body as the next message.
 _FRAMING = frozenset((b"content-length", b"transfer-encoding"))
+_COOKIE_PATH = re.compile(rb"(?i)(.*;\s*path\s*=\s*)(/[^;]*)(.*)")
 _URL = re.compile(r"(?:(https?:)?//([^/?#]*))?(.*)", re.IGNORECASE | re.DOTALL)
 
 
@@ -42,6 +44,8 @@ def request_head(
 ) -> bytes:
     """Return the head for an instance. ``has_stream``: the body is not read yet."""
     headers, host = request.headers, host_header(instance.netloc)
+    if target.has_port:
+        host = headers.get("Host", host)
     head = _raw(f"{request.method} {target.path} HTTP/1.1\r\nHost: {host}\r\n")
     dropped = _dropped(_NOT_IN_REQUESTS, headers.getall("Connection", ()))
     if "Expect" in headers and not has_stream:
@@ -52,7 +56,7 @@ def request_head(
         if headers.get("Origin") == f"http://{headers.get('Host')}":
             dropped |= {b"origin"}
             head += _raw(f"Origin: {instance.scheme}://{host}\r\n")
-    return head + _lines(request.raw_headers, dropped) + b"\r\n"
+    return head + unhidden(_lines(request.raw_headers, dropped)) + b"\r\n"
 
 
 def answer_head(
@@ -67,8 +71,37 @@ def answer_head(
     if location := answer.headers.get("Location"):
         dropped |= {b"location"}
         location = _through_proxy(location, request.host, target.prefix, instance)
+        if target.has_port and instance.scheme == "https" and not is_forwarded(request):
+            # The instance joins our `Host` with its own scheme.
+            own = rf"^https(?=://{re.escape(request.host)}([/?#]|$))"
+            location = re.sub(own, "http", location)
         head += _raw(f"Location: {location}\r\n")
-    return head + _lines(answer.raw_headers, dropped)
+    headers: Iterable[tuple[bytes, bytes]] = answer.raw_headers
+    # A cookie's path cannot hold the semicolon of a tag.
+    if "Set-Cookie" in answer.headers and target.prefix and ";" not in target.prefix:
+        headers = _with_cookie_prefix(headers, _raw(target.prefix), request)
+    return head + _lines(headers, dropped)
+
+
+def codings(answer: RawResponseMessage) -> bytes:
+    """Return the transfer codings that stay on a body, each with a comma after it."""
+    words = _raw(answer.headers.get("Transfer-Encoding", "")).lower().split(b",")
+    undone = b"", b"chunked", b"identity"
+    return b"".join([word + b", " for word in words if word.strip() not in undone])
+
+
+def _with_cookie_prefix(
+    headers: Iterable[tuple[bytes, bytes]], prefix: bytes, request: web.BaseRequest
+) -> Iterator[tuple[bytes, bytes]]:
+    """Put the prefix before each cookie's path that does not cover the service."""
+    for name, value in headers:
+        found = name.lower() == b"set-cookie" and _COOKIE_PATH.match(value)
+        if found and found[2].rstrip(b"/ \t") not in (b"", prefix):
+            yield name, found[1] + prefix + found[2] + found[3]
+            # The instance may know its prefix, or a server before us may hide it.
+            if not (found[2].startswith(prefix + b"/") or is_forwarded(request)):
+                continue
+        yield name, value
 
 
 def _through_proxy(location: str, host: str, prefix: str, instance: Instance) -> str:

@@ -16,10 +16,16 @@ from registry.client.integrations.target import TIMEOUT, Attempts, Options
 from registry.http.connections.sockets import has_hung_up, reset_at_close
 from registry.proxy.addressing import Target
 from registry.proxy.counters import ProxyCounters
-from registry.proxy.errors import ProxyError
+from registry.proxy.errors import ProxyError, StaleConnection
 from registry.proxy.exchange import Exchange, ask_for_body, body_timeout
-from registry.proxy.heads import UPGRADE, answer_head, is_websocket, request_head
-from registry.proxy.pool import InstancePool
+from registry.proxy.heads import (
+    UPGRADE,
+    answer_head,
+    codings,
+    is_websocket,
+    request_head,
+)
+from registry.proxy.pool import InstancePool, refuse_own_port
 from registry.proxy.services import Services
 from registry.proxy.websockets import relay_websocket
 
@@ -72,7 +78,7 @@ class HttpRelay:
         self, request: web.BaseRequest, target: Target
     ) -> web.StreamResponse:
         """Relay one request. Raises ProxyError, but only before an answer has begun."""
-        view = await self.services.view(target.name)
+        view = await self.services.view(target.name, has_port=target.has_port)
         body = await self._kept_body(request) if request.body_exists else b""
         attempts = Attempts(
             self.services.calls,
@@ -124,6 +130,8 @@ class HttpRelay:
         head = request_head(request, target, call.instance, has_stream=body is None)
         limit_s = attempts.answer_s(self.timeout_s) or 0.0
         try:
+            if target.has_port:
+                refuse_own_port(call.instance, request.get_extra_info("sockname"))
             connect_s = attempts.limited_s(attempts.connect_s)
             connection = await self.pool.connect(call.instance, connect_s)
             with closing(Exchange(connection, call, limit_s)) as exchange:
@@ -146,6 +154,8 @@ class HttpRelay:
         is_upgraded = answer.code == HTTPStatus.SWITCHING_PROTOCOLS
         if is_upgraded and not (answer.upgrade and is_websocket(request)):
             raise ProxyError(RESET, "the answer switches to an unknown protocol")
+        if request.version < (1, 1) and codings(answer):
+            raise ProxyError("bad_request", "its Transfer-Encoding needs HTTP/1.1")
         self.counters.answers[answer.code // 100] += 1
         head = answer_head(answer, request, target, call.instance)
         kind = answer.headers.get("Content-Type", "")
@@ -186,11 +196,13 @@ class HttpRelay:
         if is_last:
             head += b"Connection: close\r\n"
         if is_chunked:
-            await writer.write(head + b"Transfer-Encoding: chunked\r\n\r\n")
+            head += b"Transfer-Encoding: %bchunked\r\n\r\n" % codings(answer)
+            await writer.write(head)
             writer.enable_chunking()
         else:
             await writer.write(head + b"\r\n" + body.read_nowait())
         while not body.at_eof():
+            await writer.drain()
             call.read_began()
             piece = await body.readany()
             call.read_ended()
@@ -226,7 +238,9 @@ async def _judge_trial(attempts: Attempts) -> None:
 def retry_or_raise(attempts: Attempts, error: ProxyError) -> None:
     """Record a failed try, and begin the next. Raises ProxyError if there is none."""
     call, is_instances = attempts.call, error.code in (NOT_CONNECTED, RESET, TIMEOUT)
-    if not attempts.failed(error.code if is_instances else CANCELLED):
+    outcome = error.code if is_instances else CANCELLED
+    reported = CANCELLED if isinstance(error, StaleConnection) else outcome
+    if not attempts.failed(outcome, reported_as=reported):
         detail = f"{call.service} at {call.instance.address}: {error.detail}"
         raise ProxyError(error.code, detail) from None
 

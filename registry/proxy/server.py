@@ -17,6 +17,7 @@ from registry.client.integrations.target import Options
 from registry.http.connections.sockets import detect_dead_peers
 from registry.names.addresses import host_port, is_loopback
 from registry.proxy.addressing import OWN_PREFIX, target_of, with_advice
+from registry.proxy.buffers import BUFFER_BYTES
 from registry.proxy.connections import CallerConnections
 from registry.proxy.counters import ProxyCounters
 from registry.proxy.errors import ProxyError
@@ -37,6 +38,7 @@ class ProxySettings:
 
     # The bound socket of the HTTP port.
     listener: socket.socket | None
+    http_ports: Mapping[socket.socket, UrlName] = field(default_factory=dict)
     tcp_ports: Mapping[socket.socket, UrlName] = field(default_factory=dict)
     timeout_s: float
     grace_s: float
@@ -61,13 +63,15 @@ async def serve(
     options = Options(zone=settings.zone)
     relay = HttpRelay(services, pool, counters, options, settings.timeout_s)
     tcp = TcpRelay(services, connections, options)
-    for name in settings.tcp_ports.values():
+    for name in (*settings.http_ports.values(), *settings.tcp_ports.values()):
         services.follow(name)
-    listener = settings.listener
-    is_local = listener is not None and is_loopback(listener.getsockname()[0])
 
-    async def handle(request: web.BaseRequest) -> web.StreamResponse:
-        target = target_of(request, is_local=is_local, by_host=settings.by_host)
+    async def handle(
+        only: UrlName | None, is_local: bool, request: web.BaseRequest
+    ) -> web.StreamResponse:
+        target = target_of(
+            request, is_local=is_local, by_host=settings.by_host, only=only
+        )
         if target.prefix == OWN_PREFIX:
             return status.answer(OWN_PREFIX + target.path)
         try:
@@ -82,10 +86,13 @@ async def serve(
         at_end.push_async_callback(tcp.close)
         at_end.callback(loop.create_task(services.load_offered()).cancel)
         at_end.push_async_callback(connections.finish, settings.grace_s, stop)
-        if listener is not None:
+        for listener in filter(None, (settings.listener, *settings.http_ports)):
             detect_dead_peers(listener)
-            protocol = connections.http_protocol(handle)
-            log.info("Proxy is listening", url=_url("http", listener))
+            only = settings.http_ports.get(listener)
+            is_local = is_loopback(listener.getsockname()[0])
+            protocol = connections.http_protocol(partial(handle, only, is_local))
+            named = {"service_name": only.name} if only else {}
+            log.info("Proxy is listening", url=_url("http", listener), **named)
             server = await loop.create_server(protocol, sock=listener, backlog=BACKLOG)
             at_end.push_async_callback(_stop_listening, server, listener, protocol)
         for port, name in settings.tcp_ports.items():
@@ -93,7 +100,9 @@ async def serve(
             log.info(
                 "Proxy is listening", url=_url("tcp", port), service_name=name.name
             )
-            server = await asyncio.start_server(accept, sock=port, backlog=BACKLOG)
+            server = await asyncio.start_server(
+                accept, sock=port, backlog=BACKLOG, limit=BUFFER_BYTES
+            )
             at_end.callback(server.close)
         await stop.wait()
         stop.clear()

@@ -41,9 +41,9 @@ class Services:
     def _offered_as(self, name: str) -> UrlName | None:
         return self._offered.get(name) or self._offered.get(name.lower())
 
-    async def view(self, name: UrlName) -> View:
+    async def view(self, name: UrlName, *, has_port: bool = False) -> View:
         """Return the list of a service, if it is offered. Raises ProxyError."""
-        wanted = self._offered_as(name.name) if self._offered else name
+        wanted = self._offered_as(name.name) if self._offered and not has_port else name
         if wanted is None:
             detail = f"this proxy does not offer {name.name}: add it with --service"
             raise ProxyError("not_offered", detail)

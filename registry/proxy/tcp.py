@@ -14,7 +14,6 @@ from typing import Any, NamedTuple, cast
 from registry.catalog.policies.policy import DEFAULT
 from registry.client.calling.calls import Call
 from registry.client.calling.names import UrlName
-from registry.client.calling.outcomes import NOT_CONNECTED
 from registry.client.calling.picking import Tags, key_of
 from registry.client.errors import NoInstance
 from registry.client.instance import Instance
@@ -27,9 +26,10 @@ from registry.http.connections.sockets import (
 )
 from registry.model import Status
 from registry.names.leader_tag import LEADER
+from registry.proxy.buffers import BUFFER_BYTES, MAX_READ_BYTES
 from registry.proxy.connections import CallerConnections
 from registry.proxy.errors import ProxyError
-from registry.proxy.pool import BUFFER_BYTES, connect_error
+from registry.proxy.pool import connect_error, refuse_own_port
 from registry.proxy.relay import CONNECT_S, retry_or_raise
 from registry.proxy.services import Services
 from registry.selection.routes import ordinary_split
@@ -107,7 +107,8 @@ class TcpRelay:
                 return False
             attempts.report_now()
             self._counters.tcp_connections += 1
-            with _owned(callee):
+            with _owned(callee) as transport:
+                self._connections.reads.limit(transport)
                 await _relay(caller, callee)
         return True
 
@@ -160,11 +161,10 @@ def _holders(view: View, tags: Tags) -> set[str]:
 
 async def _open(instance: Instance, caller: _Side, limit_s: float | None) -> _Side:
     address = instance.host, instance.port
-    if address == (caller.writer.get_extra_info("sockname") or ())[:2]:
-        raise ProxyError(NOT_CONNECTED, "that is the proxy's own port")
+    refuse_own_port(instance, caller.writer.get_extra_info("sockname"))
     try:
         async with asyncio.timeout(limit_s):
-            return _Side(*await asyncio.open_connection(*address))
+            return _Side(*await asyncio.open_connection(*address, limit=BUFFER_BYTES))
     except (OSError, ValueError) as error:
         raise connect_error(error) from None
 
@@ -177,8 +177,6 @@ def _owned(side: _Side) -> Iterator[asyncio.Transport]:
     try:
         detect_dead_peers(transport.get_extra_info("socket"))
         reset_at_close(transport)
-        # With this, ``drain`` returns only when the kernel has all bytes.
-        transport.set_write_buffer_limits(0)
         yield transport
     finally:
         transport.abort()
@@ -203,7 +201,7 @@ async def _relay(*sides: _Side) -> None:
 
 
 async def _copy(source: _Side, sink: _Side) -> None:
-    while piece := await source.reader.read(BUFFER_BYTES):
+    while piece := await source.reader.read(MAX_READ_BYTES):
         if sink.writer.is_closing():
             break
         sink.writer.write(piece)

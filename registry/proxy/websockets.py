@@ -7,8 +7,8 @@ from typing import Any
 from aiohttp import StreamReader, web
 from aiohttp.abc import AbstractStreamWriter
 
+from registry.proxy.buffers import BUFFER_BYTES
 from registry.proxy.exchange import Exchange
-from registry.proxy.pool import BUFFER_BYTES
 
 
 class _Unparsed:
@@ -44,3 +44,4 @@ async def _copy(reader: StreamReader, writer: AbstractStreamWriter) -> None:
     with suppress(OSError):
         async for piece in reader.iter_any():
             await writer.write(piece)
+            await writer.drain()

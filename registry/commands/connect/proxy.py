@@ -64,6 +64,13 @@ def _setting(option: str, *names: str, **details: Any) -> Callable[[F], F]:
     help="Relay this port's connections to a service; repeatable. There is then no"
     " HTTP port, unless you give --listen or --service.",
 )
+@_setting(
+    "--http",
+    multiple=True,
+    metavar="[HOST:]PORT=NAME[;tag=TAG]",
+    help="Give a service its own HTTP port, where path and Host stay unchanged, as S3"
+    " and WebDAV need; repeatable. Like --tcp, it replaces the shared port.",
+)
 # The descriptor of the HTTP port that `registry run --proxy` has opened.
 @click.option("--under-run", type=int, hidden=True)
 @click.option(
@@ -121,6 +128,7 @@ def proxy(
     output: str,
     listen: str,
     tcp: tuple[str, ...],
+    http: tuple[str, ...],
     under_run: int | None,
     status_listen: str,
     caller: str,
@@ -167,15 +175,18 @@ def proxy(
             " name each service that it offers with --service"
         )
     status = listen_address(status_listen, "--status-listen") if status_listen else None
-    tcp_ports, listener = dict(map(_tcp_port, tcp)), None
+    tcp_ports = dict(_own_port("--tcp", text) for text in tcp)
+    http_ports = dict(_own_port("--http", text) for text in http)
+    listener = None
     listen_source = click.get_current_context().get_parameter_source("listen")
     if under_run is not None:
         listener = socket.socket(fileno=under_run)
         given["grace_s"] = own_proxy.GRACE_S
-    elif offered or not tcp or listen_source is not ParameterSource.DEFAULT:
+    elif offered or not (tcp or http) or listen_source is not ParameterSource.DEFAULT:
         listener = _bound(host, port)
     settings = ProxySettings(
         listener=listener,
+        http_ports=http_ports,
         tcp_ports=tcp_ports,
         status_listener=_bound(*status) if status else None,
         offered=offered,
@@ -224,15 +235,15 @@ def _offered(services: tuple[str, ...]) -> list[str]:
     return names
 
 
-def _tcp_port(text: str) -> tuple[socket.socket, UrlName]:
+def _own_port(option: str, text: str) -> tuple[socket.socket, UrlName]:
     address, _, service = text.partition("=")
     try:
         name = url_name(service, keeps_case=True)
         check_name(name.name)
     except InvalidRequest:
         rule = "a port and a service's name, as in 5432=db or '5432=db;tag=leader'"
-        raise WrongSetting(f"--tcp {text!r} must be {rule}") from None
-    return _bound(*listen_address(address, "--tcp")), name
+        raise WrongSetting(f"{option} {text!r} must be {rule}") from None
+    return _bound(*listen_address(address, option)), name
 
 
 def _bound(host: str, port: int) -> socket.socket:

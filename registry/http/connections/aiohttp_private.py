@@ -33,7 +33,8 @@ OF_HANDLER = (
     "_waiter",
 )
 NEEDED: dict[type, tuple[str, ...]] = {
-    web.RequestHandler: OF_HANDLER,
+    # The proxy also wraps the parser.
+    web.RequestHandler: (*OF_HANDLER, "_parser"),
     # The proxy replaces this.
     aiohttp.TCPConnector: ("_wrap_create_connection",),
     # Large answers and streams use these.

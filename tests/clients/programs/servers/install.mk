@@ -5,3 +5,8 @@ CLIENT_NAMES += servers
 $(CLIENTS)/servers/.installed: $(PROGRAMS)/servers/requirements.txt
 	$(call INSTALL_WITH,$(PY)); $(PIP) install --no-deps --target $(@D) --requirement $< && \
 	  $(PIP) install --no-deps --target $(@D)/old 'pyuwsgi==2.0.26; python_version < "3.13"' && touch $@
+
+# An S3 client and a WebDAV server.
+install-slow-clients: $(CLIENTS)/storage/.installed
+$(CLIENTS)/storage/.installed: $(PROGRAMS)/servers/storage.txt
+	@$(call INSTALL_WITH,$(PY)); $(PIP) install --target $(@D) --requirement $< && touch $@

@@ -5,8 +5,9 @@ import functools
 import socket
 import ssl
 import struct
+import tracemalloc
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import AsyncExitStack, ExitStack
 from types import SimpleNamespace
 
 import pytest
@@ -14,6 +15,7 @@ import pytest
 from bench.launchers.certificates import Authority
 from bench.launchers.ports import LOOPBACK
 from registry.client.calling import call_state
+from registry.client.calling.names import UrlName
 from registry.http.connections.sockets import reset_at_close
 from registry.node.event_loop import new_event_loop
 from registry.proxy import connections
@@ -232,3 +234,85 @@ async def test_only_few_refused_connections_stay_open(monkeypatch):
 
 def test_close_during_a_handshake_is_not_called_a_time_out():
     assert "closed" in connect_error(ConnectionResetError()).detail
+
+
+@pytest.mark.parametrize(("method", "status"), [("POST", 502), ("GET", 200)])
+@on_uvloop
+async def test_instance_that_closes_silently_gets_new_connections_and_no_blame(
+    method, status
+):
+    async def talk(reader, writer):
+        await says(OK)(reader, writer)
+        await reader.read(1)
+        reset_at_close(writer.transport)
+
+    async with raw_instance(talk) as shop, proxying(shop) as proxy:
+        got = [(await proxy.ask(f"{method} /shop/")).status for _ in range(6)]
+    assert sorted(got) == [200] * 5 + [status]
+    assert reported(proxy.registry, shop) == {"ok": got.count(200)}
+
+
+@on_uvloop
+async def test_crash_on_a_kept_connection_is_blamed_and_reuse_returns(monkeypatch):
+    monkeypatch.setattr("registry.proxy.pool.PROBE_EVERY_S", 0)
+    monkeypatch.setattr("registry.proxy.pool.PROBE_S", 0.01)
+    served = []
+
+    async def talk(reader, writer):
+        while b"crash" not in await reader.readuntil(END_OF_HEAD):
+            served.append(writer)
+            writer.write(OK)
+
+    async with raw_instance(talk) as shop, proxying(shop) as proxy:
+        await proxy.ask("GET /shop/")
+        assert (await proxy.ask("POST /shop/crash")).error == "reset"
+        while len(set(served)) == len(served):
+            await proxy.ask("GET /shop/")
+    assert reported(proxy.registry, shop) == {"ok": len(served), "error": 1}
+
+
+@pytest.mark.parametrize("way", ["download", "upload", "tcp"])
+@on_uvloop
+async def test_stalled_streams_hold_few_bytes(monkeypatch, way):
+    monkeypatch.setattr("registry.proxy.buffers.SPARE_BYTES", 100_000)
+    count, large, senders = 10, memoryview(bytes(2**25)), []
+    length = {"Content-Length": len(large)} if way == "upload" else {}
+
+    def stall(writer, *, sends):
+        writer.transport.pause_reading()
+        stack.callback(writer.transport.abort)
+        if sends:
+            writer.write(large)
+            senders.append(writer.transport)
+
+    async def talk(reader, writer):
+        await says(b"" if length else UNSIZED)(reader, writer)
+        stall(writer, sends=not length)
+        await asyncio.Future()
+
+    own = socket.create_server((LOOPBACK, 0))
+    async with (
+        raw_instance(talk) as shop,
+        proxying(shop, tcp_ports={own: UrlName("shop", is_exact=True)}) as proxy,
+        AsyncExitStack() as stack,
+    ):
+        await proxy.ask("GET /-/ready")
+        port = own.getsockname()[1] if way == "tcp" else proxy.port
+        tracemalloc.start()
+        stack.callback(tracemalloc.stop)
+        for _ in range(count):
+            _, writer = await asyncio.open_connection(LOOPBACK, port)
+            writer.write(proxy.head("PUT /shop/", length))
+            stall(writer, sends=bool(length))
+        before, unsent = None, []
+        while len(unsent) < count or unsent != before:
+            await asyncio.sleep(0.1)
+            before, unsent = unsent, [one.get_write_buffer_size() for one in senders]
+        traces = tracemalloc.take_snapshot().traces
+        held = sum(
+            one.size
+            for one in traces
+            # In an upload, only the test uses asyncio's streams.
+            if not (length and "asyncio/streams" in one.traceback[0].filename)
+        )
+    assert held < count * 200_000

@@ -2,7 +2,10 @@
 
 import asyncio
 import random
+import re
 import ssl
+from dataclasses import replace
+from socket import create_server
 
 import aiohttp
 import h11
@@ -11,6 +14,7 @@ from aiohttp import web
 
 from bench.launchers.certificates import Authority
 from bench.launchers.ports import LOOPBACK
+from registry.client.calling.names import UrlName
 from tests.integration.registry.proxy.bed import (
     END_OF_HEAD,
     OK,
@@ -279,3 +283,62 @@ async def test_redirect_to_the_instance_leads_to_its_service():
         }.items():
             answer = await proxy.ask("GET /shop/", {"To": sent})
             assert answer.headers[b"location"].decode() == expected
+
+
+async def test_cookie_gets_the_prefix_only_where_it_needs_it():
+    def set_cookie(request):
+        return web.Response(headers={"Set-Cookie": request.headers["Set"]})
+
+    async with service(set_cookie) as shop, proxying(shop) as proxy:
+        for path, more, expected in [
+            ("/app", {}, ["/shop/app"]),
+            ("/shopping/", {}, ["/shop/shopping/"]),
+            ("/", {}, ["/"]),
+            ("", {}, [""]),
+            ("/shop/", {}, ["/shop/"]),
+            ("/shop/x", {}, ["/shop/shop/x", "/shop/x"]),
+            ("/app", {"X-Forwarded-For": "192.0.2.1"}, ["/shop/app", "/app"]),
+        ]:
+            head = proxy.head("GET /shop/", {"Set": f"path=/a; PATH={path}; x"} | more)
+            async with proxy.connection(head) as (reader, _):
+                got = (await reader.readuntil(END_OF_HEAD)).decode()
+            assert re.findall("Cookie: path=/a; PATH=(.*); x", got) == expected
+
+
+async def test_own_port_keeps_path_and_host_and_opens_nothing_else():
+    def echo(request):
+        return web.Response(text=request.host + request.raw_path)
+
+    own = create_server((LOOPBACK, 0))
+    ports = {own: UrlName("shop", is_exact=True)}
+    async with (
+        service(echo) as shop,
+        proxying(shop, http_ports=ports, offered=["pay"], by_host=True) as shared,
+    ):
+        proxy = replace(shared, port=own.getsockname()[1])
+        for path in ("/", "/-/ready", "//pay/%2F?a"):
+            answer = await proxy.ask(f"GET {path}", {"Host": "pay:1"})
+            assert answer.body.decode() == f"pay:1{path}"
+        for page in (
+            {"Sec-Fetch-Site": "cross-site"},
+            {"Sec-Fetch-Site": "same-origin", "Host": f"example.com:{proxy.port}"},
+        ):
+            assert (await proxy.ask("GET /", page)).error == "sent_by_page"
+        assert (await shared.ask("GET /shop/")).error == "not_offered"
+
+
+async def test_own_port_does_not_call_itself():
+    own = create_server((LOOPBACK, 0))
+    port, ports = own.getsockname()[1], {own: UrlName("shop", is_exact=True)}
+    async with proxying(Service(port=port), http_ports=ports) as proxy:
+        assert "own port" in (await replace(proxy, port=port).ask("GET /")).detail
+
+
+async def test_transfer_coding_stays_with_its_body():
+    sent = CHUNKED.replace(b"chunked", b"gzip, chunked") + b"1\r\nz\r\n0\r\n\r\n"
+    async with raw_instance(says(sent)) as shop, proxying(shop) as proxy:
+        head = proxy.head("GET /shop/")
+        async with proxy.connection(head) as (reader, _):
+            assert await reader.readuntil(b"0\r\n\r\n") == sent
+        async with proxy.connection(head.replace(b"/1.1", b"/1.0")) as (reader, _):
+            assert (await read_answer(reader)).error == "bad_request"

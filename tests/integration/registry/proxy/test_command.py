@@ -29,6 +29,7 @@ def test_wrong_options_are_named():
             (("--listen", "localhost"), 2, "HOST:PORT"),
             (("--service", "*"), 2, "--service"),
             (("--service", ""), 2, "--service"),
+            (("--http", "9000"), 2, "--http"),
             (("--instance-ca-file", "missing.pem"), 2, "missing.pem"),
         ]:
             result = run(unused_url(), "proxy", "--listen", port, *options)

@@ -1,0 +1,76 @@
+"""Bounds the bytes that wait in the proxy for slow readers.
+
+A stalled stream holds about two reads: one that is being written, and the next. So the
+size of reads bounds the memory. Each connection begins with small reads, and may double
+them while a shared budget lasts. No stream ever waits for another.
+"""
+
+import asyncio
+import os
+from contextlib import suppress
+from typing import Any
+
+MIN_READ_BYTES, MAX_READ_BYTES = 12 * 1024, 192 * 1024
+SPARE_BYTES = 8 * 1024**2
+# A reader pauses its connection when twice as much waits, as after one full read.
+BUFFER_BYTES = 5 * 1024
+# What the kernel holds unsent for a connection. A container's memory includes that.
+UNSENT_BYTES = 128 * 1024
+
+
+class ReadBudget:
+    """The budget and the one read buffer of a group of connections."""
+
+    def __init__(self) -> None:
+        self.spare_bytes = SPARE_BYTES
+        self.buffer = memoryview(bytearray(MAX_READ_BYTES))
+
+    def limit(self, transport: asyncio.Transport, *, reads_rest: bool = False) -> None:
+        """Limit a new connection. ``reads_rest``: after an error, read what is left."""
+        if not transport.is_closing():
+            transport.set_protocol(_LimitedReads(self, transport, reads_rest))
+            # With this, ``drain`` returns only when the kernel has all bytes.
+            transport.set_write_buffer_limits(0)
+
+
+class _LimitedReads(asyncio.BufferedProtocol):
+    """Stands before a protocol, for which the event loop would read 256 kB at once."""
+
+    def __init__(
+        self, budget: ReadBudget, transport: asyncio.Transport, reads_rest: bool
+    ) -> None:
+        self._budget, self._size = budget, MIN_READ_BYTES
+        self._inner: Any = transport.get_protocol()
+        self._socket = transport.get_extra_info("socket") if reads_rest else None
+
+    def get_buffer(self, sizehint: int) -> memoryview:
+        return self._budget.buffer[: self._size]
+
+    def buffer_updated(self, nbytes: int) -> None:
+        budget, inner = self._budget, self._inner
+        if nbytes == self._size < min(MAX_READ_BYTES, budget.spare_bytes):
+            budget.spare_bytes -= nbytes
+            self._size += nbytes
+        if isinstance(inner, asyncio.Protocol):
+            inner.data_received(bytes(budget.buffer[:nbytes]))
+        else:  # TLS
+            inner.get_buffer(nbytes)[:nbytes] = budget.buffer[:nbytes]
+            inner.buffer_updated(nbytes)
+
+    def connection_lost(self, exc: Exception | None) -> None:
+        # An instance that refuses an upload closes, so a write may fail before we read.
+        if exc is not None and self._socket is not None:
+            with suppress(OSError):
+                while count := os.readv(self._socket.fileno(), [self._budget.buffer]):
+                    self.buffer_updated(count)
+        self._budget.spare_bytes += self._size - MIN_READ_BYTES
+        self._inner.connection_lost(exc)
+
+    def eof_received(self) -> Any:
+        return self._inner.eof_received()
+
+    def pause_writing(self) -> None:
+        self._inner.pause_writing()
+
+    def resume_writing(self) -> None:
+        self._inner.resume_writing()

@@ -1,0 +1,66 @@
+"""Hides harmless headers from aiohttp's request parser, which has no lenient mode.
+
+That parser refuses a second ``Content-Type``, and drops the bytes behind an offer to
+upgrade that it does not know. So it gets these names with a suffix, which ``heads``
+removes again. It alone still decides on framing and ``Host``.
+"""
+
+import re
+from collections.abc import Sized
+from typing import Any
+
+from aiohttp.streams import EMPTY_PAYLOAD
+from aiohttp.web_protocol import MAX_MSG_QUEUE_SIZE
+
+SUFFIX = b"~hidden"
+_SINGLE = rb"content-(?:type|range|location)|etag|max-forwards|server|user-agent"
+_NAME = re.compile(rb"(?i)\n(?:(%b)(?=:)|upgrade(?=:[ \t]*[^w\s]))" % _SINGLE)
+_HIDDEN = re.compile(rb"(?im)^(%b)%b:" % (_SINGLE, SUFFIX))
+_MAX_NAME_BYTES = len(b"\ncontent-location")
+
+
+def unhidden(lines: bytes) -> bytes:
+    """Return header lines with the names that the caller has sent."""
+    return _HIDDEN.sub(rb"\1:", lines) if SUFFIX in lines else lines
+
+
+class LenientParser:
+    """Wraps a connection's parser. ``queue`` has the requests that wait."""
+
+    def __init__(self, parser: Any, queue: Sized) -> None:
+        self._feed, self._queue = parser.feed_data, queue
+        self.pause_reading = parser.pause_reading
+        self.message_consumed = parser.message_consumed
+        self.set_upgraded = parser.set_upgraded
+        self._body = EMPTY_PAYLOAD
+        self._seen: set[bytes] = set()
+        # The end of the last read, where a name may have begun.
+        self._before = b""
+
+    def feed_data(self, data: bytes) -> tuple[list[Any], bool, bytes]:
+        """Return the new requests, whether a WebSocket begins, and its bytes."""
+        messages: list[Any] = []
+        at, data = len(self._before), self._before + data
+        self._before = data[-_MAX_NAME_BYTES:]
+        for name in _NAME.finditer(data) if self._body.is_eof() else ():
+            if name.end() < at:
+                continue
+            is_upgraded, tail = self._parse(data[at : name.end()], messages)
+            at = name.end()
+            if is_upgraded:
+                return messages, True, tail + data[at:]
+            if len(self._queue) + len(messages) >= MAX_MSG_QUEUE_SIZE - 2:
+                break  # The parser may have paused, so its position is unknown.
+            if self._body.is_eof():  # Otherwise the name is part of a body.
+                if name[1] is None or name[0].lower() in self._seen:
+                    self._feed(SUFFIX)
+                self._seen.add(name[0].lower())
+        return messages, *self._parse(data[at:], messages)
+
+    def _parse(self, data: bytes, messages: list[Any]) -> tuple[bool, bytes]:
+        new, is_upgraded, tail = self._feed(data)
+        if new:
+            messages += new
+            self._body = new[-1][1]
+            self._seen.clear()
+        return is_upgraded, tail
