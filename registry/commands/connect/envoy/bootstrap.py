@@ -292,7 +292,9 @@ def _http(
             # nginx and HAProxy's checks use it by default, the latter without a Host.
             "accept_http_10": True,
             "default_host_for_http_10": default_host,
+            "allow_custom_methods": True,
         },
+        server_header_transformation="PASS_THROUGH",
         http_filters=[
             *filters,
             extension("router", "filters.http.router.v3.Router", **router),
