@@ -22,6 +22,7 @@ _ROLLING = [
     for page in PAGES
     for block in blocks("bash", str(page.relative_to(TOP)))
     if "systemctl restart" in block and "for " in block and "done" in block
+    if page.name != "deploy.md"  # It restarts a service: see tests/deploy/rolling/.
 ]
 
 
