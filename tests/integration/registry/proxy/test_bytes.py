@@ -17,10 +17,8 @@ from bench.launchers.ports import LOOPBACK
 from registry.client.calling.names import UrlName
 from tests.integration.registry.proxy.bed import (
     END_OF_HEAD,
-    OK,
     proxying,
     raw_instance,
-    read_answer,
     read_message,
     says,
 )
@@ -122,22 +120,6 @@ async def test_random_messages_arrive_unchanged_on_kept_connections():
             assert dict(head.headers)[b"host"].decode() == shop.address
 
 
-async def test_pieces_pass_at_once_in_both_directions():
-    async def echo(reader, writer):
-        await reader.readuntil(END_OF_HEAD)
-        writer.write(CHUNKED)
-        while piece := await reader.read(100):
-            writer.write(piece)
-
-    async with raw_instance(echo) as shop, proxying(shop) as proxy:
-        head = proxy.head("POST /shop/", {"Transfer-Encoding": "chunked"})
-        async with proxy.connection(head) as (reader, writer):
-            await reader.readuntil(END_OF_HEAD)
-            for piece in (b"1\r\na\r\n", b"1\r\nb\r\n", b"0\r\n\r\n"):
-                writer.write(piece)
-                assert await reader.readexactly(len(piece)) == piece
-
-
 async def test_event_stream_is_reported_at_once_and_outlasts_the_time_out():
     more = asyncio.Event()
 
@@ -155,27 +137,6 @@ async def test_event_stream_is_reported_at_once_and_outlasts_the_time_out():
         more.set()
         assert (await asking).body == b"data: 1\n\n"
     assert reported(proxy.registry, shop) == {"ok": 1}
-
-
-@pytest.mark.parametrize("size", [10, 100_000])
-async def test_body_arrives_after_expect_and_an_offer_of_h2c(size):
-    async def talk(reader, writer):
-        head = await reader.readuntil(END_OF_HEAD)
-        assert b"h2c" not in head
-        writer.write(b"HTTP/1.1 100 Continue\r\n\r\n" * (b"Expect" in head))
-        await reader.readexactly(size)
-        writer.write(b"HTTP/1.1 103 Early Hints\r\n\r\n" + OK)
-
-    headers = {"Expect": "100-continue", "Content-Length": size}
-    headers |= {"Connection": "Upgrade, HTTP2-Settings", "Upgrade": "h2c"}
-    async with (
-        raw_instance(talk) as shop,
-        proxying(shop) as proxy,
-        proxy.connection(proxy.head("PUT /shop", headers)) as (reader, writer),
-    ):
-        assert b" 100 " in await reader.readuntil(END_OF_HEAD)
-        writer.write(bytes(size))
-        assert (await read_answer(reader)).body == b"ok"
 
 
 @pytest.mark.parametrize("rest", [b"", b"not a chunk\r\n"])
@@ -268,23 +229,6 @@ async def test_https_instance_is_verified_and_its_last_chunks_arrive(tmp_path):
     assert answers[1].body == bytes(200_000)
 
 
-async def test_redirect_to_the_instance_leads_to_its_service():
-    def redirect(request):
-        return web.Response(status=302, headers={"Location": request.headers["To"]})
-
-    async with service(redirect) as shop, proxying(shop) as proxy:
-        for sent, expected in {
-            "/login?a=%2F": "/shop/login?a=%2F",
-            f"http://{shop.address}/x": f"http://{proxy.host}/shop/x",
-            f"//{shop.address}": f"http://{proxy.host}/shop",
-            "next": "next",
-            "//example.com/x": "//example.com/x",
-            "https://example.com/": "https://example.com/",
-        }.items():
-            answer = await proxy.ask("GET /shop/", {"To": sent})
-            assert answer.headers[b"location"].decode() == expected
-
-
 async def test_cookie_gets_the_prefix_only_where_it_needs_it():
     def set_cookie(request):
         return web.Response(headers={"Set-Cookie": request.headers["Set"]})
@@ -332,13 +276,3 @@ async def test_own_port_does_not_call_itself():
     port, ports = own.getsockname()[1], {own: UrlName("shop", is_exact=True)}
     async with proxying(Service(port=port), http_ports=ports) as proxy:
         assert "own port" in (await replace(proxy, port=port).ask("GET /")).detail
-
-
-async def test_transfer_coding_stays_with_its_body():
-    sent = CHUNKED.replace(b"chunked", b"gzip, chunked") + b"1\r\nz\r\n0\r\n\r\n"
-    async with raw_instance(says(sent)) as shop, proxying(shop) as proxy:
-        head = proxy.head("GET /shop/")
-        async with proxy.connection(head) as (reader, _):
-            assert await reader.readuntil(b"0\r\n\r\n") == sent
-        async with proxy.connection(head.replace(b"/1.1", b"/1.0")) as (reader, _):
-            assert (await read_answer(reader)).error == "bad_request"

@@ -1,0 +1,1 @@
+"""The table of HTTP exchanges, which `test_exchanges.py` runs on every way."""
