@@ -25,6 +25,9 @@ SAMPLE_KEPT_S = 1.0
 MAX_SAMPLES = 1_000
 # An instance that appears after the suspect's first failure is new for this time.
 NEW_S = 30.0
+# Stands in if all others are new, as in a deployment: they may be just as slow. They
+# still take over from an instance that fails.
+_UNTRIED = Peer(bad=(1.0, 1.0))
 
 # A peer with its weight in the split, and the time at which it appeared, if it is new.
 _Found = tuple[Key, Peer, float, float]
@@ -58,11 +61,13 @@ class PeerFinder:
             self._found[name] = self._find(name, policy, now_s)
         split, window = ordinary_split(policy.routes), self._window_of(key)
         own = _weight(suspect.registration, split) if suspect else 0.0
-        return [
+        others = [one for one in self._found[name] if one[0] != key]
+        peers = [
             peer._replace(load=weight / own) if weight < own else peer
-            for other, peer, weight, new_s in self._found[name]
-            if other != key and not (window and new_s > window.first_s)
+            for _, peer, weight, new_s in others
+            if not (window and new_s > window.first_s)
         ]
+        return [_UNTRIED] if others and not peers else peers
 
     def _find(self, name: str, policy: Policy, now_s: float) -> list[_Found]:
         split = ordinary_split(policy.routes)

@@ -66,3 +66,28 @@ async def test_an_instance_that_starts_during_an_outage_is_no_peer_at_first():
         for ejected in (0, 2):
             await asyncio.sleep(0.6 * NEW_S)
             assert await ejected_after_failures(world) == ejected
+
+
+@pytest.mark.parametrize(
+    ("counts", "at_first"),
+    [
+        pytest.param(Counts(ok=30, slow=30), BreakerState.CLOSED, id="slow"),
+        pytest.param(Counts(errors=30, trailing=30), BreakerState.OPEN, id="failing"),
+    ],
+)
+@virtually
+async def test_beside_only_a_new_instance_slow_calls_eject_later(counts, at_first):
+    async def state_after_calls():
+        await world.tell_of([key_of(1)], counts)
+        await judged()
+        return world.state(1)
+
+    world = World()
+    world.register(1)
+    async with world.leading():
+        assert await state_after_calls() is BreakerState.CLOSED
+        world.register(2)
+        await asyncio.sleep(0.6 * NEW_S)
+        assert await state_after_calls() is at_first
+        await asyncio.sleep(0.6 * NEW_S)
+        assert await state_after_calls() is not BreakerState.CLOSED
