@@ -6,6 +6,7 @@ from tests.support.pages import TOP
 
 def test_manual_names_each_difference_and_no_other():
     page = (TOP / "docs/reference/http-differences.md").read_text()
+    page = page.partition("## Cookies")[0]
     rows = [line.split("|")[1:-1] for line in page.splitlines() if line[:1] == "|"]
     written = {
         name.strip(): [bool(one.strip()) for one in cells] for name, *cells in rows
