@@ -90,7 +90,8 @@ def _function(name: str, function: Any) -> Iterator[tuple[str, str]]:
 
 
 def _parameters(name: str, signature: inspect.Signature) -> Iterator[tuple[str, str]]:
-    shown = [one for one in signature.parameters.values() if one.name != "self"]
+    every = signature.parameters.values()
+    shown = [one for one in every if one.name not in ("self", "_scheme")]
     for position, one in enumerate(shown):
         if typing.get_origin(one.annotation) is typing.Unpack:
             (fields,) = typing.get_args(one.annotation)
