@@ -1,0 +1,1 @@
+"""The recipes of the guide "Deploy without downtime"."""
