@@ -127,6 +127,20 @@ def test_service_may_register_later(site: Site) -> None:
 
 
 @pytest.mark.gate
+def test_command_warns_of_a_routing_key_that_keeps_no_instance(site: Site) -> None:
+    def warns(route: str) -> bool:
+        result = site.command(f"--route {route}", "all")
+        assert result.exit_code == 0, result.output
+        return "consistent_hash" in result.stderr
+
+    assert warns("/=chat;key=cookie")
+    assert not warns("/=chat")
+    policy = {"balancing": {"policy": "consistent_hash"}}
+    site.ask("PUT", "/services/chat/policy", policy)
+    assert not warns("/=chat;key=cookie")
+
+
+@pytest.mark.gate
 def test_command_finds_all_replicas_and_names_obstacles(site: Site) -> None:
     result = site.command("--route /=unknown", "admin")
 

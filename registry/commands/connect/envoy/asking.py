@@ -1,7 +1,9 @@
 """Asks the replicas where they serve xDS, and whether Envoy's calls could work."""
 
+from http.client import HTTPResponse
 from urllib.parse import urlsplit
 
+from registry.client.asking import plain_http
 from registry.client.asking.addresses import path_of
 from registry.commands.asking.all_replicas import cluster_state
 from registry.commands.asking.replicas import ask
@@ -11,6 +13,7 @@ from registry.commands.printing.output import note
 from registry.config.settings import Address
 from registry.http.access.grants import EVERY, Grant, Right
 from registry.names.addresses import is_wildcard
+from registry.selection.defaults import DEFAULTS_HEADER, Defaults
 from registry.wire.cluster import Access
 from registry.wire.versions import is_before_0_5
 
@@ -77,3 +80,22 @@ def check_instances(urls: list[str], service: str) -> None:
         "instances"
     ):
         note(f"Warning: {service} has no healthy instance, so its calls may get 503")
+
+
+def check_stickiness(urls: list[str], service: str) -> None:
+    """Warn if the service's strategy ignores a route's key."""
+    strategy = ""
+
+    def read(response: HTTPResponse) -> bytes:
+        nonlocal strategy
+        strategy = Defaults.parse(response.getheader(DEFAULTS_HEADER, "")).strategy
+        return plain_http.read_answer(response)
+
+    match ask(urls, "GET", path_of("services", service, "routing"), read=read).body:
+        case {"policy": {"balancing": {"policy": str(own)}}} if own:
+            strategy = own
+    if strategy != "consistent_hash":
+        note(
+            f"Warning: ;key= keeps a client at one instance of {service} only with the"
+            f" balancing.policy consistent_hash; see `registry policy {service} edit`"
+        )

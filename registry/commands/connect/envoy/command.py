@@ -35,8 +35,10 @@ _CERTIFICATE = re.compile("-+BEGIN CERTIFICATE-+[^-]+-+END CERTIFICATE-+")
     "--route",
     multiple=True,
     metavar="HOST/PATH=SERVICE",
-    help="Be a gateway that exposes this service; may be repeated. For sticky"
-    " sessions, append ;key=cookie, ;key=cookie:NAME or ;key=address.",
+    help="Be a gateway that exposes this service; may be repeated. SERVICE/ strips"
+    " the path. For sticky"
+    " sessions, append ;key=cookie, ;key=cookie:NAME or ;key=address, and give"
+    " the service the policy consistent_hash.",
 )
 @click.option(
     "--listen",
@@ -137,6 +139,8 @@ def envoy_config(
         asking.check_rights(urls, services)
         for service in services:
             asking.check_instances(urls, service)
+        for service in sorted({each.service for each in routes if each.key}):
+            asking.check_stickiness(urls, service)
     else:
         given = [_address("--xds", text) for text in parsers.items(xds) or [""]]
         is_https = any(one.startswith("https:") for one in urls)
