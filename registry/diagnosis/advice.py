@@ -439,6 +439,9 @@ ADVICE = {
     "check_certificate": "its certificate is not accepted: see health_check.tls_ca_file"
     " and health_check.tls_verify",
     "check_unknown_host": "the registry's machines cannot resolve {host}",
+    "check_protocol": "does the service work, and does {address} speak the check's"
+    " protocol? For https, check a whole URL, such as https://{address}/health. Other"
+    " protocols need the kind grpc or tcp",
     "check_failed": "{path} must answer {expected}: is the path right, and does the"
     " service work?",
     "no_body": "The body of its answer is kept only if it is not empty, and comes from"

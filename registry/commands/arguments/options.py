@@ -91,7 +91,9 @@ _INSTANCE_OPTIONS = (
         " passing check. With 0 it never expires.",
     ),
     click.option(
-        "--health-endpoint", default="", help="Path to check, such as /health."
+        "--health-endpoint",
+        default="",
+        help="Path to check, such as /health. For https, give the whole URL.",
     ),
     click.option(
         "--check",

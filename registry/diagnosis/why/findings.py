@@ -69,6 +69,7 @@ _ADVICE_BY_FAILURE = {
     ProbeFailure.TIMED_OUT: "check_timed_out",
     ProbeFailure.CERTIFICATE: "check_certificate",
     ProbeFailure.UNKNOWN_HOST: "check_unknown_host",
+    ProbeFailure.NOT_UNDERSTOOD: "check_protocol",
 }
 # A named check has settings for TLS, which its advice names.
 _ADVICE_FOR_NAMED_CHECK = _ADVICE_BY_FAILURE | {

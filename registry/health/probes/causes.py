@@ -16,6 +16,8 @@ from registry.wording.visible import visible
 REFUSED = "connect refused"
 NO_ROUTE = "no route to host"
 RESET = "connection reset"
+CLOSED_UNANSWERED = "closed without an answer"
+NOT_HTTP = "not HTTP"
 NO_ANSWER = "no answer to connect"
 NAME_NOT_FOUND = "name not found"
 NAME_SERVER_SILENT = "name server does not answer"
@@ -69,6 +71,8 @@ class ProbeFailure(Enum):
     TIMED_OUT = "timed out"
     UNKNOWN_HOST = "name"
     HANDSHAKE = HANDSHAKE_FAILED
+    # The port may speak another protocol than the probe.
+    NOT_UNDERSTOOD = f"{RESET}|{CLOSED_UNANSWERED}|{NOT_HTTP}"
     # The answer had the wrong status.
     STATUS = r"(^|: )[1-5]\d\d($| \()"
     OTHER = ""

@@ -36,6 +36,8 @@ from registry.health.networks import reaches_loopback
 from registry.health.probes import bodies, tls, trials
 from registry.health.probes.aliases import Aliases, better, may_try_again
 from registry.health.probes.causes import (
+    CLOSED_UNANSWERED,
+    NOT_HTTP,
     ONLY_READS_AT_LOOPBACK,
     NotReached,
     after_redirect,
@@ -310,10 +312,10 @@ class _Visit:
             connection.write(request.encoded(keeps_alive=keep is not None))
             while answer.status is None:
                 if not (data := await connection.read()):
-                    raise _NoAnswer(connection.failure or "closed without an answer")
+                    raise _NoAnswer(connection.failure or CLOSED_UNANSWERED)
                 answer.feed(data)
                 if answer.is_broken and answer.status is None:
-                    return failed("not HTTP")
+                    return failed(NOT_HTTP)
             return await self._judged(answer.status, answer, connection)
         finally:
             answer.close()
