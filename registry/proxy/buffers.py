@@ -3,19 +3,30 @@
 A stalled stream holds about two reads: one that is being written, and the next. So the
 size of reads bounds the memory. Each connection begins with small reads, and may double
 them while a shared budget lasts. No stream ever waits for another.
+
+A container's memory also includes the kernel's buffers. A receive buffer grows to
+megabytes while its stream is fast, and fills when it stalls. That growth has a budget,
+too.
 """
 
 import asyncio
 import os
 from contextlib import suppress
+from socket import SO_RCVBUF, SOL_SOCKET
 from typing import Any
+
+from registry.http.connections.sockets import freeze_receive_buffer, limit_unsent
 
 MIN_READ_BYTES, MAX_READ_BYTES = 12 * 1024, 192 * 1024
 SPARE_BYTES = 8 * 1024**2
 # A reader pauses its connection when twice as much waits, as after one full read.
 BUFFER_BYTES = 5 * 1024
-# What the kernel holds unsent for a connection. A container's memory includes that.
-UNSENT_BYTES = 128 * 1024
+# What the kernel holds unsent for a connection. The small size costs CPU time, so it
+# applies only beyond a few connections.
+MIN_UNSENT_BYTES, MAX_UNSENT_BYTES, FEW_CONNECTIONS = 16 * 1024, 128 * 1024, 64
+# Linux begins with such a receive buffer. All together may grow by the spare bytes.
+KERNEL_FIRST_BYTES, KERNEL_SPARE_BYTES = 128 * 1024, 24 * 1024**2
+_MEASURE_EVERY_BYTES = 32 * 1024
 
 
 class ReadBudget:
@@ -23,6 +34,8 @@ class ReadBudget:
 
     def __init__(self) -> None:
         self.spare_bytes = SPARE_BYTES
+        self.kernel_spare_bytes = KERNEL_SPARE_BYTES
+        self.connections = 0
         self.buffer = memoryview(bytearray(MAX_READ_BYTES))
 
     def limit(self, transport: asyncio.Transport, *, reads_rest: bool = False) -> None:
@@ -31,6 +44,9 @@ class ReadBudget:
             transport.set_protocol(_LimitedReads(self, transport, reads_rest))
             # With this, ``drain`` returns only when the kernel has all bytes.
             transport.set_write_buffer_limits(0)
+            self.connections += 1
+            are_few = self.connections <= FEW_CONNECTIONS
+            limit_unsent(transport, MAX_UNSENT_BYTES if are_few else MIN_UNSENT_BYTES)
 
 
 class _LimitedReads(asyncio.BufferedProtocol):
@@ -41,7 +57,9 @@ class _LimitedReads(asyncio.BufferedProtocol):
     ) -> None:
         self._budget, self._size = budget, MIN_READ_BYTES
         self._inner: Any = transport.get_protocol()
-        self._socket = transport.get_extra_info("socket") if reads_rest else None
+        self._socket = transport.get_extra_info("socket")
+        self._reads_rest = reads_rest
+        self._unmeasured_bytes = self._grown_bytes = 0
 
     def get_buffer(self, sizehint: int) -> memoryview:
         return self._budget.buffer[: self._size]
@@ -51,19 +69,32 @@ class _LimitedReads(asyncio.BufferedProtocol):
         if nbytes == self._size < min(MAX_READ_BYTES, budget.spare_bytes):
             budget.spare_bytes -= nbytes
             self._size += nbytes
+        self._unmeasured_bytes += nbytes
+        if self._unmeasured_bytes >= _MEASURE_EVERY_BYTES:
+            self._limit_kernel()
         if isinstance(inner, asyncio.Protocol):
             inner.data_received(bytes(budget.buffer[:nbytes]))
         else:  # TLS
             inner.get_buffer(nbytes)[:nbytes] = budget.buffer[:nbytes]
             inner.buffer_updated(nbytes)
 
+    def _limit_kernel(self) -> None:
+        """Let the receive buffer grow while it has taken less than is left."""
+        budget, own = self._budget, self._socket
+        grown = max(0, own.getsockopt(SOL_SOCKET, SO_RCVBUF) - KERNEL_FIRST_BYTES)
+        budget.kernel_spare_bytes -= grown - self._grown_bytes
+        self._grown_bytes, self._unmeasured_bytes = grown, 0
+        freeze_receive_buffer(own, is_frozen=grown >= budget.kernel_spare_bytes)
+
     def connection_lost(self, exc: Exception | None) -> None:
         # An instance that refuses an upload closes, so a write may fail before we read.
-        if exc is not None and self._socket is not None:
+        if exc is not None and self._reads_rest:
             with suppress(OSError):
                 while count := os.readv(self._socket.fileno(), [self._budget.buffer]):
                     self.buffer_updated(count)
         self._budget.spare_bytes += self._size - MIN_READ_BYTES
+        self._budget.kernel_spare_bytes += self._grown_bytes
+        self._budget.connections -= 1
         self._inner.connection_lost(exc)
 
     def eof_received(self) -> Any:

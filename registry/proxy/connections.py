@@ -8,10 +8,10 @@ import structlog
 from aiohttp import web
 from aiohttp.http_exceptions import LineTooLong
 
-from registry.http.connections.sockets import hang_up, has_unread, limit_unsent
+from registry.http.connections.sockets import hang_up, has_unread
 from registry.http.problems import PROBLEM_JSON
 from registry.proxy import http2
-from registry.proxy.buffers import BUFFER_BYTES, UNSENT_BYTES, ReadBudget
+from registry.proxy.buffers import BUFFER_BYTES, ReadBudget
 from registry.proxy.counters import ProxyCounters
 from registry.proxy.errors import ERROR_HEADER, ProxyError
 from registry.proxy.exchange import MAX_HEADERS, MAX_LINE_BYTES
@@ -46,7 +46,6 @@ class CallerConnections:
             raise ProxyError("too_many_connections", detail)
         self.open[transport] = is_busy
         self.reads.limit(transport)
-        limit_unsent(transport, UNSENT_BYTES)
 
     def count_busy(self) -> int:
         """Return the calls in flight, with those whose answers are not sent yet."""

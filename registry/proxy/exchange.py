@@ -19,8 +19,8 @@ from registry.client.calling.calls import Call
 from registry.client.calling.outcomes import RESET
 from registry.client.integrations.progress import HeadersTimer, pieces
 from registry.client.integrations.target import TIMEOUT
-from registry.http.connections.sockets import LINGER_S, limit_unsent
-from registry.proxy.buffers import BUFFER_BYTES, UNSENT_BYTES
+from registry.http.connections.sockets import LINGER_S
+from registry.proxy.buffers import BUFFER_BYTES
 from registry.proxy.errors import ProxyError, StaleConnection
 from registry.proxy.heads import CONTINUE
 from registry.proxy.pool import InstanceProtocol
@@ -115,8 +115,6 @@ class Exchange:
         if request.content_length is None:
             self.writer.enable_chunking()
         call = self._call
-        if call.timeout_s and self._connection.transport:
-            limit_unsent(self._connection.transport, UNSENT_BYTES)
         call.pause()
         with suppress(OSError):  # The reader of the answer notices that, too.
             while part := await self._next_part(request):

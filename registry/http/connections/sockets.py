@@ -16,6 +16,7 @@ LINGER_S = 2.0
 _BYTES_ACKED = slice(120, 128)
 # The same for tcpi_retransmits with tcpi_probes, and for tcpi_last_ack_recv.
 _RETRANSMITS_AND_PROBES, _LAST_ACK_MS = slice(2, 4), slice(56, 60)
+_SO_BUF_LOCK, _RCVBUF_LOCK = 72, 2
 DEAD_AFTER_MS = 45_000
 # A host that dies does not close its connections, so its watches would count as callers
 # for many minutes. With these options the system ends idle ones after 45 s of silence.
@@ -79,6 +80,16 @@ def limit_unsent(transport: asyncio.BaseTransport, most_bytes: int) -> None:
     own = transport.get_extra_info("socket")
     with suppress(AttributeError, OSError):
         own.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, most_bytes)
+
+
+def freeze_receive_buffer(own: socket.socket, *, is_frozen: bool) -> None:
+    """Stop or resume the growth of the kernel's buffer. It needs Linux 5.15.
+
+    Setting SO_RCVBUF would stop it for good, and cut it to ``net.core.rmem_max``.
+    """
+    if sys.platform == "linux":
+        with suppress(OSError):
+            own.setsockopt(socket.SOL_SOCKET, _SO_BUF_LOCK, _RCVBUF_LOCK * is_frozen)
 
 
 def kernel_unsent_bytes(transport: asyncio.Transport) -> int:
