@@ -23,7 +23,7 @@ from bench.launchers.ports import LOOPBACK
 from bench.launchers.programs import Program, spring_command
 from bench.launchers.waiting import wait_until
 from tests.clients.gateway_site import HTTPS, Site
-from tests.clients.running import installed, on_path
+from tests.clients.running import SOURCES, installed, on_path
 from tests.clients.xds_callers import Envoy
 from tests.support.pages import Shell, block_with
 
@@ -144,6 +144,25 @@ def test_port_may_serve_grpc_and_http1(site: Site, sidecar: Envoy) -> None:
         options = f"-s --noproxy * --cacert {ca_file} --http{version}".split()
         curl = [on_path("curl"), *options, f"{site.url}/grpc.health.v1.Health/page"]
         assert b'"one"' in subprocess.check_output(curl, timeout=TIMEOUT_S)
+
+
+def test_gateway_passes_streams_and_trailers_of_http2(site: Site) -> None:
+    node, port = (on_path("node"), SOURCES / "gateway" / "duplex.js"), site.ports.take()
+    run(site, "duplex", *node, "serve", str(port))
+    check = {"check": {"kind": "tcp"}, "initial_status": "starting"}
+    site.add("duplex", port, tags=["h2c"], **check)
+    gateway = site.envoy("duplex-gateway", "--route /=duplex", "all")
+    wait_for_route(gateway, "duplex", port)
+    site.wait_for(gateway.url)
+
+    for call in (
+        ("/", "text/plain"),
+        ("/?q=é", "text/plain"),
+        ("/", "application/grpc;charset=utf-8"),
+        ("/", "application/grpc-web"),
+    ):
+        command = (*node, "call", gateway.url, *call)
+        assert subprocess.check_output(command, timeout=TIMEOUT_S) == b"ab 7\n", call
 
 
 @pytest.mark.realtime

@@ -89,9 +89,20 @@ _NEW_COOKIE = {"key": "set-cookie", "value": "%DYNAMIC_METADATA(gateway:cookie)%
 _NOT_WEBSOCKET = "(?i).{0,8}|.{10,}|" + "|".join(
     f".{{{place}}}[^{letter}].*" for place, letter in enumerate("websocket")
 )
-# The endings of internal clusters, and their calls. Only gRPC goes on by HTTP/2, as
-# PASSES_HTTP2_KEY requires.
-_KINDS: dict[str, Document] = {"/grpc": {"grpc": {}}, "": {}}
+# PASSES_HTTP2_KEY requires HTTP/1.1 on the inner hop. The exceptions are gRPC, and URLs
+# that are not ASCII, which Envoy takes only by HTTP/2.
+_BY_HTTP1 = [
+    {
+        "name": "content-type",
+        "string_match": {"safe_regex": {"regex": "application/grpc([+;].*)?"}},
+        "invert_match": True,
+        "treat_missing_header_as_empty": True,
+    },
+    {"name": ":path", "string_match": {"safe_regex": {"regex": "[ -~]*"}}},
+]
+# The endings of internal clusters, and their calls.
+_KINDS: dict[str, Document] = {"": {"headers": _BY_HTTP1}, "/http2": {}}
+_TRAILERS = {"enable_trailers": True}
 # Java's servers read /api/..;/admin as /admin.
 _REFUSE_DOTS = {
     "match": {"safe_regex": {"regex": r"(?i).*/(\.|%2e){2}(;|%3b).*"}},
@@ -310,7 +321,9 @@ def _internal_name(service: str) -> str:
 
 def _internal_listener(service: str, settings: Settings) -> Document:
     chain = _calling(service, settings)
-    chain["filters"][0]["typed_config"]["http2_protocol_options"] = _WINDOWS
+    manager = chain["filters"][0]["typed_config"]
+    manager["http2_protocol_options"] = _WINDOWS
+    manager["http_protocol_options"] |= _TRAILERS
     name = _internal_name(service)
     return {"name": name, "internal_listener": {}, "filter_chains": [chain]}
 
@@ -326,7 +339,7 @@ def _internal_cluster(service: str, kind: str) -> Document:
             "max_requests_per_connection": 200,
             "idle_timeout": "5s",  # Idle connections would prolong a lack of memory.
         },
-        explicit_http_config=http2 if kind else {"http_protocol_options": {}},
+        explicit_http_config=http2 if kind else {"http_protocol_options": _TRAILERS},
     )
     breakers = {"circuit_breakers": {"thresholds": [dict.fromkeys(limits, UNLIMITED)]}}
     return _cluster(name + kind, [listener]) | _BUFFER | breakers | options
