@@ -99,9 +99,15 @@ def _with_cookie_prefix(
         if found and found[2].rstrip(b"/ \t") not in (b"", prefix):
             yield name, found[1] + prefix + found[2] + found[3]
             # The instance may know its prefix, or a server before us may hide it.
-            if not (found[2].startswith(prefix + b"/") or is_forwarded(request)):
+            if not (found[2].startswith(prefix + b"/") or _may_be_relayed(request)):
                 continue
         yield name, value
+
+
+def _may_be_relayed(request: web.BaseRequest) -> bool:
+    """nginx adds no header by default, so its HTTP/1.0 and browsers count, too."""
+    is_browser = request.headers.get("User-Agent", "").startswith("Mozilla/")
+    return is_browser or request.version < (1, 1) or is_forwarded(request)
 
 
 def _through_proxy(location: str, host: str, prefix: str, instance: Instance) -> str:

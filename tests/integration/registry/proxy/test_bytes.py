@@ -242,11 +242,15 @@ async def test_cookie_gets_the_prefix_only_where_it_needs_it():
             ("/shop/", {}, ["/shop/"]),
             ("/shop/x", {}, ["/shop/shop/x", "/shop/x"]),
             ("/app", {"X-Forwarded-For": "192.0.2.1"}, ["/shop/app", "/app"]),
+            ("/app", {"User-Agent": "Mozilla/5.0"}, ["/shop/app", "/app"]),
         ]:
             head = proxy.head("GET /shop/", {"Set": f"path=/a; PATH={path}; x"} | more)
             async with proxy.connection(head) as (reader, _):
                 got = (await reader.readuntil(END_OF_HEAD)).decode()
             assert re.findall("Cookie: path=/a; PATH=(.*); x", got) == expected
+        as_nginx = b"GET /shop/ HTTP/1.0\r\nHost: a\r\nSet: a=b; Path=/app\r\n\r\n"
+        async with proxy.connection(as_nginx) as (reader, _):
+            assert b"Path=/app" in await reader.readuntil(END_OF_HEAD)
 
 
 async def test_own_port_keeps_path_and_host_and_opens_nothing_else():
