@@ -20,6 +20,7 @@ from typing import NamedTuple
 from registry.canaries.verdicts.evidence import (
     MIN_CALLS_WORSE,
     NO_EVIDENCE,
+    NO_GROUP,
     PROOF,
     SUSPICION,
     Evidence,
@@ -56,6 +57,8 @@ MIN_CALLS_GOOD = 100
 GOOD_MARGIN, MAX_GOOD_MARGIN = 0.04, 0.10
 # A good version may have so many keys that stand out.
 EXCUSED_KEYS = 2
+# A key with this share of the others' keyed calls stands for many users.
+CROWD_SHARE = 0.25
 # Any process pauses now and then. Slow calls, or a burst of failures, must add up to
 # more than this time. Beyond a minute it grows with the square root, as chance does.
 PAUSE_MS = 3_000
@@ -326,9 +329,18 @@ def _excused(series: Series, step_ms: int | None) -> tuple[float, float]:
     before = _sum(_only(series, lambda period: step_ms not in (None, period.step_ms)))
     if before.calls and _overall(_sum(step)) - _overall(before) >= GOOD_MARGIN:
         return 1.0, 1.0
-    keys, _ = _groups(step, lambda period: period.by_key)
+    keys, other_keys = _groups(step, lambda period: period.by_key)
     left_out = outliers(keys, GROUPS)
-    return kept_parts(keys, left_out if len(left_out) <= EXCUSED_KEYS else [])
+    if len(left_out) > EXCUSED_KEYS or any(_is_crowd(k, other_keys) for k in left_out):
+        return 1.0, 1.0
+    return kept_parts(keys, left_out)
+
+
+def _is_crowd(key: int, others: Groups) -> bool:
+    """True if a key is busy and well at the others, like a load balancer's address."""
+    keyed = sum([calls for group, (calls, _) in others.items() if group != NO_GROUP])
+    is_busy = key in others and others[key][0] >= CROWD_SHARE * keyed
+    return is_busy and key not in outliers(others, GROUPS)
 
 
 def _overall(found: Evidence) -> float:

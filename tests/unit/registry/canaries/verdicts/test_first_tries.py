@@ -152,6 +152,16 @@ async def test_a_canary_whose_only_key_does_badly_has_no_verdict(fault):
     assert found.verdict == "too_few_calls"
 
 
+@pytest.mark.parametrize("fault", [{"errors": 20}, {"ms": 900}])
+@pytest.mark.parametrize("rest", [[], [tries(50)], users([2], 50)])
+async def test_key_of_a_whole_crowd_is_not_excused(fault, rest):
+    """A sticky route's users may share an address, beside a few other callers."""
+    shop = await released()
+    old, new = users([1], 100) + rest, users([1], 100, u1=fault) + rest
+
+    assert (await shop.calls(old=old, new=new)).verdict == "too_few_calls"
+
+
 @pytest.mark.parametrize(("before", "verdict"), [(80, "good"), (0, "too_few_calls")])
 async def test_a_heavy_key_is_excused_only_if_it_failed_before(before, verdict):
     shop = await released()
