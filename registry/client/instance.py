@@ -46,8 +46,14 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True):
     datacenter: str = ""
     # True if that datacenter has rolled back or retired its version.
     held_back: bool = False
-    # What the replica has found; empty if it has not said. Use ``scheme``.
+    # What the replica has found; empty if the other fields imply it. Use ``scheme``.
     _scheme: str = msgspec.field(default="", name="scheme")
+
+    def __post_init__(self) -> None:
+        # A needless value would change equality, and outlast a copy's new port.
+        said = self._scheme
+        if said and said == scheme_at(self.port, self.metadata, self.health_endpoint):
+            msgspec.structs.force_setattr(self, "_scheme", "")
 
     @property
     def address(self) -> str:

@@ -402,7 +402,7 @@ def _healthy_line(one: Found, where: str) -> str:
     ids = _ids(one.service_id, one.client_id)
     details = f"{plain(one.cause)} ({ids}{breaker})"
     protocol = _PROTOCOLS.get(one.app_protocol or "", "")
-    if protocol or one.scheme == "https":
+    if is_terminal() and (protocol or one.scheme == "https"):
         details += f"; called by {plain(one.scheme)}{protocol}"
     if there := one.datacenter:
         details += f"; it comes from the datacenter {plain(there)}"

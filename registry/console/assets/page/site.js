@@ -3,10 +3,21 @@
 
 import { address } from "../stream.js";
 
-// The replica says the scheme. This only decides whether the port looks like one for browsers.
+// What people write into metadata. It decides about the link if the replica names no scheme.
+const SAYS = {
+  scheme: { http: "http", https: "https" },
+  protocol: { http: "http", https: "https" },
+  secure: { true: "https", false: "http" },
+  tls: { true: "https" },
+  ssl: { true: "https" },
+};
+
 function scheme({ scheme: found, metadata = {}, checks = [], check, health_endpoint: endpoint }) {
   if (found) return found;
-  if ([metadata.scheme, metadata.protocol].some((said) => /^http$/i.test(said)) || "secure" in metadata) return "http";
+  for (const [key, value] of Object.entries(metadata)) {
+    const said = SAYS[key.toLowerCase()]?.[String(value).toLowerCase()];
+    if (said) return said;
+  }
   if (endpoint || check) return endpoint || (check.kind ?? "http") === "http" ? "http" : null;
   const kinds = checks.map(({ kind }) => kind).filter((kind) => kind !== "reported");
   if (kinds.length && !kinds.includes("http")) return null;

@@ -192,6 +192,9 @@ async def test_only_the_registered_address_becomes_a_link() -> None:
         await harness.add("shop", 2, host="fd00::7", metadata={"secure": True})
         await page.open(f"{harness.url}/#/services/shop/shop-2")
         await page.until_shows("Open https://[fd00::7]:80/")
+        await harness.add("shop", 4, metadata={"SSL": True})
+        await page.open(f"{harness.url}/#/services/shop/shop-4")
+        await page.until_shows("Open https://10.0.0.4:80/")
         # Browsers take the host 1234 for the address 0.0.4.210.
         await harness.add("shop", 3, host="1234", health_endpoint="/up")
         await page.open(f"{harness.url}/#/services/shop/shop-3")

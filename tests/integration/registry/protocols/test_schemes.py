@@ -74,9 +74,20 @@ async def test_lists_picks_why_and_links_agree(sent, scheme, protocol, monkeypat
             why = msgspec.convert((await api.get(f"/why?q={name}")).json, Why)
             (found,) = why.instances
             assert (found.scheme, found.app_protocol) == (scheme, protocol)
-            text = "\n".join(answer_lines(why))
+            assert "called by" not in "".join(answer_lines(why))  # In a pipe.
+            with monkeypatch.context() as patch:
+                patch.setattr("sys.stdout.isatty", lambda: True)
+                text = "\n".join(answer_lines(why))
             assert ("called by https" in text) == (scheme == "https")
             assert ("HTTP/2" in text) == (protocol != "http")
+
+
+def test_implied_scheme_changes_neither_equality_nor_copies():
+    fields = {"service_id": "a", "host": HOST, "port": 443}
+    listed = msgspec.convert(fields | {"scheme": "https"}, Instance)
+
+    assert listed == Instance(**fields)
+    assert msgspec.structs.replace(listed, port=80).scheme == "http"
 
 
 async def test_springs_load_balancers_learn_of_https():
