@@ -37,7 +37,9 @@ def start(site: Site, name: str, *command: str | Path, **settings: str) -> Progr
     return program
 
 
-def test_nginx_with_a_plain_proxy_pass(site: Site, tmp_path: Path) -> None:
+def test_nginx_with_a_plain_proxy_pass_or_the_recipe(
+    site: Site, tmp_path: Path
+) -> None:
     envoy, port = site.envoy("behind-nginx", "--route /=shop"), site.ports.take()
     kinds = ("client_body", "proxy", "fastcgi", "uwsgi", "scgi")
     (tmp_path / "conf").write_text(f"""
@@ -45,7 +47,10 @@ def test_nginx_with_a_plain_proxy_pass(site: Site, tmp_path: Path) -> None:
         http {{
           access_log off; {" ".join(f"{kind}_temp_path {kind};" for kind in kinds)}
           server {{ listen {LOOPBACK}:{port};
-                    location / {{ proxy_pass {envoy.url}; }} }}
+                    location / {{ proxy_pass {envoy.url}; }}
+                    location /recipe {{ proxy_pass {envoy.url};
+                                        {block_with("nginx", "Host", PAGE)}
+                    }} }}
         }}
     """)
     start(site, "nginx", on_path("nginx"), "-e", "stderr", "-p", tmp_path, "-c", "conf")
@@ -53,6 +58,8 @@ def test_nginx_with_a_plain_proxy_pass(site: Site, tmp_path: Path) -> None:
 
     assert site.http.post(url, content=bytes(100_000)).json()["size"] == 100_000
     assert site.http.get(f"{url}?pause=0.1").text == "data: first\ndata: last\n"
+    reply = site.http.get(f"{url}/recipe", headers={"Host": HOST})
+    assert reply.json()["headers"]["host"] == HOST
 
 
 @pytest.mark.parametrize("host", ["", HOST, "*.example.com"])
