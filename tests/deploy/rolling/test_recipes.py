@@ -96,7 +96,7 @@ def test_no_post_fails_under_compose(machine, project, tmp_path, tell):
     with posting(inside(machine), tmp_path) as results:
         code = project.run("VERSION=broken sh impatient.sh >&2 || echo $?")
         assert (int(code), listed(machine)) == (TIMED_OUT, 1)
-        project.run("VERSION=2 sh deploy.sh")
+        project.run("echo VERSION=2 > .env && sh deploy.sh && docker compose ps")
         assert listed(machine) == 2, machine.run("registry why shop")
 
     tell(f"POSTs by their result: {dict(results)}")
