@@ -131,7 +131,12 @@ class Page:
         return found
 
     async def open(self, url: str) -> None:
+        known = len(self.complaints)
         await self.do(self.tab.goto(url), url)
+        # Chromium drops its requests when another test adds a network interface.
+        if any("ERR_NETWORK_CHANGED" in one for one in self.complaints[known:]):
+            del self.complaints[known:]
+            await self.do(self.tab.reload(), url)
 
     async def back(self) -> None:
         await self.do(self.tab.go_back(), "the former page")
