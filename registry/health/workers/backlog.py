@@ -5,12 +5,16 @@ while they wait for the processor, and living instances would look dead.
 """
 
 import asyncio
+import time
 from collections import OrderedDict
 from collections.abc import Callable, Coroutine
 
 PAUSE_S = 0.004
 # A pause that takes so long shows a busy loop, which then gets only one more probe.
 BUSY_S = 0.02
+# Bursts shrink until a pause takes less CPU time than this. With longer turns no trial
+# would end in time, so an overloaded worker would never get to keep its connections.
+COSTLY_S = 0.008
 
 Probing = Callable[[], Coroutine[None, None, None]]
 
@@ -18,9 +22,12 @@ Probing = Callable[[], Coroutine[None, None, None]]
 class Backlog:
     """Starts a ``burst`` of work, pauses, and so on. The scheduler bounds it."""
 
-    def __init__(self, burst: int) -> None:
+    def __init__(
+        self, burst: int, cpu_s: Callable[[], float] = time.thread_time
+    ) -> None:
         self._loop = asyncio.get_running_loop()
-        self._burst = burst
+        self._burst = self._max_burst = burst
+        self._cpu_s = cpu_s
         self._waiting: OrderedDict[int, tuple[float, int, Probing]] = OrderedDict()
         self._running: dict[int, asyncio.Task[None]] = {}
         self._is_starting = False
@@ -40,7 +47,7 @@ class Backlog:
         self._waiting[number] = now_s, work, probing
         if not self._is_starting:
             self._is_starting = True
-            self._loop.call_soon(self._start, now_s)
+            self._loop.call_soon(self._start, now_s, self._cpu_s())
 
     def cancel(self, number: int) -> None:
         """Drop a probe, unless it has ended."""
@@ -48,8 +55,12 @@ class Backlog:
         if task := self._running.pop(number, None):
             task.cancel()
 
-    def _start(self, paused_s: float) -> None:
+    def _start(self, paused_s: float, paused_cpu_s: float) -> None:
         now_s = self._loop.time()
+        if self._cpu_s() - paused_cpu_s > COSTLY_S:
+            self._burst = max(1, self._burst // 2)
+        else:
+            self._burst = min(self._max_burst, self._burst + 1)
         burst = 1 if now_s - paused_s > BUSY_S else self._burst
         while burst > 0 and self._waiting:
             number, (_, work, probing) = self._waiting.popitem(last=False)
@@ -57,7 +68,7 @@ class Backlog:
             self._running[number] = self._loop.create_task(self._run(number, probing))
         self._is_starting = burst <= 0
         if self._is_starting:
-            self._loop.call_later(PAUSE_S, self._start, now_s)
+            self._loop.call_later(PAUSE_S, self._start, now_s, self._cpu_s())
 
     async def _run(self, number: int, probing: Probing) -> None:
         try:
