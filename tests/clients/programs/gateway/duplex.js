@@ -3,13 +3,16 @@ const http2 = require("node:http2");
 
 const [mode, where, path, type] = process.argv.slice(2);
 if (mode === "serve") {
-  http2.createServer().listen(Number(where), "127.0.0.1").on("stream", (stream) => {
-    let trailers = {};
-    stream.on("trailers", (sent) => (trailers = sent));
-    stream.on("wantTrailers", () => stream.sendTrailers(trailers));
-    stream.respond({ ":status": 200 }, { waitForTrailers: true });
-    stream.pipe(stream);
-  });
+  http2
+    .createServer()
+    .listen(Number(where), "127.0.0.1")
+    .on("stream", (stream) => {
+      let trailers = {};
+      stream.on("trailers", (sent) => (trailers = sent));
+      stream.on("wantTrailers", () => stream.sendTrailers(trailers));
+      stream.respond({ ":status": 200 }, { waitForTrailers: true });
+      stream.pipe(stream);
+    });
 } else {
   const session = http2.connect(where);
   const call = session.request({ ":method": "POST", ":path": path, "content-type": type }, { waitForTrailers: true });
