@@ -138,7 +138,9 @@ def test_the_five_metrics_of_the_seed_count_what_they_say(own_url: str) -> None:
             checks = metric(url, "registry_health_checks_total")
             failures = metric(url, "registry_health_check_failures_total")
             print(f"{checks=} {failures=} {good.probes=} {bad.probes=}")  # noqa: T201
-            return (checks, failures) == (good.probes + bad.probes, bad.probes)
+            # The trial of a second connection repeats one request, and is no check.
+            trials = good.probes + bad.probes - checks
+            return trials in (0, 1) and failures == bad.probes
 
         wait_until(counts_are_equal, "equal counts of checks and failures")
         requests = metric(url, "registry_requests_total")
