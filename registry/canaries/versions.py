@@ -52,7 +52,9 @@ class Versions:
         self.traffic = traffic
         self._strategy = strategy
         self.last_minute = LastMinute(context)
-        self.comparisons = Comparisons(context.catalog, context.clock)
+        self.comparisons = Comparisons(
+            context.catalog, context.clock, self.last_minute.of_versions
+        )
         context.listen(self.comparisons)
         context.listen(self.last_minute)
 

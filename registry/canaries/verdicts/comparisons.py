@@ -4,7 +4,7 @@ Every replica hears the same counts in the same order, so all come to the same v
 A replica that has just started knows fewer calls, and says so.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from dataclasses import replace
 from math import inf
 
@@ -38,6 +38,7 @@ from registry.catalog.views import Catalog
 from registry.model import Status
 from registry.ports import Clock
 from registry.traffic.first_tries import WARM_UP_MS, add_kinds
+from registry.traffic.meter import Counted
 from registry.traffic.splits import canary_of, split_of
 from registry.wire.traffic import VersionVerdict
 
@@ -177,7 +178,13 @@ class Comparison:
                 self._warming.pop(version, None)
 
     def judge(
-        self, version: str, now_ms: int, *, step_ms: int | None, is_new: bool
+        self,
+        version: str,
+        now_ms: int,
+        *,
+        step_ms: int | None,
+        is_new: bool,
+        before: Totals | None = None,
     ) -> Judgement:
         """See ``judging.judge``. A version is good only while it can be compared."""
         periods = [
@@ -187,7 +194,9 @@ class Comparison:
             for one in self._periods
         ]
         last_ms = max(self.last_ms.values())
-        judged = judge(version, periods, last_ms, step_ms=step_ms, is_new=is_new)
+        judged = judge(
+            version, periods, last_ms, step_ms=step_ms, is_new=is_new, before=before
+        )
         verdict, reason, called = judged.verdict, judged.reason, self.called(now_ms)
         if verdict is VersionVerdict.GOOD and version not in called:
             verdict, reason = VersionVerdict.TOO_FEW_CALLS, NOT_CALLED
@@ -229,9 +238,18 @@ class Comparisons(Listener):
     # If evicted, a running service would seem to have had no calls.
     evictable_up_to = Worth.DOWN
 
-    def __init__(self, catalog: Catalog, clock: Clock) -> None:
+    def __init__(
+        self,
+        catalog: Catalog,
+        clock: Clock,
+        last_minute: Callable[[str], dict[str, list[Counted]]] = lambda _: {},
+    ) -> None:
+        """``last_minute`` returns the recent rounds of each version of a service."""
         self._catalog = catalog
         self._clock = clock
+        self._last_minute = last_minute
+        # For each running release: when it began, and the other versions' calls before.
+        self._before: dict[str, tuple[int, Totals]] = {}
         self._crashes = VersionCrashes(catalog)
         self._services: dict[str, Comparison] = {}
         # Callers of different versions may report to different replicas.
@@ -248,6 +266,24 @@ class Comparisons(Listener):
     def policy_changed(self, name: str) -> None:
         self._judged.pop(name, None)
         self._worse.pop(name, None)
+        release = self._catalog.policies.release(name)
+        if release is None or not is_running(release):
+            self._before.pop(name, None)
+        elif self._calls_before(name, release) is None:
+            self._before[name] = release.began_ms, self._others_calls(name, release)
+
+    def _calls_before(self, name: str, release: Release | None) -> Totals | None:
+        began_ms, calls = self._before.get(name, (0, None))
+        return calls if release and release.began_ms == began_ms else None
+
+    def _others_calls(self, name: str, release: Release) -> Totals:
+        total = Totals()
+        for version, rounds in self._last_minute(name).items():
+            for _, counts in rounds if version != release.version else ():
+                total.calls += counts.calls
+                total.errors += counts.errors
+                total.given_up += counts.given_up
+        return total
 
     def instances_failed(self, failures: list[InstanceFailure]) -> None:
         self._crashes.add(failures)
@@ -363,6 +399,7 @@ class Comparisons(Listener):
                     self._clock.wall_ms(),
                     step_ms=_step_of(version, release),
                     is_new=version in new,
+                    before=self._calls_before(name, release),
                 )
                 for version in comparison.last_ms
             }

@@ -115,9 +115,14 @@ def _has_e_value(found: Evidence, e_value: float) -> bool:
     return best >= log(e_value * len(FACTORS))
 
 
+def largest_share(found: Evidence) -> float:
+    """The upper end of Wilson's interval for the version's share of bad calls."""
+    return _wilson(found.share, found.calls, Z)
+
+
 def largest_difference(found: Evidence) -> float:
     """The upper end of Newcombe's interval for a difference of two shares (1998)."""
-    above = _wilson(found.share, found.calls, Z) - found.share
+    above = largest_share(found) - found.share
     below = found.other_share - _wilson(found.other_share, found.other_calls, -Z)
     return found.share - found.other_share + hypot(above, below)
 

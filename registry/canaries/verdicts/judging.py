@@ -5,6 +5,7 @@
    short burst proves nothing either, as its calls have one cause.
 2. It is good if no measure suggests that it is worse, and the calls of the present step
    rule out a large difference. Instances of the others that stand out do not count.
+   Nor do one or two of its own keys, if the service failed about as often without it.
 3. An older version is judged only by its failures, and only by lasting ones. Versions
    that have long run side by side may do different work, and any instance can crash.
 4. Breakers may leave a failing old version too few calls for a comparison. Then a
@@ -27,6 +28,7 @@ from registry.canaries.verdicts.evidence import (
     Groups,
     kept_parts,
     largest_difference,
+    largest_share,
     outliers,
     reaches,
     together,
@@ -99,10 +101,12 @@ def judge(
     *,
     step_ms: int | None,
     is_new: bool,
+    before: Totals | None = None,
 ) -> Judgement:
     """Judge one version by its periods, oldest first.
 
-    With ``step_ms``, only the calls of that step make it good.
+    With ``step_ms``, only the calls of that step make it good. ``before`` has the calls
+    of the other versions just before the release.
     """
     total = total_of(p.counts[version] for p in periods if version in p.counts)
     since_ms = periods[0].since_ms if periods else None
@@ -110,7 +114,9 @@ def judge(
         return Judgement(VersionVerdict.ALONE, ALONE_REASON, total, since_ms)
     seen = {m for p in periods for _, m in p.strata} if is_new else set()
     results = [
-        results_of(version, m, periods) for m in OF_RESULTS if m is FAILED or m in seen
+        results_of(version, measure, periods, before or Totals())
+        for measure in OF_RESULTS
+        if measure is FAILED or measure in seen
     ]
     speed = speed_of(version, periods) if is_new else []
     starts_slowly = any(_proof(_cold(one), now_ms, SUSPICION) for one in speed)
@@ -329,11 +335,30 @@ def _excused(series: Series, step_ms: int | None) -> tuple[float, float]:
     before = _sum(_only(series, lambda period: step_ms not in (None, period.step_ms)))
     if before.calls and _overall(_sum(step)) - _overall(before) >= GOOD_MARGIN:
         return 1.0, 1.0
+    if series.before is not None and _exceeds_former(series, step, step_ms):
+        return 1.0, 1.0
     keys, other_keys = _groups(step, lambda period: period.by_key)
     left_out = outliers(keys, GROUPS)
     if len(left_out) > EXCUSED_KEYS or any(_is_crowd(k, other_keys) for k in left_out):
         return 1.0, 1.0
     return kept_parts(keys, left_out)
+
+
+def _exceeds_former(series: Series, step: Series, step_ms: int | None) -> bool:
+    """True if the service has many more bad calls than the other versions ever had.
+
+    A key that has been with the version since the first step shows only in this way
+    that it worked before. Without earlier calls, a heavy key is therefore not excused.
+    """
+    found = _sum(step)
+    if step_ms is None or not found.calls:
+        return False
+    earlier = _sum(_only(series, lambda period: period.step_ms != step_ms))
+    most = max(found.other_share, earlier.other_share) + GOOD_MARGIN
+    if series.before and series.before.calls >= MIN_CALLS_WORSE:
+        before = series.before
+        most = max(most, before.share + GOOD_MARGIN, largest_share(before))
+    return _overall(found) >= most
 
 
 def _is_crowd(key: int, others: Groups) -> bool:

@@ -103,6 +103,8 @@ class Series(NamedTuple):
     limit_ms: float = 0.0
     # The least difference that matters while the version warms up.
     cold_margin: float = 0.0
+    # The others' calls just before the release; None if the measure is not known there.
+    before: Evidence | None = None
 
 
 def total_of(each: Iterable[Totals]) -> Totals:
@@ -138,15 +140,19 @@ def with_stratum(
     return found
 
 
-def results_of(version: str, measure: Measure, periods: Sequence[Period]) -> Series:
-    """Return the evidence by one of ``OF_RESULTS``."""
+def results_of(
+    version: str, measure: Measure, periods: Sequence[Period], before: Totals
+) -> Series:
+    """Return the evidence by one of ``OF_RESULTS``. ``before`` lacks 4xx answers."""
     each = []
     for period in periods:
         found = period.strata.get((version, FAILED), NO_EVIDENCE)
         if measure is not FAILED and (more := period.strata.get((version, measure))):
             found = found.plus(more._replace(calls=0, other_calls=0))
         each.append((period, found))
-    return Series(version, measure, each)
+    bad = before.errors + (before.given_up if measure is GIVEN_UP else 0)
+    former = None if measure is REFUSED else Evidence(before.calls, bad)
+    return Series(version, measure, each, before=former)
 
 
 def speed_of(version: str, periods: Sequence[Period]) -> list[Series]:

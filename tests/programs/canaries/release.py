@@ -88,10 +88,9 @@ class _World:
         self._spawn(self._push_changes())
         await self._scale(OLD, 100)
         await self._replicas.start(self._spawn)
+        self._spawn(self._make_calls())
         await self._sleep_until(-scenario.head_start_s)
         await self._scale(NEW, scenario.steps[0])
-        await self._sleep_until(-1)
-        self._spawn(self._make_calls())
         await self._sleep_until(0)
         if scenario.replaced_each_s < inf:
             self._spawn(self._replace_instances())
@@ -200,6 +199,9 @@ class _World:
     async def _make_calls(self) -> None:
         """Calls arrive at random, however long the earlier ones take."""
         scenario, random = self._scenario, self._random
+        # Only the verdict on keys depends on calls before the release, which cost CPU.
+        lead_s = max(15, min(60, 1_000 / scenario.calls_per_s)) if self._keys else 1
+        await self._sleep_until(-lead_s)
         period_s, part = scenario.burst_period_s, scenario.burst_part
         bounds = list(accumulate(scenario.users))[:-1]
         began_s = self._now_s() + random.uniform(0, period_s * (1 - part))

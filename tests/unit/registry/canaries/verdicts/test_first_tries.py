@@ -23,12 +23,17 @@ def users(numbers, calls=20, **special):
 class Release(World):
     """v1 runs on the hosts in OLD, and v2 on all others."""
 
+    # Whether given-up calls also reach the traffic figures, as from schema 14.
+    has_given_up = False
+
     def add(self, host, first):
         calls = sum(one.calls - one.given_up for one in first)
         errors = sum(one.errors for one in first)
         sample_ms = [ms for one in first for ms in one.sample_ms]
         version = "v1" if host in OLD else "v2"
-        self.a.counter.add(("shop", host, 80), version, calls, errors, sample_ms, first)
+        given_up = sum(one.given_up for one in first) if self.has_given_up else 0
+        key = ("shop", host, 80)
+        self.a.counter.add(key, version, calls, errors, sample_ms, first, given_up)
 
     async def calls(self, seconds=60, old=None, step_s=10, **hosts):
         for _ in range(seconds // step_s):
@@ -169,6 +174,30 @@ async def test_a_heavy_key_is_excused_only_if_it_failed_before(before, verdict):
     await shop.next_step()
 
     found = await shop.calls(new=users(range(10), u9={"calls": 80, "errors": 80}))
+
+    assert found.verdict == verdict
+
+
+@pytest.mark.parametrize("kind", ["errors", "given_up"])
+@pytest.mark.parametrize(
+    ("before", "verdict"), [(80, "good"), (0, "too_few_calls"), (None, "too_few_calls")]
+)
+@pytest.mark.parametrize("steps", [1, 2])
+async def test_a_heavy_key_of_the_first_step_must_have_failed_before_the_release(
+    kind, before, verdict, steps
+):
+    shop = Release(replicas="a")
+    shop.has_given_up = True
+    for host in (*OLD, "new"):
+        await shop.start(host, "v1" if host in OLD else "v2")
+    if before is not None:
+        await shop.calls(d=users([9], 80, u9={kind: before}))
+    await shop.release("v2", 20)
+    new = users(range(10), u9={"calls": 80, kind: 80})
+
+    for _ in range(steps):
+        found = await shop.calls(new=new)
+        await shop.next_step()
 
     assert found.verdict == verdict
 
