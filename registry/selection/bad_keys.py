@@ -2,22 +2,20 @@
 
 All calls with a key may go to the same instance, so its peers cannot show that the key
 fails everywhere. After an ejection, the key would move on and eject the next instance.
+A call without a key has a false one.
 """
 
 import math
 from collections.abc import Hashable
 
-# How long the success of another key shows that the instance works.
+# How long the success of another key shows that an instance or a service works.
 WORKS_FOR_S = 30.0
 
 
-class BadKeys:
-    """The latest keys at one instance. A call without a key has a false one."""
-
-    __slots__ = ("_failed", "_other_passed_s", "_passed", "_passed_s")
+class _Successes:
+    __slots__ = ("_other_passed_s", "_passed", "_passed_s")
 
     def __init__(self) -> None:
-        self._failed: Hashable = None
         self._passed: Hashable = None
         # The last success of ``_passed``, and that of any other key.
         self._passed_s = self._other_passed_s = -math.inf
@@ -28,8 +26,56 @@ class BadKeys:
             self._passed, self._other_passed_s = key, self._passed_s
         self._passed_s = now_s
 
+    def others_work(self, key: Hashable, now_s: float) -> bool:
+        """True if another key has succeeded lately."""
+        passed_s = self._other_passed_s if key == self._passed else self._passed_s
+        return now_s - passed_s < WORKS_FOR_S
+
+
+class ServiceKeys(_Successes):
+    """The latest keys at all instances of a service.
+
+    Among many instances, a busy key may be the only one that calls its instance. Then
+    only its failures at a second instance show that the key is at fault.
+    """
+
+    __slots__ = ("_failed_s", "_first_at", "_has_moved", "_key")
+
+    def __init__(self) -> None:
+        super().__init__()
+        # The last key that has failed twice in a row, and where it first did.
+        self._key: Hashable = None
+        self._first_at = 0
+        self._failed_s, self._has_moved = -math.inf, False
+
+    def fails_everywhere(self, key: Hashable, at: int, now_s: float) -> bool:
+        """Note that a key has failed again at the instance with this number."""
+        if key != self._key or now_s - self._failed_s >= WORKS_FOR_S:
+            self._key, self._first_at, self._has_moved = key, at, False
+        self._failed_s = now_s
+        self._has_moved |= at != self._first_at
+        return self._has_moved and self.others_work(key, now_s)
+
+
+class BadKeys(_Successes):
+    """The latest keys at one instance."""
+
+    __slots__ = ("_failed", "_service")
+
+    def __init__(self, service: ServiceKeys) -> None:
+        super().__init__()
+        self._service = service
+        self._failed: Hashable = None
+
+    def passed(self, key: Hashable, now_s: float) -> None:
+        """Note a success."""
+        super().passed(key, now_s)
+        self._service.passed(key, now_s)
+
     def excuses(self, key: Hashable, now_s: float) -> bool:
         """Note a failure. True if the same key fails again, while others work."""
         is_again, self._failed = key == self._failed, key
-        passed_s = self._other_passed_s if key == self._passed else self._passed_s
-        return bool(key) and is_again and now_s - passed_s < WORKS_FOR_S
+        return bool(key and is_again) and (
+            self._service.fails_everywhere(key, id(self), now_s)
+            or self.others_work(key, now_s)
+        )

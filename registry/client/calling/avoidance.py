@@ -28,7 +28,7 @@ from registry.client.calling.call_state import CallState
 from registry.client.instance import Instance
 from registry.client.watching.listing import Entry
 from registry.model import CUT_OFF, BreakerState, Status
-from registry.selection.bad_keys import BadKeys
+from registry.selection.bad_keys import BadKeys, ServiceKeys
 from registry.selection.hung_calls import HungCalls
 from registry.selection.outliers import (
     MAX_PEERS,
@@ -61,7 +61,7 @@ class _Record:
 
     instance: Instance
     window: SlidingWindow
-    keys: BadKeys = field(default_factory=BadKeys)
+    keys: BadKeys
     # The running calls that began after the last success, oldest first.
     waiting: dict[CallState, None] = field(default_factory=dict)
     compared_s: float = -math.inf
@@ -98,6 +98,7 @@ class Avoidance:
         self._records: dict[str, _Record] = {}
         self._ejections: dict[str, _Ejection] = {}
         self._hung_calls = HungCalls()
+        self._keys = ServiceKeys()
         self._passed_s = -math.inf
         # From this time on, ``avoided`` may have another result.
         self.changes_s = math.inf
@@ -137,7 +138,8 @@ class Avoidance:
             if not self._judges(call.instance):
                 return
             window = SlidingWindow(self._settings.window)
-            record = self._records[key] = _Record(call.instance, window)
+            record = _Record(call.instance, window, BadKeys(self._keys))
+            self._records[key] = record
         if ejection := self._ejections.get(key):
             if now_s >= ejection.until_s:
                 wait_s = max(ejection.wait_s, min(2 * ejection.wait_s, MAX_WAIT_S))

@@ -47,7 +47,7 @@ from registry.routing.outcomes.counting import (
 from registry.routing.outcomes.gatherer import ON_TRIAL, OutcomeGatherer, Target
 from registry.routing.outcomes.stand_ins import StandIns
 from registry.routing.picks.leases import ENDED_KEPT, REMOTE_EPOCH, PickLeases, epoch_of
-from registry.selection.bad_keys import BadKeys
+from registry.selection.bad_keys import BadKeys, ServiceKeys
 from registry.selection.hung_calls import ALONE_S, LONG_POLL_S
 from registry.selection.outliers import compares
 from registry.selection.pools import address_of
@@ -177,6 +177,7 @@ class Reports(Listener):
         self._targets: dict[str, dict[str, Target]] = {}
         self._targets_room = 0
         self._keys: Cache[Key, BadKeys] = Cache(MAX_KEYED, unit_bytes=0)
+        self._service_keys: Cache[str, ServiceKeys] = Cache(MAX_KEYED, unit_bytes=0)
         # Called for each report of one call; see ``Pools.measured``.
         self.measured: Callable[[Key, float, float, bool | None], None] = lambda *_: (
             None
@@ -503,7 +504,9 @@ class Reports(Listener):
             meaning = meaning_of(report.outcome, report.status, latency_ms, settings)
             self.measured(key, latency_ms, now_s, is_good(meaning))
         if (keys := self._keys.get(key)) is None and key_hash:
-            self._keys.put(key, keys := BadKeys(), 1)
+            if (shared := self._service_keys.get(key[0])) is None:
+                self._service_keys.put(key[0], shared := ServiceKeys(), 1)
+            self._keys.put(key, keys := BadKeys(shared), 1)
         if keys and counts.ok:
             keys.passed(key_hash, now_s)
         elif (

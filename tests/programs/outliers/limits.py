@@ -35,9 +35,6 @@ def limit_of(name):
         return Limit(f"s beyond {BACK_WITHIN_S:g} s", 0, _late_s)
     if trouble in OVERLOADED or trouble == "three-of-four":
         return Limit("% more bad calls", 1, _more_bad_pct)
-    if trouble == "key" and "of-50" in rest:
-        # The hot key makes 98 % of one instance's calls, so that one looks sick.
-        return Limit("% more ejected", 0, _more_ejected_pct)
     has_lost = "elected" in rest and trouble in ("dependency", "all-hang")
     if trouble in HARMLESS and not has_lost:
         return Limit("% ejected", MAX_EJECTED_PCT, lambda *a: run(*a).ejected_pct)
@@ -64,11 +61,6 @@ def judge(name, seeds):
 
 def _late_s(case, seed):
     return max(0.0, min(run(case, seed).back_s, case.after_s) - BACK_WITHIN_S)
-
-
-def _more_ejected_pct(case, seed):
-    plain = replace(case, policy=case.policy | {"breaker": {"compare": False}})
-    return run(case, seed).ejected_pct - run(plain, seed).ejected_pct
 
 
 def _more_bad_pct(case, seed):
