@@ -75,7 +75,7 @@ class BadKeys(_Successes):
     def excuses(self, key: Hashable, now_s: float) -> bool:
         """Note a failure. True if the same key fails again, while others work."""
         is_again, self._failed = key == self._failed, key
-        return bool(key and is_again) and (
+        return (bool(key) and is_again) and (
             self._service.fails_everywhere(key, id(self), now_s)
             or self.others_work(key, now_s)
         )
