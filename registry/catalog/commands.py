@@ -14,7 +14,7 @@ from typing import Any, get_args
 
 import msgspec
 
-from registry.catalog.policies.policy import Policy, newer_fields
+from registry.catalog.policies.policy import Policy, Route, newer_fields
 from registry.catalog.policies.policy_history import Release
 from registry.catalog.tokens.entries import StoredToken
 from registry.model import (
@@ -58,7 +58,8 @@ BRINGS = {
     " `registry canary --unlist`; seven replicas; `registry apply` and `dump`;"
     " tokens in the cluster, and the last use of each token",
     14: "policies with `timeout_ms`, `explicit`, `breaker.compare` or the strategy"
-    " `adaptive`; given-up calls count in the traffic and the state of a service",
+    " `adaptive`; given-up calls count in the traffic and the state of a service;"
+    " `registry apply` knows whether a file's shares of versions have changed",
 }
 # The schemas that commands and stored records need. What the catalog does once a schema
 # is agreed stands in ``rules``.
@@ -86,6 +87,7 @@ SEVEN_REPLICAS = 13
 TOKENS = 13
 GUARDED_EXPECTATIONS = 13
 SICK_INSTANCES = 14
+APPLIED_ROUTES = 14
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
 
@@ -421,6 +423,18 @@ class SetPolicy(Command, frozen=True, gc=False, tag="set_policy", kw_only=True):
     is_automatic: bool = False
     release: Release | None = None
     restores: int | None = None
+
+
+class NoteApplied(Command, frozen=True, gc=False, tag="note_applied", kw_only=True):
+    """`registry apply` has accepted a file with this default route. No call changes."""
+
+    schema: int = APPLIED_ROUTES
+    name: ServiceName
+    # None: the file has no route without a match.
+    route: Route | None
+    # As in ``SetPolicy``: the policy with which the file was compared.
+    expected: int = -1
+    at_ms: int
 
 
 class Shipped(Command, frozen=True, gc=False, tag="shipped", kw_only=True):
@@ -821,6 +835,7 @@ AnyCommand = (
     | SetToken
     | NoteTokenUse
     | MarkTokens
+    | NoteApplied
 )
 
 

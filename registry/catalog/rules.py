@@ -121,6 +121,8 @@ class SchemaRules:
         self.newer_policy_fields: Final = schema >= 14
         # Every replica tells links the scheme and protocol that checks imply.
         self.exports_schemes: Final = schema >= 14
+        # The default route that `registry apply` has last accepted is recorded.
+        self.applied_routes: Final = schema >= 14
 
 
 rules_of = lru_cache(maxsize=64)(SchemaRules)

@@ -24,19 +24,32 @@ class OwnPolicy(Struct):
     """A `policy` without its defaults, and its `etag` for `If-Match`.
 
     If its last route is the split of a release, `release` has the released version.
+    `applied` has the route without a match that `registry apply` has last accepted, as
+    a policy. It is absent if none is recorded.
     """
 
     service_name: Essential[str]
     policy: Essential[dict[str, Any]]
     etag: Essential[str]
     release: Essential[str | None]
+    applied: dict[str, Any] | UnsetType = UNSET
 
 
 class OwnPolicies(Struct):
-    """The policies of the services that the client may discover, by name."""
+    """The policies of the services that the client may discover, by name.
+
+    `records_applied` is true once the cluster can record applied routes.
+    """
 
     policies: Essential[list[OwnPolicy]]
     next: str | UnsetType = UNSET
+    records_applied: bool = False
+
+
+class AppliedRoute(Struct):
+    """`applied` is the recorded route, as a policy."""
+
+    applied: Essential[dict[str, Any]]
 
 
 class ChangeOfPolicy(Struct):

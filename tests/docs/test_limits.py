@@ -246,6 +246,7 @@ BOUNDS = {
         f" {comparisons.MAX_EXTRA_BYTES // 10**6} MB for keys"
     ),
     "policies": f"{limits.MAX_POLICIES:,}",
+    "routes recorded by `apply`": f"{limits.MAX_POLICIES:,}",
     "one policy": (
         f"{_size(rules.MAX_POLICY_BYTES)}, {rules.MAX_ROUTES} routes, "
         f"{rules.MAX_FAILOVER} services to fail over to"

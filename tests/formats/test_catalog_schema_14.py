@@ -9,7 +9,14 @@ import msgspec
 
 from registry.catalog import commands, outcomes
 from registry.catalog.outcomes import Code
-from registry.catalog.policies.policy import Balancing, BreakerSettings, Policy, Retry
+from registry.catalog.policies.policy import (
+    Balancing,
+    BreakerSettings,
+    Policy,
+    Retry,
+    Route,
+    Subset,
+)
 from registry.catalog.snapshots import snapshot
 from registry.replication.proposals import with_schema
 from registry.replication.state_machine import ReplicatedCatalog
@@ -28,6 +35,7 @@ POLICIES = {
     "absolute": Policy(breaker=BreakerSettings(compare=False)),
     "adaptive": Policy(Balancing("adaptive")),
 }
+APPLIED = {"timed": Route(subset=Subset("v1")), "without-policy": None}
 CALLS = commands.CallCounts(
     ("timed", "name", "web"), 10_000, 9, 4, given_up=3, hung=2, timeouts=1
 )
@@ -45,6 +53,7 @@ AFTER = (
     *(_set(name, policy) for name, policy in POLICIES.items()),
     commands.NoteTraffic(items=(CALLS,), at_ms=AT_MS),
     commands.NoteVersions(versions=(VERSIONS,), instances=(), at_ms=AT_MS),
+    *(commands.NoteApplied(name=n, route=r, at_ms=AT_MS) for n, r in APPLIED.items()),
 )
 FINALIZED = FIRST_INDEX + len(BEFORE)
 EVERY = (*BEFORE, *AFTER)
@@ -99,6 +108,7 @@ def test_the_stored_policies_keep_their_meaning():
 
     found = {name: stored.in_force(name) for name in stored.names()}
     assert found == kept | {"early": EARLY} | POLICIES
+    assert (former.applied, stored.applied) == ({}, APPLIED)
 
 
 if __name__ == "__main__":

@@ -1,10 +1,17 @@
 """The policy of each service that has its own. Pure; schema 3."""
 
 from collections.abc import Iterator
+from typing import ClassVar
 
-from registry.catalog.commands import BREAKERS_AND_POLICIES, RELEASES
+from registry.catalog.commands import (
+    APPLIED_ROUTES,
+    BREAKERS_AND_POLICIES,
+    RELEASES,
+    NoteApplied,
+)
 from registry.catalog.limits import Limits
-from registry.catalog.policies.policy import DEFAULT, Policy
+from registry.catalog.outcomes import Code, Outcome
+from registry.catalog.policies.policy import DEFAULT, Policy, Route
 from registry.catalog.policies.policy_history import PolicyChange, PolicyHistory
 from registry.catalog.records import PolicyRecord
 from registry.catalog.store import Section, Store, free, getter, of_map
@@ -20,6 +27,10 @@ class Policies(Store):
         self.history = PolicyHistory(limits.past_policy_bytes)
         # Returns the release that the split of a service's policy is for.
         self.release = getter(self.history.releases)
+        # The default route of the file that `registry apply` has last accepted, oldest
+        # first. It outlasts the policy, which the leader may remove between releases.
+        self.applied: dict[ServiceName, Route | None] = {}
+        self._max_applied = limits.policies
 
     def in_force(self, name: str) -> Policy:
         """Return a service's own policy, or else the default."""
@@ -37,11 +48,27 @@ class Policies(Store):
         """Return the names that have a policy of their own, oldest first; a copy."""
         return list(self.entries)
 
+    def note_applied(self, _position: int, command: NoteApplied) -> Outcome:
+        """Record a route. At the bound, a service without a policy loses its record."""
+        record = self.get(command.name)
+        if command.expected not in (-1, record.position if record else 0):
+            return Outcome(Code.POLICY_CHANGED)
+        self.applied.pop(command.name, None)
+        self.applied[command.name] = command.route
+        if len(self.applied) > self._max_applied:
+            # There is such a service, because policies have the same bound.
+            del self.applied[next(n for n in self.applied if n not in self.entries)]
+        return Outcome(Code.OK)
+
+    HANDLERS: ClassVar = {NoteApplied: note_applied}
+
     def sections(self) -> Iterator[Section]:
         record = tuple[ServiceName, PolicyRecord]
         yield of_map("policies", record, BREAKERS_AND_POLICIES, self.entries)
         item, past = tuple[ServiceName, tuple[PolicyChange, ...]], self.history
         yield Section("policy_history", item, RELEASES, past.entries.items, past.put)
+        route = tuple[ServiceName, Route | None]
+        yield of_map("applied_routes", route, APPLIED_ROUTES, self.applied)
 
     def discard(self, count: int) -> bool:
-        return free(count, self.entries, *self.history.maps())
+        return free(count, self.entries, self.applied, *self.history.maps())

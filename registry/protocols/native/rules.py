@@ -112,6 +112,7 @@ RULES: dict[str, Rule] = {
     "POST /services/{service_name}/policy/undo": SET_POLICY,
     "GET /services/{service_name}/routing": READ,
     "PUT /services/{service_name}/policy": SET_POLICY,
+    "PUT /services/{service_name}/policy/applied": SET_POLICY,
     "DELETE /services/{service_name}/policy": SET_POLICY,
     "GET /services/{service_name}/traffic": READ,
     "GET /services/{service_name}/traffic/history": READ,

@@ -7,9 +7,9 @@ since.
 
 from dataclasses import dataclass
 
-from registry.catalog.commands import SetPolicy
+from registry.catalog.commands import NoteApplied, SetPolicy
 from registry.catalog.outcomes import Code
-from registry.catalog.policies.policy import Policy, newer_fields
+from registry.catalog.policies.policy import Policy, Route, newer_fields
 from registry.catalog.policies.policy_history import PolicyChange, Release
 from registry.catalog.records import PolicyRecord
 from registry.errors import (
@@ -140,6 +140,17 @@ class Policies:
         return await self.put(
             name, None, expected=expected, deadline_s=deadline_s, by=by
         )
+
+    async def note_applied(
+        self, name: ServiceName, route: Route | None, expected: int, deadline_s: float
+    ) -> int:
+        """Return the log index. Raises PolicyChanged, or UpgradePending."""
+        at_ms = self._clock.wall_ms()
+        command = NoteApplied(name=name, route=route, expected=expected, at_ms=at_ms)
+        proposed = await self._proposals.propose(command, deadline_s=deadline_s)
+        if proposed.outcome.code is not Code.OK:
+            raise PolicyChanged(f"the policy of {name} has changed since it was read")
+        return proposed.index
 
     def former(self, name: ServiceName, to: int, latest: int | None) -> PolicyChange:
         """Return the change at a position of a service's history.

@@ -28,6 +28,7 @@ from registry.catalog.commands import (
     Key,
     Lapse,
     MarkTokens,
+    NoteApplied,
     NoteCallers,
     NoteLooks,
     NoteTokenUse,
@@ -133,6 +134,8 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
                 code = self._set_policy(command)
                 gives = code is Code.OK and policy is not None
                 return Outcome(code, self._now.position * gives)
+            case NoteApplied():
+                return Outcome(self._note_applied(command))
             case Shipped(upto=upto):
                 return Outcome(self._ship(upto))
             case ReportCheck():

@@ -7,7 +7,7 @@ this is a part of.
 from msgspec.structs import replace
 
 from registry.catalog.causes.cause_texts import policy_changed
-from registry.catalog.commands import SetBreaker, SetPolicy
+from registry.catalog.commands import NoteApplied, SetBreaker, SetPolicy
 from registry.catalog.outcomes import Code
 from registry.catalog.policies.policy import Policy
 from registry.catalog.policies.policy_history import (
@@ -132,6 +132,20 @@ class NaiveRouting(NaiveState):
             if known is None:
                 self._policies.append((name, new))
         self._tell(command, known)
+        return Code.OK
+
+    def _note_applied(self, command: NoteApplied) -> Code:
+        known = self._policy_of(command.name)
+        if command.expected >= 0 and command.expected != (
+            known.position if known else 0
+        ):
+            return Code.POLICY_CHANGED
+        kept = [one for one in self.applied_routes if one[0] != command.name]
+        kept.append((command.name, command.route))
+        unused = [one for one in kept if not self._policy_of(one[0])]
+        if len(kept) > self._limits.policies:
+            kept.remove(unused[0])
+        self.applied_routes = kept
         return Code.OK
 
     def _tell(self, command: SetPolicy, known: PolicyRecord | None) -> None:

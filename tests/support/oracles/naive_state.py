@@ -76,6 +76,7 @@ class NaiveState(ABC):
         self._policies: list[tuple[str, PolicyRecord]] = []
         # The changes of all services, oldest first.
         self.policy_changes: list[tuple[str, PolicyChange]] = []
+        self.applied_routes: list[tuple[str, object]] = []
         # By service, as of the end of the last command.
         self._unlistings: dict[str, NaiveUnlisting] = {}
         self._diary = Diary(

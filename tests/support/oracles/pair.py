@@ -144,6 +144,7 @@ class Pair:
         _same(state.tombstones.gone.entries.values(), naive.gone())
         _same(state.tombstones.ended.entries.values(), naive.ended())
         _same(state.policies.entries.items(), naive.policies())
+        _same(state.policies.applied.items(), naive.applied_routes)
         histories = state.policies.history.entries.items()
         _same([(n, one) for n, kept in histories for one in kept], naive.policy_changes)
         events = self.machine.events.entries

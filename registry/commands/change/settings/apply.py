@@ -2,7 +2,7 @@
 
 import signal
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import asdict, dataclass
+from dataclasses import asdict, dataclass, replace
 from difflib import unified_diff
 from itertools import islice
 
@@ -20,6 +20,7 @@ from registry.commands.change.settings.changes import (
     KeyChange,
     Patterns,
     PolicyChange,
+    StoredPolicy,
     compare,
 )
 from registry.commands.change.settings.files import Settings, read_path, written
@@ -125,6 +126,10 @@ def apply(
     if writes:
         _demand(lacking)
     found.notes += (f"to apply this, {text}" for text in lacking)
+    found.notes += (
+        f"to record which shares of versions were applied, {text}"
+        for text in _lacking_to_record(access, found.unrecorded)
+    )
     shown = [_shown(one, show_values=show_values) for one in found.changes]
     if output != "json":
         _show(shown, found)
@@ -133,6 +138,7 @@ def apply(
             _write(urls, found.changes, shown)
             if shown:
                 _read_back(urls, wanted, pruned, found)
+            _record_applied(urls, access, found)
     except CommandFailed as error:
         if error.has_code("key_changed") or error.has_code("differs"):
             _put_back_keys(urls, found.changes, shown, error)
@@ -173,10 +179,16 @@ def _read_back(
     urls: list[str], wanted: Settings, pruned: Patterns, found: Difference
 ) -> None:
     """A write guards only its own setting, so any other may have changed meanwhile."""
+    # Name the pruned policies, too, so that their applied routes are replaced.
+    changed = {
+        one.name: DEFAULT for one in found.changes if isinstance(one, PolicyChange)
+    }
+    wanted = replace(wanted, policies=changed | wanted.policies)
     try:
         left = compare(wanted, cluster.read(urls, wanted, pruned), pruned)
     except CommandFailed as error:
         raise error.with_hint("all changes were made; run it again to check") from None
+    found.unrecorded = left.unrecorded
     if found.blocked:  # The run fails anyway, and a blocked policy still differs.
         left.changes = [c for c in left.changes if not isinstance(c, PolicyChange)]
     else:
@@ -187,6 +199,17 @@ def _read_back(
             f"all changes were made, but then the cluster differed in {names}",
             code="differs",
         ).with_hint("another client has written meanwhile; run the command again")
+
+
+def _record_applied(urls: list[str], access: Access, found: Difference) -> None:
+    """Let later runs know whether a file's shares have changed during a release."""
+    try:
+        for name, (route, etag) in found.unrecorded.items():
+            if not _lacking_to_record(access, [name]):
+                cluster.record_applied(urls, name, route, etag)
+    except CommandFailed as error:
+        hint = "all changes were made, but not recorded as applied; run it again"
+        raise error.with_hint(hint) from None
 
 
 def _put_back_keys(
@@ -207,6 +230,8 @@ def _put_back_keys(
         done, text = None, f"not all pruned keys were put back: {failure.message}"
     for _, one in removed:
         one.done = done
+    if stay := [f"{one.action} {one.kind} {one.name}" for one in shown if one.done]:
+        text += f"; these changes stay: {listed(stay, MAX_NAMED)}"
     hint = f"{error.problem['hint']}; {text}"
     raise CommandFailed(f"{error.message}; {text}", error.problem, hint=hint) from None
 
@@ -227,6 +252,13 @@ def _lacking_to_write(access: Access, changes: list[Change]) -> list[str]:
     if (expected or routed) and not (access.tokens or access.admin):
         return ["run the command on a replica's machine, as the cluster has no tokens"]
     return _lacking(access, write_keys=keys, register=expected, policy=routed)
+
+
+def _lacking_to_record(access: Access, names: Iterable[str]) -> list[str]:
+    unchanged = StoredPolicy()
+    return _lacking_to_write(
+        access, [PolicyChange(n, unchanged, unchanged) for n in names]
+    )
 
 
 def _demand(lacking: list[str]) -> None:

@@ -2,7 +2,8 @@
 
 A release owns the default route of its service. So policies are compared without its
 split, and the split is put back when a policy is written. A file may name the shares
-that the release has replaced, but no new ones.
+that are in force, or keep those that were last applied. The cluster records these from
+schema 14 on. Only without such a record do we guess them from the policy's history.
 """
 
 from collections.abc import Mapping, Sequence
@@ -16,6 +17,11 @@ from registry.commands.asking.keys import StoredKey
 from registry.commands.change.settings.files import Settings
 from registry.names.prefix_patterns import matches
 from registry.traffic.splits import ANY, split_of, with_default_route, without_split
+
+_GUESSED = (
+    "`apply` cannot tell whether the file's shares have changed, and guesses from the"
+    " policy's history; a run after `registry upgrade finalize` to 0.6.0 records them"
+)
 
 
 class Patterns(NamedTuple):
@@ -37,6 +43,8 @@ class StoredPolicy(NamedTuple):
     policy: Policy = DEFAULT
     etag: str = ""
     release: str | None = None
+    # Has only the default route that was last applied; None: it is not known.
+    applied: Policy | None = None
 
     @property
     def own(self) -> Policy:
@@ -57,14 +65,16 @@ class PastPolicy(NamedTuple):
     is_automatic: bool
 
 
-class Stored(NamedTuple):
+@dataclass(slots=True)
+class Stored:
     """What the cluster has."""
 
     expectations: dict[str, int]
     policies: dict[str, StoredPolicy]
     keys: dict[str, StoredKey]
-    # Newest first. Only where both a release and a file have shares of versions.
+    # Newest first. Only where a release and a file have shares, and no record exists.
     histories: dict[str, list[PastPolicy]]
+    records_applied: bool = False
 
 
 class KeyChange(NamedTuple):
@@ -102,6 +112,8 @@ class Difference:
     # What the files want, and cannot have now.
     blocked: list[str] = field(default_factory=list)
     notes: list[str] = field(default_factory=list)
+    # Accepted policies whose default route is not on record, and the ETags in force.
+    unrecorded: dict[str, tuple[Policy, str]] = field(default_factory=dict)
 
 
 def compare(wanted: Settings, stored: Stored, pruned: Patterns) -> Difference:
@@ -135,34 +147,45 @@ def _compare_policy(
     after = present.replaced_by(wanted)
     if after != present:
         found.changes.append(PolicyChange(name, present, after))
+    route = with_default_route(DEFAULT, default_route(wanted))
     if after.own != wanted:
         text = (
             f"{name}: the route without a match stays as it is: it belongs to the"
             f" release of {present.release}"
         )
-        has_same_conditions = after.own == without_split(wanted)
-        if has_same_conditions and _shares(wanted) == _shares(present.policy):
-            found.notes.append(text)
-        elif has_same_conditions and _has_replaced_shares(
-            wanted, present, stored.histories[name]
-        ):
-            found.notes.append(
-                f"{text}. The file's shares are not in force; see"
-                f" `registry canary {name}`"
-            )
-        else:
+        is_accepted = after.own == without_split(wanted)
+        if is_accepted and _shares(wanted) != _shares(present.policy):
+            if present.applied is None:
+                is_accepted = _has_replaced_shares(
+                    wanted, present, stored.histories[name]
+                )
+                found.notes.append(f"{name}: {_GUESSED}")
+            else:
+                is_accepted = _is_same_split(route, present.applied)
+            if is_accepted:
+                text += ". The file's shares are not in force;"
+                text += f" see `registry canary {name}`"
+        if not is_accepted:
             found.blocked.append(
                 f"{text}. End the release with `registry policy {name} set`, or leave"
                 " versions out of the file and use `registry canary`"
             )
+            return
+        found.notes.append(text)
     elif present.release and after != present:
         found.notes.append(f"{name}: the release of {present.release} keeps its split")
+    if stored.records_applied and after == present and route != present.applied:
+        found.unrecorded[name] = route, present.etag
+
+
+def _is_same_split(one: Policy, other: Policy) -> bool:
+    return without_split(one) == without_split(other) and _shares(one) == _shares(other)
 
 
 def _has_replaced_shares(
     wanted: Policy, present: StoredPolicy, history: list[PastPolicy]
 ) -> bool:
-    """True if a file's shares were in force until a release replaced them."""
+    """Guess whether a file's shares were in force until a release replaced them."""
     shares, oldest = _shares(wanted), present.policy
     has_later_step = False
     for newer, (oldest, is_automatic) in pairwise(history):

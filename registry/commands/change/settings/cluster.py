@@ -44,13 +44,13 @@ def read(urls: list[str], named: Settings, patterns: Patterns) -> Stored:
     """Return at least what is named or matches, with every acknowledged change."""
     stored = Stored({}, {}, {}, {})
     if named.expectations or named.policies or patterns.services:
-        stored.policies.update(_policies(urls))
+        stored.policies, stored.records_applied = _policies(urls)
         answer = ask(urls, "GET", "/expectations?consistent=true", has="expectations")
         for one in answer.read(Expectations).expectations:
             stored.expectations[one.service_name] = one.instances or 0
     for name, policy in named.policies.items():
-        present = stored.policies.get(name)
-        if present and present.release and policy != without_split(policy):
+        present = stored.policies.get(name, StoredPolicy())
+        if present.release and not present.applied and policy != without_split(policy):
             stored.histories[name] = list(_history(urls, name))
     single = set(named.keys)
     for pattern in patterns.keys:
@@ -62,18 +62,20 @@ def read(urls: list[str], named: Settings, patterns: Patterns) -> Stored:
     return stored
 
 
-def _policies(urls: list[str], service: str | None = None) -> dict[str, StoredPolicy]:
+def _policies(
+    urls: list[str], service: str | None = None
+) -> tuple[dict[str, StoredPolicy], bool]:
+    """Also tell whether the cluster records applied routes."""
     try:
-        return {
-            one.service_name: _understood(one)
-            for page in each_page(urls, "policies", service=service, consistent="true")
-            for one in page.read(OwnPolicies).policies
-        }
+        answers = each_page(urls, "policies", service=service, consistent="true")
+        pages = [answer.read(OwnPolicies) for answer in answers]
     except CommandFailed as error:
         if error.has_code(NotFound.code):
             detail = "this replica is too old to list policies; upgrade it"
             raise CommandFailed(detail, error.problem) from None
         raise
+    found = {p.service_name: _understood(p) for page in pages for p in page.policies}
+    return found, all(page.records_applied for page in pages)
 
 
 def _history(urls: list[str], name: str) -> Iterator[PastPolicy]:
@@ -87,7 +89,9 @@ def _understood(sent: OwnPolicy) -> StoredPolicy:
     with suppress(msgspec.ValidationError):
         policy = msgspec.convert(sent.policy, Policy)
         if differing(full(policy)) == sent.policy:
-            return StoredPolicy(policy, sent.etag, sent.release)
+            is_known = sent.applied is not msgspec.UNSET
+            applied = msgspec.convert(sent.applied, Policy) if is_known else None
+            return StoredPolicy(policy, sent.etag, sent.release, applied)
     raise CommandFailed(
         f"this command is too old for the policy of {sent.service_name}; upgrade it"
     )
@@ -130,6 +134,16 @@ def write(urls: list[str], step: Sequence[Change]) -> None:
                 raise CommandFailed(detail, code="key_changed")
 
 
+def record_applied(urls: list[str], name: str, route: Policy, etag: str) -> None:
+    """Record a file's default route, unless the policy has changed meanwhile."""
+    path = path_of("services", name, "policy", "applied")
+    ask(urls, "PUT", path, differing(full(route)), has="applied", headers=_guard(etag))
+
+
+def _guard(etag: str) -> dict[str, str]:
+    return {"If-Match": etag} if etag else {"If-None-Match": "*"}
+
+
 def put_back(urls: list[str], removed: list[keys.StoredKey]) -> None:
     """Create keys again, except those that another client has created meanwhile."""
     for batch in keys.batches(replace(one, index=0) for one in removed):
@@ -153,7 +167,6 @@ def _write_policy(urls: list[str], name: str, seen: StoredPolicy, own: Policy) -
         after = present.replaced_by(own)
         if present.own != seen.own or after.own != own:
             break
-        guard = {"If-Match": present.etag} if present.etag else {"If-None-Match": "*"}
         body = None if after.policy == DEFAULT else full(after.policy)
         try:
             ask(
@@ -162,13 +175,13 @@ def _write_policy(urls: list[str], name: str, seen: StoredPolicy, own: Policy) -
                 path,
                 body,
                 has="position",
-                headers=guard,
+                headers=_guard(present.etag),
             )
             return
         except CommandFailed as error:
             if not is_outdated(error):
                 raise
-        present = _policies(urls, name).get(name, StoredPolicy())
+        present = _policies(urls, name)[0].get(name, StoredPolicy())
         if present.own == own:  # An earlier try has worked, and its answer was lost.
             return
     detail = f"the policy of {name} has changed since it was read"

@@ -16,7 +16,8 @@ import orjson
 from aiohttp import web
 
 from registry.catalog.instances.name_claims import WITH_PORT
-from registry.catalog.policies.policy import DEFAULT, Policy
+from registry.catalog.policies.policy import DEFAULT, Policy, Route
+from registry.catalog.policies.policy_history import default_route
 from registry.catalog.records import PolicyRecord
 from registry.discovery.reads import CONSISTENT
 from registry.errors import (
@@ -50,12 +51,12 @@ from registry.protocols.native.endpoints.policy_conditions import (
     present_etag,
 )
 from registry.protocols.native.messages import options, orders, parameters
-from registry.routing.policies.document import differing, full
+from registry.routing.policies.document import Document, differing, full
 from registry.routing.policies.history import history_of
 from registry.routing.policies.policies import NONE, WHATEVER, PolicyWritten, parsed
 from registry.routing.policies.preview import Previewer
 from registry.routing.policies.wording import ending
-from registry.wire.policies import OwnPolicies, OwnPolicy, PolicyHeader
+from registry.wire.policies import AppliedRoute, OwnPolicies, OwnPolicy, PolicyHeader
 from registry.wire.times import time_of
 from registry.wire.versions import feature_is_off
 
@@ -82,7 +83,8 @@ class PolicyApi(Endpoints):
             )
         headers = read_headers(context.catalog.index, provenance)
         names = [only] if only else sorted(context.catalog.policies.names())
-        page, sees = OwnPolicies([]), seen_by(request)
+        page = OwnPolicies([], records_applied=context.catalog.rules.applied_routes)
+        sees = seen_by(request)
         names = names[bisect_right(names, str(after or "")) :]
         async for name in context.pacer.lane("policies").paced(names):
             if sees(name) and (record := context.policies.get(name)):
@@ -96,6 +98,8 @@ class PolicyApi(Endpoints):
                     etag=present_etag(context, name),
                     release=release.version if release else None,
                 )
+                if name in (applied := context.catalog.policies.applied):
+                    one.applied = _as_policy(applied[name])
                 page.policies.append(one)
         return fast_struct_response(page, headers)
 
@@ -155,6 +159,19 @@ class PolicyApi(Endpoints):
         headers = self._headers(NONE, written.index)
         headers["X-Registry-Changed"] = "true" if written.is_changed else "false"
         return json_response(_document(name, None), headers)
+
+    @handles("PUT /services/{service_name}/policy/applied")
+    async def note_applied(self, request: web.Request) -> web.Response:
+        """Leaves the policy and its ETag as they are, so it is safe to retry."""
+        context, name = self._context, own_name(request)
+        route = default_route(
+            parsed(json_object(await context.read_body(request)), name)
+        )
+        deadline_s = context.deadline_s()
+        expected = await expected_of(context, request, name, deadline_s)
+        index = await context.policies.note_applied(name, route, expected, deadline_s)
+        answer = AppliedRoute(_as_policy(route))
+        return fast_struct_response(answer, {INDEX_HEADER: str(index)})
 
     @handles("POST /services/{service_name}/policy/preview")
     async def preview(self, request: web.Request) -> web.Response:
@@ -284,6 +301,10 @@ def _taken(fields: Fields, name: ServiceName) -> tuple[Policy, int | None]:
     if mistakes:
         raise InvalidPolicy(mistakes)
     return policy, position if isinstance(position, int) else None
+
+
+def _as_policy(route: Route | None) -> Document:
+    return differing(full(Policy(routes=(route,) if route else ())))
 
 
 def _document(name: ServiceName, record: PolicyRecord | None) -> bytes:

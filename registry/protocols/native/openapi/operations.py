@@ -104,7 +104,12 @@ from registry.wire.machines import (
     MachineWritten,
 )
 from registry.wire.outages import Dismissed, Edges, OutageList, ServiceCallers
-from registry.wire.policies import OwnPolicies, PolicyChanges, PolicyPreview
+from registry.wire.policies import (
+    AppliedRoute,
+    OwnPolicies,
+    PolicyChanges,
+    PolicyPreview,
+)
 from registry.wire.routing import (
     Breaker,
     Breakers,
@@ -314,6 +319,14 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             policy_conditions.CONDITIONS,
             POLICY,
             example={"balancing": {"policy": "p2c"}},
+        ),
+        "PUT /services/{service_name}/policy/applied": Operation(
+            "Record the route without a match for `registry apply`; sets no policy",
+            AppliedRoute,
+            (*_SET_POLICY, *problems.BODY, InvalidPolicy),
+            policy_conditions.CONDITIONS,
+            POLICY,
+            example={"routes": [{"subset": {"version": "v1"}}]},
         ),
         "POST /services/{service_name}/policy/preview": Operation(
             "What a policy would change, and each version's real share; sets nothing",

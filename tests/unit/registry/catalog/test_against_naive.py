@@ -15,6 +15,7 @@ from registry.catalog.commands import (
     SCHEMA,
     AnyCommand,
     Forget,
+    NoteApplied,
     ReleaseName,
     ReportSync,
     ReserveNames,
@@ -76,7 +77,7 @@ def compared(seed: int) -> Iterator[tuple[type, bool]]:
 def test_the_catalogs_agree_on_every_type_of_command() -> None:
     undrawn = set(get_args(AnyCommand))
     # The naive catalog carries these out, too, but they change other state.
-    others = {Forget, ReleaseName, ReportSync, ReserveNames, Shipped}
+    others = {Forget, NoteApplied, ReleaseName, ReportSync, ReserveNames, Shipped}
     others |= {*CHANGE_NO_INSTANCE}
     without_effect = undrawn - others
     # A new command changes every log, so rare commands may need further seeds.

@@ -8,7 +8,7 @@ from msgspec.structs import replace
 from registry.catalog import commands
 from registry.catalog.commands import AnyCommand
 from registry.catalog.machine import CatalogMachine
-from registry.catalog.policies.policy import Policy
+from registry.catalog.policies.policy import Policy, Route, Subset
 from registry.catalog.policies.policy_history import Release, ReleasePhase
 from registry.model import (
     COPY_MARK,
@@ -53,6 +53,7 @@ class VariedCommands(EveryCommand):
             self._note_callers: 0.5,
             self._unlist: 3,
             self._of_tokens: 2,
+            self._note_applied: 1,
         }
 
     def draw(self, schema: int) -> AnyCommand:
@@ -65,6 +66,11 @@ class VariedCommands(EveryCommand):
         release = Release("v2", ReleasePhase.ROLLED_BACK, 1, 2, unlisted=("v2",))
         name = self._pick(NAMES)
         return commands.SetPolicy(name=name, policy=Policy(), release=release, at_ms=0)
+
+    def _note_applied(self) -> AnyCommand:
+        route = self._pick((None, Route(subset=Subset("v1"))))
+        command = commands.NoteApplied(name=self._pick(NAMES), route=route, at_ms=0)
+        return self._sometimes(command, expected=0)
 
     def _of_tokens(self) -> AnyCommand:
         return random_tokens.draw(self._random, self._machine.catalog.tokens)

@@ -127,7 +127,7 @@ def test_only_what_differs_is_shown_and_written(site):
         == site.apply(SHOP, "--check").output
         == "nothing to change\n"
     )
-    assert site.index == index + 3
+    assert site.index == index + 4  # One more records the applied route.
 
 
 @pytest.mark.parametrize("output", ["table", "json"])
@@ -171,7 +171,13 @@ def with_shares(**pcts):
     return with_route({"split": shares})
 
 
+@pytest.fixture(params=[13, 14])
+def each_schema(site, request):
+    site.harness.cases.machine.agreed(request.param)
+
+
 @pytest.mark.slow
+@pytest.mark.usefixtures("each_schema")
 @pytest.mark.parametrize("steps", [1, MAX_UNDONE + 1])
 @pytest.mark.parametrize("end", ["v2 50", "--abort", "--promote"])
 def test_new_shares_are_not_passed_over_for_a_release(site, end, steps):
@@ -195,7 +201,8 @@ def test_new_shares_are_not_passed_over_for_a_release(site, end, steps):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("last", [{}, {"any": 0}])
-def test_a_file_that_agreed_stays_valid_through_later_releases(site, last):
+def test_before_finalize_a_file_that_agreed_stays_valid_through_releases(site, last):
+    site.harness.cases.machine.agreed(13)
     first, promoted = with_shares(v1=99, v2=1, **last), with_shares(v2=100)
     site.apply(first)
     site.run("canary shop v2 10")
@@ -209,6 +216,7 @@ def test_a_file_that_agreed_stays_valid_through_later_releases(site, last):
 
 
 @pytest.mark.slow
+@pytest.mark.usefixtures("each_schema")
 @pytest.mark.parametrize("end", ["--promote", "--abort"])
 @pytest.mark.parametrize("pcts", [{"v1": 100}, {"v1": 80, "v2": 20}])
 def test_an_unchanged_file_outlasts_the_history(site, pcts, end):
@@ -226,8 +234,92 @@ def test_a_file_with_replaced_shares_is_told_that_they_are_not_in_force(site):
     site.apply(with_shares(v1=100))
     site.run("canary shop v2 --promote")
 
+    said = site.apply(with_shares(v1=100)).stderr
+    assert ("not in force" in said, "cannot tell" in said) == (True, False)
     assert "not in force" not in site.apply(with_shares(v2=100)).stderr
-    assert "not in force" in site.apply(with_shares(v1=100)).stderr
+
+
+@pytest.mark.parametrize(
+    "between", [with_shares(v2=100), {"services": {"shop": {"policy": {}}}}]
+)
+def test_a_file_cannot_go_back_to_shares_that_a_release_replaced(site, between):
+    site.apply(first := with_shares(v1=100))
+    site.run("canary shop v2 --promote")
+    site.apply(between, "--dry-run")
+    site.apply(first)
+
+    assert site.apply(between).stdout == "nothing to change\n"
+
+    site.apply(first, "--check", 1)
+    for _ in range(2):
+        assert "`registry policy shop set`" in site.apply(first, code=1).stderr
+    site.apply(between)
+
+
+@pytest.mark.slow
+def test_only_the_applied_shares_pass_after_many_releases(site):
+    site.apply(with_shares(v1=100))
+    site.run("canary shop v2 --promote")
+    site.apply(followed := with_shares(v2=100))
+    for port, version in enumerate(("v3", "v4", "v5", "v6", "v7"), 80):
+        site.run(f"register shop 127.0.0.1 {port} --version {version}")
+        for step in (5, 25, 50, "--promote"):
+            site.run(f"canary shop {version} {step}")
+
+    site.apply(with_shares(v1=50, v3=50), code=1)
+    site.apply(followed)
+
+
+def test_an_unchanged_file_passes_although_the_policy_was_removed_in_between(site):
+    site.apply(file := with_shares(v1=100))
+    site.run("policy shop reset")
+    site.run("canary shop v2 10")
+
+    site.apply(file, "--check")
+
+
+def test_shares_that_were_pruned_count_as_new(site):
+    site.apply(file := with_shares(v1=100))
+    site.apply("services: {}", "--prune *")
+    site.run("canary shop v2 10")
+
+    site.apply(file, code=1)
+
+
+def test_without_an_applied_route_it_says_that_it_cannot_tell(site):
+    site.harness.cases.machine.agreed(13)
+    site.apply(file := with_shares(v1=100))
+    site.run("canary shop v2 10")
+    assert "cannot tell" in site.apply(file).stderr
+    assert "cannot tell" in site.apply(with_shares(v2=100), code=1).stderr
+
+    site.harness.cases.machine.agreed(14)
+
+    assert "cannot tell" in site.apply(file).stderr
+    assert "cannot tell" not in site.apply(file).stderr
+
+
+def test_a_route_is_not_recorded_if_the_policy_has_changed_since(site, monkeypatch):
+    record = cluster.record_applied
+
+    def overtaken(*arguments):
+        site.put(POLICY, {"retry": {"attempts": 9}})
+        record(*arguments)
+
+    monkeypatch.setattr(cluster, "record_applied", overtaken)
+
+    assert "all changes were made" in site.apply(SHOP, code=1).stderr
+    assert "applied" not in ask(site.url, "/policies")["policies"][0]
+
+
+def test_a_run_that_loses_a_race_names_the_changes_that_stay(site, before_step):
+    site.apply(SHOP)
+    before_step[6] = lambda: site.put("/v1/kv/config/new", 1)
+
+    said = site.apply("keys: {}", "--prune * --prune /* --output json", 1).stderr
+
+    assert "these changes stay: remove expect shop" in json.loads(said)["hint"]
+    assert {kind for kind, _ in site.state} == {"key"}
 
 
 @pytest.mark.slow
