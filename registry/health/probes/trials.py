@@ -7,6 +7,8 @@ Some servers serve one connection at a time, so a kept one would block their use
 2. A trial runs after its check, and gives way to every other probe of that port.
 3. The proof passes from a used-up connection to its successor. It ends if a connection
    closes in any other way, since another server may then have the port.
+4. A trial that runs out of time while the prober is busy says nothing about the server.
+   So a peer gets a few more before it waits.
 """
 
 import asyncio
@@ -14,6 +16,7 @@ import time
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from dataclasses import dataclass
 
 from registry.health.probes.connection import Connection
 from registry.health.probes.kept_connections import KeptConnections, Peer
@@ -23,8 +26,19 @@ TRIAL_S = 0.2
 TRIAL_EACH_S = 300.0
 # Beyond so many peers within that time, trials wait.
 MAX_TRIED = 20_000
+# The prober was busy if it has used so much CPU time during a trial.
+BUSY_S = TRIAL_S / 5
+# The trials of one peer within TRIAL_EACH_S, if a busy prober has spoilt them.
+MAX_SPOILT = 3
 
 Port = tuple[str, int]
+
+
+@dataclass(slots=True)
+class _Tried:
+    until_s: float
+    trials: int = 0
+    may_repeat: bool = False
 
 
 class Trials:
@@ -34,8 +48,8 @@ class Trials:
         self._kept, self._max_running = kept, max_running
         self.running: dict[Port, tuple[Connection, asyncio.Task[None]]] = {}
         self._probes: dict[Port, int] = {}
-        # When each peer may have its next trial, earliest first.
-        self._next_s: OrderedDict[Peer, float] = OrderedDict()
+        # The peers with recent trials, earliest first.
+        self._tried: OrderedDict[Peer, _Tried] = OrderedDict()
 
     def probe_begins(self, port: Port) -> None:
         self._probes[port] = self._probes.get(port, 0) + 1
@@ -48,25 +62,27 @@ class Trials:
 
     def is_due(self, peer: Peer) -> bool:
         """True if the peer has had no recent trial, and there is room for one."""
-        while self._next_s and next(iter(self._next_s.values())) < time.monotonic():
-            self._next_s.popitem(last=False)
-        if peer in self._next_s or peer[:2] in self.running:
+        tried = self._tried
+        while tried and next(iter(tried.values())).until_s < time.monotonic():
+            tried.popitem(last=False)
+        if peer[:2] in self.running or len(self.running) >= self._max_running:
             return False
-        return len(self._next_s) < MAX_TRIED and len(self.running) < self._max_running
+        return tried[peer].may_repeat if peer in tried else len(tried) < MAX_TRIED
 
     def begin(
         self, peer: Peer, first: Connection, ask: Callable[[], Awaitable[bool]]
     ) -> None:
         """Keep ``first`` if ``ask`` returns True in time, or else close it."""
         if self.is_due(peer) and self._probes.get(port := peer[:2], 0) <= 1:
-            self._next_s[peer] = time.monotonic() + TRIAL_EACH_S
-            self.running[port] = first, asyncio.create_task(self._run(port, first, ask))
+            new = _Tried(time.monotonic() + TRIAL_EACH_S)
+            run = self._run(port, self._tried.setdefault(peer, new), first, ask)
+            self.running[port] = first, asyncio.create_task(run)
         else:
             first.close()
 
     def forget(self) -> None:
         """Allow each peer a new trial."""
-        self._next_s.clear()
+        self._tried.clear()
 
     def close(self) -> None:
         for first, task in self.running.values():
@@ -74,10 +90,22 @@ class Trials:
             task.cancel()
 
     async def _run(
-        self, port: Port, first: Connection, ask: Callable[[], Awaitable[bool]]
+        self,
+        port: Port,
+        tried: _Tried,
+        first: Connection,
+        ask: Callable[[], Awaitable[bool]],
     ) -> None:
+        tried.trials, tried.may_repeat = tried.trials + 1, False
+        began_cpu_s = time.thread_time()
+
+        def give_up() -> None:
+            first.close()
+            was_busy = time.thread_time() - began_cpu_s >= BUSY_S
+            tried.may_repeat = was_busy and tried.trials < MAX_SPOILT
+
         # The second request goes on after that: a broken pipe can end a simple server.
-        timer = asyncio.get_running_loop().call_later(TRIAL_S, first.close)
+        timer = asyncio.get_running_loop().call_later(TRIAL_S, give_up)
         is_proven = False
         with suppress(OSError):
             is_proven = not first.is_closed and await ask()

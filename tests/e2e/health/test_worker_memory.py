@@ -21,6 +21,9 @@ pytestmark = [
 ]
 
 INSTANCES = 2_000
+# One process plays all instances. While their first handshakes overload it, it is too
+# slow for trials. All rounds together are shorter than the pause between two trials.
+MAX_ROUNDS = 8
 CHECK = {"path": "/", "tls": True, "tls_skip_verify": True, "interval_seconds": 10}
 WORKERS, MEMORY = "registry_health_workers", "registry_health_worker_memory_bytes"
 
@@ -54,10 +57,10 @@ def test_connections_are_kept_as_far_as_they_fit(
             return web.take()
 
         ids = set(threads.map(add, range(INSTANCES)))
-        *_, seen = (one_round() for _ in range(3))
+        rounds = (one_round() for _ in range(MAX_ROUNDS))
 
         # Each connection serves five checks.
-        assert (seen.connections < 0.3 * seen.checks) == all_fit
+        assert any(seen.connections < 0.3 * seen.checks for seen in rounds) == all_fit
         assert metric(url, WORKERS) == 1
         assert metric(url, MEMORY) > 32 * MIB
         assert listed(url, "web") == ids

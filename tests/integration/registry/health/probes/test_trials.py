@@ -54,13 +54,28 @@ async def test_one_trial_serves_a_chain_of_connections(monkeypatch):
         assert site.web.connections == 3 + 1
 
 
-async def test_serial_server_stays_free_and_has_one_trial(monkeypatch):
-    monkeypatch.setattr(trials, "TRIAL_S", 0.05)
+@pytest.mark.parametrize(("busy_s", "most"), [(60.0, 1), (0.0, trials.MAX_SPOILT)])
+async def test_serial_server_stays_free_and_has_few_trials(monkeypatch, busy_s, most):
+    monkeypatch.setattr(trials, "TRIAL_S", 0.02)
+    monkeypatch.setattr(trials, "BUSY_S", busy_s)
     async with Site(is_serial=True).running() as site:
-        await site.check(4)
+        await site.check(5)
 
-        assert site.web.connections <= 4 + 1
+        assert site.web.connections <= 5 + most
         assert await site.answers_a_user()
+
+
+@pytest.mark.parametrize(("busy_s", "is_kept"), [(60.0, False), (0.0, True)])
+async def test_only_a_busy_prober_repeats_a_late_trial(monkeypatch, busy_s, is_kept):
+    monkeypatch.setattr(trials, "BUSY_S", busy_s)
+    async with Site(is_serial=True).running() as site:
+        with monkeypatch.context() as patch:
+            patch.setattr(trials, "TRIAL_S", 0.05)
+            await site.check()
+        site.turn = nullcontext()
+        await site.check(3)
+
+        assert bool(site.prober.kept._places) == is_kept
 
 
 @pytest.mark.parametrize("at_once", [1, 2])
