@@ -157,6 +157,7 @@ def test_gateway_passes_streams_and_trailers_of_http2(site: Site) -> None:
 
     for call in (
         ("/", "text/plain"),
+        ("/", "text/plain", "2"),
         ("/?q=é", "text/plain"),
         ("/", "application/grpc;charset=utf-8"),
         ("/", "application/grpc-web"),

@@ -18,6 +18,8 @@ ATTEMPT_HEADER = "x-envoy-attempt-count"
 GRPC_STATUS = "grpc-status"
 # A response with a length is no stream, so it must end.
 LENGTH_HEADER = "content-length"
+# Stands in for the length on a gateway's inner hop.
+INNER_LENGTH_HEADER = "x-registry-length"
 LABEL = "instance"
 # A call without an instance has no cluster in the log. Its route names the service.
 ROUTE_PREFIX = "registry/"
@@ -60,7 +62,11 @@ def _logger(grpc_service: Document) -> Document:
         "reports",
         "access_loggers.grpc.v3.HttpGrpcAccessLogConfig",
         additional_request_headers_to_log=[ATTEMPT_HEADER, KEY_HEADER, SPLIT_HEADER],
-        additional_response_headers_to_log=[GRPC_STATUS, LENGTH_HEADER],
+        additional_response_headers_to_log=[
+            GRPC_STATUS,
+            LENGTH_HEADER,
+            INNER_LENGTH_HEADER,
+        ],
         additional_response_trailers_to_log=[GRPC_STATUS],
         common_config={
             "log_name": _NAMESPACE,

@@ -15,7 +15,9 @@ from registry.commands.connect.envoy.settings import KeyPair, Route, Settings
 from registry.config.settings import Address
 from registry.protocols.xds.clusters import ADS, UNLIMITED, http_options
 from registry.protocols.xds.log_config import (
+    INNER_LENGTH_HEADER,
     KEY_HEADER,
+    LENGTH_HEADER,
     SPLIT_HEADER,
     access_log,
     router_logs,
@@ -232,6 +234,7 @@ def _edge(settings: Settings) -> Document:
         "edge",
         {},
         *filters,
+        _length_mover(is_edge=True),
         default_host="localhost" if "*" in by_host else first_host,
         route_config=routes,
         xff_num_trusted_hops=settings.trusted_proxies,
@@ -271,12 +274,38 @@ def _overwriting(headers: dict[str, str]) -> list[Document]:
     return [{"header": {"key": k, "value": v}, **action} for k, v in headers.items()]
 
 
-def _calling(routes: str, settings: Settings) -> Document:
+def _length_mover(*, is_edge: bool) -> Document:
+    """Return the filter that hides the length of bodies from the inner hop.
+
+    HTTP/1.1 has trailers only after a body without a length, but HTTP/2 may have both.
+    """
+    hide = [
+        {"remove": INNER_LENGTH_HEADER},
+        *_renaming(LENGTH_HEADER, INNER_LENGTH_HEADER, "REQ" if is_edge else "RESP"),
+    ]
+    show = _renaming(INNER_LENGTH_HEADER, LENGTH_HEADER, "RESP" if is_edge else "REQ")
+    return extension(
+        "length",
+        "filters.http.header_mutation.v3.HeaderMutation",
+        mutations={
+            "request_mutations": hide if is_edge else show,
+            "response_mutations": show if is_edge else hide,
+        },
+    )
+
+
+def _renaming(old: str, new: str, source: str) -> list[Document]:
+    (header,) = _overwriting({new: f"%{source}({old})%"})
+    return [{"append": header}, {"remove": old}]
+
+
+def _calling(routes: str, settings: Settings, *filters: Document) -> Document:
     """Return a filter chain that follows the registry's routes, and reports calls."""
     registry = _grpc_service(settings)
     return _http(
         "services",
         router_logs(registry),
+        *filters,
         access_log=access_log(registry),
         rds={"route_config_name": routes, "config_source": ADS},
         http2_protocol_options={"max_concurrent_streams": UNLIMITED},
@@ -320,7 +349,7 @@ def _internal_name(service: str) -> str:
 
 
 def _internal_listener(service: str, settings: Settings) -> Document:
-    chain = _calling(service, settings)
+    chain = _calling(service, settings, _length_mover(is_edge=False))
     manager = chain["filters"][0]["typed_config"]
     manager["http2_protocol_options"] = _WINDOWS
     manager["http_protocol_options"] |= _TRAILERS

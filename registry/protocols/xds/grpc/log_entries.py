@@ -28,6 +28,7 @@ from registry.protocols.xds.log_config import (
     ATTEMPT_HEADER,
     GRPC_STATUS,
     IN_FLIGHT_S,
+    INNER_LENGTH_HEADER,
     KEY_HEADER,
     LABEL,
     LENGTH_HEADER,
@@ -155,7 +156,9 @@ def call_in(
         call.is_unfinished = True
         if common.upstream_wire_bytes_received < BUFFER_BYTES:
             call.waited_s = _waited_s(common)
-        if kind == UpstreamEnd and LENGTH_HEADER in entry.response.response_headers:
+        sent = entry.response.response_headers
+        has_length = LENGTH_HEADER in sent or INNER_LENGTH_HEADER in sent
+        if kind == UpstreamEnd and has_length:
             call.outcome = "cancelled"
     return call
 

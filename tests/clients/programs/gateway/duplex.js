@@ -1,22 +1,25 @@
-// `serve PORT` echoes a body and its trailers, only by HTTP/2. `call URL PATH TYPE` prints what comes back.
+// `serve PORT` echoes a body and its trailers, only by HTTP/2. `call URL PATH TYPE [LENGTH]` prints what
+// comes back. With LENGTH, both directions have a Content-Length.
 const http2 = require("node:http2");
 
-const [mode, where, path, type] = process.argv.slice(2);
+const [mode, where, path, type, length] = process.argv.slice(2);
 if (mode === "serve") {
   http2
     .createServer()
     .listen(Number(where), "127.0.0.1")
-    .on("stream", (stream) => {
+    .on("stream", (stream, headers) => {
       let trailers = {};
       stream.on("trailers", (sent) => (trailers = sent));
       stream.on("wantTrailers", () => stream.sendTrailers(trailers));
-      stream.respond({ ":status": 200 }, { waitForTrailers: true });
+      stream.respond({ ":status": 200, "content-length": headers["content-length"] }, { waitForTrailers: true });
       stream.pipe(stream);
     });
 } else {
   const session = http2.connect(where);
-  const call = session.request({ ":method": "POST", ":path": path, "content-type": type }, { waitForTrailers: true });
+  const headers = { ":method": "POST", ":path": path, "content-type": type, "content-length": length };
+  const call = session.request(headers, { waitForTrailers: true });
   let [body, sum] = ["", ""];
+  call.on("response", (got) => (process.exitCode = Number(got["content-length"] !== length)));
   call.write("a");
   call.once("data", () => call.end("b"));
   call.on("data", (piece) => (body += piece));
