@@ -21,7 +21,7 @@ spec:
       args: [proxy, --caller=checkout, --service=shop, "--status-listen=:8181"]
       ports: [{name: proxy-status, containerPort: 8181}]
       startupProbe: {httpGet: {path: /-/ready, port: 8181}, periodSeconds: 1, failureThreshold: 3600}
-      resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: 256Mi}}
+      resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: 384Mi}}
       securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}, readOnlyRootFilesystem: true}
       env:
         - {name: SERVICE_REGISTRY_URL, value: "https://service-registry.service-registry.svc:8100"}

@@ -69,3 +69,13 @@ def test_no_post_fails_in_a_rollout(kubernetes, tmp_path, tell):
 
     tell(f"POSTs by their result: {dict(results)}")
     assert results.keys() == {"1", "2"}, results
+
+    ask = "kubectl -n service-registry"
+    kubernetes.paste(f"{ask} scale deployment/service-registry-sync --replicas 0")
+    syncs = f"{ask} exec statefulset/service-registry -- registry sync list"
+    wait_until(
+        lambda: " gone " in kubernetes.paste(syncs), "its end", deadline_s=WAIT_S
+    )
+    again = replaced(deploy, {"YOUR.REGISTRY/shop:2": f"{IMAGE}:1"})
+    kubernetes.paste(f"! {{\n{again}\n}}")
+    assert count(f"{IMAGE}:2", "get deployment shop --output wide") == 1
