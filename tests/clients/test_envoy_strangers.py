@@ -41,13 +41,14 @@ class Shop:
 
     def __init__(self, site):
         self.site, self.hangs_in, self.failing = site, "", ""
+        self.servers = {}
 
     async def start(self, stack, policy=None, fields=None):
         for name in "ab":
             server = await asyncio.start_server(
                 lambda *ends, name=name: self._serve(name, *ends), LOOPBACK, 0
             )
-            await stack.enter_async_context(server)
+            self.servers[name] = await stack.enter_async_context(server)
             port = server.sockets[0].getsockname()[1]
             body = {"name": "web", "host": LOOPBACK, "port": port, "ttl_seconds": 0}
             body |= fields[name] if fields else {}
@@ -102,6 +103,30 @@ def shop(tmp_path):
     with XdsSite(tmp_path) as site:
         site.start()
         yield Shop(site)
+
+
+async def test_hashed_calls_fail_over_while_dead_instances_stay_listed(shop):
+    async def answers():
+        return {(await shop.call(key=key))[-1:] for key in range(10)}
+
+    async with AsyncExitStack() as stack:
+        policy = {"failover": ["spare"]} | HASHED
+        await shop.start(stack, policy, {"a": {}, "b": {"name": "spare"}})
+        assert await answers() == {b"a"}
+
+        shop.servers["a"].close()
+        async with asyncio.timeout(20):
+            while await answers() != {b"b"}:
+                await asyncio.sleep(0.2)
+
+
+async def test_gateway_that_checks_connections_drops_a_deregistered_instance(shop):
+    async with AsyncExitStack() as stack:
+        await shop.start(stack, {"routes": SPLIT} | HASHED, VERSIONS)
+        shop.site.ask("DELETE", "/deregister/a")
+
+        port = shop.servers["a"].sockets[0].getsockname()[1]
+        wait_until(lambda: f":{port}:" not in shop.envoy.admin("/clusters"), "its end")
 
 
 @pytest.mark.parametrize("where", BEGINNINGS)

@@ -115,6 +115,9 @@ def cluster(
             document["outlier_detection"] |= _last_resort(
                 filled, caller, spans_zones=spans_zones
             )
+            is_stuck = not _retries_suffice(filled, spans_zones=spans_zones)
+            if is_enforced and caller.is_gateway and is_stuck:
+                document |= _connection_checks()
         if caller.has_opted_in and may_retry_at_canary(policy, settings.strategy):
             # Otherwise a stranger's stalled uploads could move all calls to the canary.
             document["outlier_detection"] |= {
@@ -280,6 +283,14 @@ def _last_resort(policy: Policy, caller: Caller, *, spans_zones: bool) -> Docume
     if is_misleading or _retries_suffice(policy, spans_zones=spans_zones):
         fields["enforcing_consecutive_local_origin_failure"] = 0
     return fields
+
+
+def _connection_checks() -> Document:
+    """Let Envoy find dead instances by connections that no stranger can spoil."""
+    times = dict.fromkeys(("timeout", "interval", "no_traffic_interval"), "2s")
+    check = {"unhealthy_threshold": 2, "healthy_threshold": 1, "tcp_health_check": {}}
+    # Otherwise an instance that has left the list would get calls while it listens.
+    return {"health_checks": [times | check], "ignore_health_on_host_removal": True}
 
 
 def _retries_suffice(policy: Policy, *, spans_zones: bool) -> bool:

@@ -248,6 +248,8 @@ async def test_envoy_ejects_dead_instances_only_without_retries(
         assert found["enforcing_consecutive_local_origin_failure"] == enforced
         gateway = Caller(has_opted_in=True, is_gateway=True)
         made = await bed.cache.get(ResourceType.CLUSTER, "shop", Client.ENVOY, gateway)
+        assert "health_checks" in made.document or not enforced
+        assert "health_checks" not in await opted_in(bed, ResourceType.CLUSTER)
         found = made.document["outlier_detection"]
         assert found["enforcing_consecutive_local_origin_failure"] == 0
 
