@@ -47,12 +47,16 @@ class Unreachable:
 
     An instance returns after ``AVOIDED_S``, after a call that reached it, or when the
     list shows a change of it, such as a new registration.
+
+    One that returns by time alone is *doubtful*. A call that could not connect tries
+    the others first, or several dead instances would use up all its tries.
     """
 
     def __init__(self) -> None:
         # Until when each is avoided, and what the list showed; the oldest comes first.
         self.avoided: dict[str, tuple[float, Instance]] = {}
         self._present: list[Instance] | None = None
+        self.doubtful: dict[str, Instance] = {}
 
     def add(self, instance: Instance, now_s: float) -> None:
         """Avoid an instance from now on."""
@@ -64,6 +68,7 @@ class Unreachable:
 
     def discard(self, instance: Instance) -> None:
         """Pick an instance again, as a call has reached it."""
+        self.doubtful.pop(instance.address, None)
         if self.avoided.pop(instance.address, None) is not None:
             self._present = None
 
@@ -79,7 +84,9 @@ class Unreachable:
             oldest = next(iter(self.avoided))
             if now_s < self.avoided[oldest][0]:
                 break
-            del self.avoided[oldest]
+            if len(self.doubtful) >= MAX_AVOIDED:
+                del self.doubtful[next(iter(self.doubtful))]
+            self.doubtful[oldest] = self.avoided.pop(oldest)[1]
             self._present = None
 
 

@@ -40,6 +40,7 @@ from registry.client.calling.picking import (
     Headers,
     Random,
     Tags,
+    Tried,
     Unreachable,
     addresses_of,
     check_key,
@@ -306,7 +307,7 @@ class Router:
             self.loads[key] = left
         if is_reached is False:
             self._unreachable.add(instance, time.monotonic())
-        elif is_reached and self._unreachable.avoided:
+        elif is_reached and (self._unreachable.avoided or self._unreachable.doubtful):
             self._unreachable.discard(instance)
         self._pools.released(key)
         self._retry_pools.released(key)
@@ -374,6 +375,8 @@ class Router:
         avoided = self._avoided if avoids else _NOBODY
         if not exclude:
             return avoided
+        if avoids and isinstance(exclude, Tried) and exclude.unreached:
+            avoided |= self._keys_of(list(self._unreachable.doubtful.values()))
         entries = map(self._entries.get, addresses_of(exclude))
         return avoided | {key_of(entry.instance) for entry in entries if entry}
 
@@ -382,14 +385,18 @@ class Router:
         failed = self._unreachable.present(time.monotonic())
         if failed is not self._failed:
             self._failed, before = failed, self._avoided
-            self._avoided = frozenset(
-                key_of(one)
-                for one in failed
-                if (entry := self._entries.get(one.address))
-                and one in (entry.instance, *entry.others)
-            )
+            self._avoided = self._keys_of(failed)
             if self._avoided != before:
                 self._drop_lanes()
+
+    def _keys_of(self, instances: list[Instance]) -> frozenset[str]:
+        """Leave out the instances that have changed or left."""
+        return frozenset(
+            key_of(one)
+            for one in instances
+            if (entry := self._entries.get(one.address))
+            and one in (entry.instance, *entry.others)
+        )
 
     def _next_on_ring(
         self, policy: str, key: str, zone: str, exclude: Collection[str]

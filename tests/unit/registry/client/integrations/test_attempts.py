@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from registry.catalog.policies.policy import Policy, Retry, Route, Share, Subset
 from registry.client import Instance, NoInstance
 from registry.client.calling.calls import Calls
+from registry.client.calling.picking import AVOIDED_S, Tried
 from registry.client.calling.retry_budget import RESERVE
 from registry.client.integrations.target import Attempts, checked
 from registry.client.watching.listing import Routing
@@ -135,6 +136,26 @@ def test_a_retry_avoids_an_unreachable_stand_in_in_the_failover_service_too():
         for outcome in ("connect_error", "reset", "reset", "reset"):
             assert attempts.failed(outcome)
             assert attempts.call.instance.port == 2
+
+
+def test_instances_that_stay_dead_do_not_use_up_the_tries_of_a_call(monkeypatch):
+    clock = Mock(monotonic=lambda: 100.0)
+    monkeypatch.setattr("registry.client.calling.router.time", clock)
+    view, spare = (View(name, Freshness(), lambda _: None) for name in ("a", "spare"))
+    view.update(FIVE[:4], Routing.of(FIVE[:4], Policy(failover=("spare",))))
+    spare.update(FIVE[4:])
+    view.standbys = (spare,)
+    for one in FIVE[:4]:
+        view.ended(one, is_reached=False)
+    clock.monotonic = lambda: 100.0 + AVOIDED_S
+
+    first, second, *_ = tried(request(view), "connect_error")
+    assert (first < 5, second) == (True, 5)
+
+    view.ended(back := FIVE[first % 4], is_reached=True)
+    exclude = Tried([f"shop:{first}"])
+    exclude.unreached = tuple(exclude)
+    assert view.pick(exclude=exclude) == back
 
 
 def test_retries_stay_in_their_route() -> None:
