@@ -208,7 +208,7 @@ def _bytes_of(script):
 
 def _may_have_faulty_body(answer):
     head, _, body = answer.partition(b"\r\n\r\n")
-    if length := re.search(rb"Length: (\d{1,9})$", head):
+    if length := re.search(rb"Length:[ \t]*(\d{1,9})[ \t]*$", head):
         return len(body) > (0 if re.search(rb" [23]04 ", head) else int(length[1]))
     return head.endswith(b"chunked")
 
