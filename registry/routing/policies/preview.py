@@ -110,7 +110,9 @@ class Previewer:
             calls = f"its {share.pct:g} % of the {calls}"
         is_there = any(is_in(one.registration, subset) for one in self._view.every())
         lacks = "with {} can take calls" if is_there else "has {}"
-        said = f"No instance {lacks.format(subset_text(subset))}, so {calls} {fate}"
+        is_all = subset == Subset()
+        lack = "can take calls" if is_all else lacks.format(subset_text(subset))
+        said = f"No instance {lack}, so {calls} {fate}"
         if subset.version and subset.version not in self._known:
             known = Names(self._known[:MAX_VERSIONS])
             if nearest := known.nearest(subset.version):
