@@ -467,7 +467,10 @@ class _Judge:
         return self._outage is None
 
     def _unrouted(self, gap: Gap, earliest_ms: int = 0) -> Problem:
-        """Date the problem from the policy, or the last instance to leave the list."""
+        """Date the problem from the policy, the last unlisting, or the lead's end."""
+        election = self._catalog.elections.get(self._name)
+        if gap.is_for_leader and election is not None:
+            earliest_ms = max(earliest_ms, election.since_ms)
         record, lines = (
             self._catalog.policies.get(self._name),
             self._catalog.history.of(self._name),

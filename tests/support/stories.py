@@ -150,6 +150,7 @@ class Story(CatalogDriver):
     def _policy(self, kind):
         routes = {
             "canary": (Route({"beta": "1"}, V1), Route(subset=V2)),
+            "leader": (Route(subset=Subset(tags=("leader",))),),
             "split": (Route(split=(Share(V1, 90), Share(V2, 10))),),
         }.get(kind, (Route(subset=V1),))
         self.set_policy("web", Policy(routes=routes, failover=("spare",)))

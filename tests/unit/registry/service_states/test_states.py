@@ -200,6 +200,13 @@ def test_an_outage_does_not_date_from_the_end_of_the_last_lead():
     assert since_ms(story.verdict()) == story.now_ms
 
 
+def test_an_outage_of_calls_for_the_leader_dates_from_the_end_of_the_lead():
+    story = Story().tell("up lead policy:leader after:hour resign")
+
+    assert story.said() == "down unrouted no_leader"
+    assert since_ms(story.verdict()) == story.now_ms
+
+
 def test_a_late_dismissal_does_not_hide_the_next_loss():
     story = Story().tell("up up:b up:c expire")
     late = story.dismissal()
