@@ -24,7 +24,6 @@ BACKUPS = {
     "zones": (None, ZONES),
     "failover": ({"failover": ["spare"]}, {}),
     "split and retry": ({"routes": SPLIT, "retry": {"on": ["reset"]}}, VERSIONS),
-    "hashed split": ({"routes": SPLIT} | HASHED, VERSIONS),
     "retried statuses": ({"retry": {"on": ["reset", "503"]}}, ZONES),
 }
 LARGE = b"x" * 16 * 1024**2
@@ -110,7 +109,7 @@ async def test_hashed_calls_fail_over_while_dead_instances_stay_listed(shop):
         return {(await shop.call(key=key))[-1:] for key in range(10)}
 
     async with AsyncExitStack() as stack:
-        policy = {"failover": ["spare"]} | HASHED
+        policy = {"failover": ["spare"], "timeout_ms": 9_000} | HASHED  # Never ejects.
         await shop.start(stack, policy, {"a": {}, "b": {"name": "spare"}})
         assert await answers() == {b"a"}
 

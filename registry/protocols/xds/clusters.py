@@ -53,6 +53,7 @@ _CONNECT_ERRORS = frozenset(("connect_error", "reset"))
 _FREE_RETRIES = 1_000
 # Clients allow 1,024 unless they get a number. This one also fits a signed integer.
 UNLIMITED = 2**31 - 1
+_UNEJECTS = "successful_active_health_check_uneject_host"
 
 
 def may_retry_at_canary(policy: Policy, strategy: str) -> bool:
@@ -118,6 +119,8 @@ def cluster(
             is_stuck = not _retries_suffice(filled, spans_zones=spans_zones)
             if is_enforced and caller.is_gateway and is_stuck:
                 document |= _connection_checks()
+                # An open port does not show that an ejected instance works again.
+                document["outlier_detection"][_UNEJECTS] = False
         if caller.has_opted_in and may_retry_at_canary(policy, settings.strategy):
             # Otherwise a stranger's stalled uploads could move all calls to the canary.
             document["outlier_detection"] |= {
@@ -278,8 +281,10 @@ def _last_resort(policy: Policy, caller: Caller, *, spans_zones: bool) -> Docume
             breaker.min_calls, breaker.consecutive_errors or breaker.min_calls
         ),
     }
-    # Timeouts and strangers' stalled uploads count among the failed connections.
-    is_misleading = policy.timeout_ms or caller.is_gateway
+    # Timeouts and strangers' stalled uploads count among the failed connections. But a
+    # hashed call would fail until a check has found the dead instance.
+    can_wait = caller.is_gateway and not _hashes_with_backups(policy, spans_zones)
+    is_misleading = policy.timeout_ms or can_wait
     if is_misleading or _retries_suffice(policy, spans_zones=spans_zones):
         fields["enforcing_consecutive_local_origin_failure"] = 0
     return fields
@@ -300,9 +305,13 @@ def _retries_suffice(policy: Policy, *, spans_zones: bool) -> bool:
     rules, needed = retry_rules(policy), 3 if policy.failover else 2
     if rules and (rules.attempts < needed or _CONNECT_ERRORS.isdisjoint(rules.on)):
         return False
-    # Envoy's hashing ignores ``retry_priority``.
+    return not _hashes_with_backups(policy, spans_zones)
+
+
+def _hashes_with_backups(policy: Policy, spans_zones: bool) -> bool:
+    """Envoy's hashing ignores ``retry_priority``, so no retry reaches a backup."""
     has_backups = spans_zones or policy.failover or any(r.split for r in policy.routes)
-    return not (has_backups and policy.balancing.policy == "consistent_hash")
+    return bool(has_backups) and policy.balancing.policy == "consistent_hash"
 
 
 def _envoy_outliers(

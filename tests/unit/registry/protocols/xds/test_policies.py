@@ -251,7 +251,9 @@ async def test_envoy_ejects_dead_instances_only_without_retries(
         assert "health_checks" in made.document or not enforced
         assert "health_checks" not in await opted_in(bed, ResourceType.CLUSTER)
         found = made.document["outlier_detection"]
-        assert found["enforcing_consecutive_local_origin_failure"] == 0
+        at_once = enforced if "consistent_hash" in str(policy) else 0
+        assert found["enforcing_consecutive_local_origin_failure"] == at_once
+        assert not enforced or not found["successful_active_health_check_uneject_host"]
 
 
 async def test_envoy_ejects_dead_instances_if_hashed_calls_must_leave_its_zone() -> (
