@@ -72,6 +72,10 @@ class Unreachable:
         if self.avoided.pop(instance.address, None) is not None:
             self._present = None
 
+    def forget_gone(self, listed: Collection[str]) -> None:
+        """Drop the doubtful addresses that no call can reach and clear any more."""
+        self.doubtful = {a: one for a, one in self.doubtful.items() if a in listed}
+
     def present(self, now_s: float) -> list[Instance]:
         """Return the avoided instances; the same object while they stay the same."""
         self._expire(now_s)

@@ -386,6 +386,7 @@ class Router:
         if failed is not self._failed:
             self._failed, before = failed, self._avoided
             self._avoided = self._keys_of(failed)
+            self._unreachable.forget_gone(self._entries)
             if self._avoided != before:
                 self._drop_lanes()
 
@@ -460,6 +461,7 @@ class Router:
         self._drop_lanes()
         self._keys.clear()
         self._avoidance.update(self._entries, policy.breaker)
+        self._unreachable.forget_gone(self._entries)
         names = (name for name in callee.routes.names if name.startswith(_HEADER))
         self.headers = {name.removeprefix(_HEADER): name for name in names}
         named = policy.balancing.policy

@@ -43,6 +43,20 @@ def test_an_instance_that_refused_is_avoided_for_some_seconds(monkeypatch) -> No
     assert picked(view) == {"10.0.0.1", "10.0.0.2"}
 
 
+@pytest.mark.parametrize("leaves_after_s", [0, AVOIDED_S])
+def test_an_instance_that_has_left_is_forgotten(monkeypatch, leaves_after_s) -> None:
+    clock = Mock(monotonic=lambda: 100.0)
+    monkeypatch.setattr("registry.client.calling.router.time", clock)
+    view = refused_by(DEAD)
+    clock.monotonic = lambda: 100.0 + leaves_after_s
+    view.pick()
+    view.update((GOOD,))
+    clock.monotonic = lambda: 100.0 + AVOIDED_S
+    view.pick()
+
+    assert not view._router._unreachable.doubtful
+
+
 def test_all_are_tried_if_none_is_left() -> None:
     view = refused_by(*BOTH)
     assert picked(view) == {"10.0.0.1", "10.0.0.2"}
