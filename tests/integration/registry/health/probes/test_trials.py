@@ -71,7 +71,8 @@ async def test_only_a_busy_prober_repeats_a_late_trial(monkeypatch, busy_s, is_k
     async with Site(is_serial=True).running() as site:
         with monkeypatch.context() as patch:
             patch.setattr(trials, "TRIAL_S", 0.05)
-            await site.check()
+            while not site.prober.trials._tried:  # A slower check gets no trial.
+                await site.check()
         site.turn = nullcontext()
         await site.check(3)
 
