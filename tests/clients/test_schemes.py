@@ -198,6 +198,19 @@ def test_slow_handshakes_and_responses_are_not_idle(site: Site, sidecar: Envoy) 
     assert reply.text.endswith("last\n")
 
 
+def test_gateway_checks_the_port_of_an_https_instance(site: Site) -> None:
+    site.add("sticky", port := site.echo("sticky", is_https=True)[0], metadata=HTTPS)
+    policy = {"balancing": {"policy": "consistent_hash"}, "failover": ["nowhere"]}
+    site.ask("PUT", "/services/sticky/policy", policy)
+    options = "--route '/=sticky;key=cookie' --instance-ca-file ca.pem"
+    gateway = site.envoy("sticky-gateway", options, "all")
+    wait_for_route(gateway, "sticky", port)
+
+    wait_until(lambda: gateway.count("sticky.health_check.success") > 1, "two checks")
+    assert not gateway.count("sticky.health_check.failure")
+    assert site.http.get(gateway.url).status_code == 200
+
+
 def test_spring_with_tls_is_called_by_https(site: Site, sidecar: Envoy) -> None:
     folder, port, proxy_port = site.folder, site.ports.take(), site.ports.take()
     script = block_with("bash", "keytool", SPRING) + 'echo "$JAVA_TOOL_OPTIONS"'
