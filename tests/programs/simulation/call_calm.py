@@ -1,9 +1,11 @@
 """The final state after all faults are over and services stay as they are.
 
 Some instances fail at every call, the rest are fine: the bad ones must be cut off, as
-many as the policy allows, and stay so. Then all are fine: all must come back, and soon
-nothing more is written. Then a single caller of one replica must close a breaker early
-in its first round. In the end there are no calls, and nothing is in flight.
+many as the policy allows, and stay so. If the first round has no trial call, an
+instance returns on probation, and must be cut off again. Then all are fine: all must
+come back, and soon nothing more is written. Then a single caller of one replica must
+close a breaker early in its first round. In the end there are no calls, and nothing is
+in flight.
 """
 
 import asyncio
@@ -13,10 +15,11 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from cluster.config import Timing
+from registry.catalog.causes.cause_texts import BreakerCause
 from registry.catalog.commands import AnyCommand, SetPolicy, Undrain
 from registry.catalog.outcomes import Code
 from registry.catalog.policies.policy import BreakerSettings, Policy
-from registry.model import CUT_OFF, BreakerState, Status
+from registry.model import CUT_OFF, Breaker, BreakerState, Status
 from registry.names.addresses import canonical_host
 from registry.routing.outcomes.reports import Report
 from tests.programs.simulation.call_judge import BY_HAND
@@ -115,7 +118,19 @@ class CallCalm:
             target.change(self._random.choice(TRIPS))
         # What failed before may keep their places until it was tried.
         within_s = CALLS_S + self._told_s + REFUSED_S + self._returns_s()
-        await self._becomes(lambda: self._still_in(bad), within_s)
+        untried: set[Target] = set()
+        while what := await self._settles(lambda: self._still_in(bad), within_s):
+            # Replicas with a slow disk sit a round out. Each instance is excused once.
+            returned = set(filter(self._is_on_probation, bad)) - untried
+            if not returned:
+                self._judge.violated(what)
+                return
+            untried |= returned
+            self._judge.counts["bad instances on probation"] += len(returned)
+
+    def _is_on_probation(self, target: Target) -> bool:
+        breakers = (_breaker(_replica_of(node), target) for node in self._nodes)
+        return any(one and one.cause == BreakerCause.NOT_TRIED for one in breakers)
 
     def _returns_s(self) -> float:
         """How long until what is fine is in again: open, then deals until one passes.
@@ -159,7 +174,8 @@ class CallCalm:
             target.change(Mood.FINE)
         # Until then what failed before may yet cut off instances that had to stay in.
         await asyncio.sleep(UNDER_WAY_S + WINDOW_S + self._told_s)
-        await self._becomes(self._still_out, self._returns_s())
+        if what := await self._settles(self._still_out, self._returns_s()):
+            self._judge.violated(what)
 
     def _still_out(self) -> str:
         for node in self._nodes:
@@ -221,8 +237,8 @@ class CallCalm:
                     f"{node.node_id} counts {in_flight} calls in flight, there are none"
                 )
 
-    async def _becomes(self, wrong: Callable[[], str], within_s: float) -> None:
-        """Wait until nothing is wrong; it must come to that, and stay so."""
+    async def _settles(self, wrong: Callable[[], str], within_s: float) -> str:
+        """Wait until nothing is wrong, and it stays so; or return what is wrong."""
         now_s = self._workload.caller.now_s
         began_s, due_s = now_s(), now_s() + within_s
         while (what := wrong()) and now_s() < due_s:
@@ -231,8 +247,7 @@ class CallCalm:
         while not what and now_s() < stays_s:
             await asyncio.sleep(POLL_S)
             what = wrong()
-        if what:
-            self._judge.violated(f"{what}; after {now_s() - began_s:.1f} s of calm")
+        return what and f"{what}; after {now_s() - began_s:.1f} s of calm"
 
     def _of(self, name: str) -> list[Target]:
         return [t for t in self._workload.targets if t.key[0] == name]
@@ -248,7 +263,11 @@ def _replica_of(node: SimNode) -> CallReplica:
     return node.replica
 
 
-def _state(replica: CallReplica, target: Target) -> BreakerState:
+def _breaker(replica: CallReplica, target: Target) -> Breaker | None:
     shown = replica.catalog.shown(stored(replica.catalog, target.key))
-    breaker = None if shown is None else shown.breaker
+    return None if shown is None else shown.breaker
+
+
+def _state(replica: CallReplica, target: Target) -> BreakerState:
+    breaker = _breaker(replica, target)
     return BreakerState.CLOSED if breaker is None else breaker.state
