@@ -188,6 +188,8 @@ class ClusterView:
     # Seconds since this process took part in founding a cluster with an empty state.
     # None if it has joined or restarted, and in a restored cluster.
     began_empty_s: float | None = None
+    # The voters that the settings lack, or list at an address that they have left.
+    outdated_peers: tuple[str, ...] = ()
 
     @property
     def age_s(self) -> float:

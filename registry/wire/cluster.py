@@ -182,6 +182,8 @@ class Cluster(Struct):
     certificate. `raft_security` is what this replica accepts from its peers.
     `client_address` is where the request came from. Only the leader fills
     `partly_reachable`. `waiting_code` is the code of the sentence in `waiting_for`.
+    `outdated_peers` has the sorted ids of the voters that this replica's
+    SERVICE_REGISTRY_PEERS lacks, or lists at an address that they have left.
 
     `key_store` and `locks` are null until the replica has caught up. A token that may
     not discover every service gets no `reasons`, `ip_address` or `locks`, and gets
@@ -219,6 +221,7 @@ class Cluster(Struct):
     locks: LockUsage | None
     datacenter: str
     waiting_code: str
+    outdated_peers: list[str]
     xds: XdsPort | UnsetType = UNSET
     token_store: TokenUsage | UnsetType = UNSET
 

@@ -59,6 +59,7 @@ def cluster_answer(
         locks=locks,
         datacenter=datacenter,
         waiting_code=view.waiting_code,
+        outdated_peers=list(view.outdated_peers),
     )
 
 

@@ -207,6 +207,7 @@ async def test_cluster_shows_the_members_as_this_replica_sees_them() -> None:
         "degraded": [],
         "waiting_for": "",
         "waiting_code": "",
+        "outdated_peers": [],
         "version": "1.2.3",
         "schema": SCHEMA,
         "open": False,
