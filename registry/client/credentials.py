@@ -98,6 +98,16 @@ class Authorization:
             self._last = former._last
         self._is_for_https = any(url.lower().startswith(_SAFE) for url in urls)
 
+    @property
+    def has_token(self) -> bool:
+        """True if there was a token when it was last looked for."""
+        return bool(self._last)
+
+    @property
+    def has_login(self) -> bool:
+        """True if an address has a user and password."""
+        return bool(self._logins)
+
     def is_withheld_from(self, url: str) -> bool:
         """Tell if there is a token, but this address does not get it."""
         is_safe = url.lower().startswith(_SAFE) or url in self._logins

@@ -11,17 +11,19 @@ from typing import Any, cast
 from aiohttp import web
 from aiohttp.typedefs import Handler, Middleware
 
+from registry.discovery.members import MemberList
 from registry.errors import MalformedRequest, RegistryError, Removed, SessionRefused
 from registry.http.answers import NODE_HEADER, Held, Reply, Stream, route_template
 from registry.http.connections.connection import MAX_LINE_BYTES, judge_long_line
 from registry.http.connections.request_queue import Priority
 from registry.http.context import ServerContext
-from registry.http.guard import Guard
+from registry.http.guard import Guard, judged_grant
 from registry.http.mounts import Mount, Mounts, Route
 from registry.http.problems import MAX_BODY_BYTES, from_http, unexpected
 from registry.http.request import SENDER, Client, Request
 from registry.http.warnings import add_warnings, warnings_of
 from registry.http.watchers import WAS_HELD
+from registry.names.member_list import MEMBERS_HEADER
 
 RequestHandling = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 
@@ -84,7 +86,7 @@ def outermost(context: ServerContext, mounts: Mounts) -> Middleware:
 
     Nothing outside of it handles errors, hence the broad ``except``.
     """
-    counters = context.metrics
+    counters, member_list = context.metrics, MemberList(context)
 
     @web.middleware
     async def run(request: web.Request, handler: Handler) -> web.StreamResponse:
@@ -100,6 +102,11 @@ def outermost(context: ServerContext, mounts: Mounts) -> Middleware:
         except Exception as error:
             response = refused(context, mounts.owner(request), request, error)
         response = completed(context, request, response)
+        tag = request.headers.get(MEMBERS_HEADER)
+        if text := tag and member_list.news_for(tag):
+            # Without a token, a client gets only the cluster's id, to test an address.
+            is_known = context.gate.is_open or judged_grant(request) is not None
+            response.headers[MEMBERS_HEADER] = text if is_known else text.split()[0]
         method, path = request.method, route_template(request)
         status = request.get(COUNTED_STATUS, response.status)
         counters.observe_request(method, path, status)

@@ -55,6 +55,8 @@ class Head(msgspec.Struct, frozen=True, gc=False):
     origin: str | None
     # What tells its caller from others; None: the connection's address does.
     known_as: str | None
+    # The tag of the members that the client knows; None if it wants no news of them.
+    members_tag: str | None
 
 
 class Sent(msgspec.Struct, gc=False):

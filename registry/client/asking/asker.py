@@ -22,6 +22,7 @@ from typing import TypeVar
 
 import msgspec
 
+from registry.client.asking.addresses import MAX_REPLICAS
 from registry.client.asking.reasons import reason
 from registry.client.asking.replicas import OwnWrites, Replicas, RetryBudget
 from registry.client.asking.transport import (
@@ -279,6 +280,8 @@ class Asker:
     ) -> ReplicaResponse | None:
         """Return the answer of one replica; None if another one must be tried."""
         kind, is_busy = _kind(path), False
+        if url not in self._reasons and len(self._reasons) >= 2 * MAX_REPLICAS:
+            self._reasons.clear()  # Learned replicas come and go.
         try:
             answer = await self._exchange(url, method, path, body, within_s)
         except FAILURES as error:

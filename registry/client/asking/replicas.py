@@ -48,7 +48,10 @@ class Replicas:
 
     def __init__(self, urls: Sequence[str], random: Callable[[], float]) -> None:
         """``urls``: at least one. ``random``: uniform in [0, 1)."""
-        self.urls = tuple(dict.fromkeys(urls))
+        self.given = tuple(dict.fromkeys(urls))
+        # The addresses in use: the given ones, or else learned ones (`learning.py`).
+        self.urls = self.given
+        self.on_all_failed: Callable[[], None] = lambda: None
         self._random = random
         self._at = int(random() * len(self.urls))
         # By address and kind of request; an empty kind means all requests.
@@ -68,6 +71,18 @@ class Replicas:
         first = min(turn, key=lambda url: self._rank(url, now_s, kind))
         self._at = self.urls.index(first)
         return first, max(0.0, self._until_s(first, kind) - now_s)
+
+    def use(self, urls: Sequence[str]) -> None:
+        """Choose among these addresses from now on."""
+        present, self.urls = self.urls[self._at], tuple(urls)
+        if present in self.urls:
+            self._at = self.urls.index(present)
+        else:
+            self.spread()
+        kept = {*self.given, *self.urls}
+        self._pauses = {key: v for key, v in self._pauses.items() if key[0] in kept}
+        self._stale = {url: v for url, v in self._stale.items() if url in kept}
+        self._silent = {url: v for url, v in self._silent.items() if url in kept}
 
     def spread(self) -> None:
         """Choose a random replica, so that a restarted one gets clients again."""
@@ -105,6 +120,7 @@ class Replicas:
         if url not in self.urls:
             return
         pause = self._pauses.setdefault((url, busy_with), _Pause(0, now_s))
+        self._tell_if_all_failed(now_s)
         if now_s < pause.until_s:
             return
         first_s, longest_s = (
@@ -119,7 +135,17 @@ class Replicas:
     def mark_stale(self, url: str, now_s: float) -> bool:
         """Record that a replica hears no leader. Return True if another one may."""
         self._stale[url] = now_s + STALE_S
+        self._tell_if_all_failed(now_s)
         return any(self._rank(other, now_s) == (now_s, False) for other in self.urls)
+
+    def _tell_if_all_failed(self, now_s: float) -> None:
+        """An overloaded replica has not failed: its load must not go around it."""
+        if all(
+            (url, "") in self._pauses
+            or max(self._stale.get(url, 0.0), self._silent.get(url, 0.0)) > now_s
+            for url in self.urls
+        ):
+            self.on_all_failed()
 
     def _until_s(self, url: str, kind: str) -> float:
         pauses = (self._pauses.get((url, "")), self._pauses.get((url, kind)))

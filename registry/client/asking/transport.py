@@ -13,10 +13,14 @@ import msgspec
 
 from registry.client.asking.caller import CALLER_HEADER, Caller, policies_header
 from registry.client.asking.connector import Connector
+from registry.client.asking.learning import LEARN_SETTING, Learning, NotInUse
+from registry.client.asking.replicas import Replicas
 from registry.client.credentials import Authorization
 from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import ClientClosed
 from registry.client.lookups import has_lookups
+from registry.client.switches import is_on
+from registry.names.member_list import MEMBERS_HEADER
 from registry.outbound.bounded_body import read_bounded
 
 CONNECT_S = 1.0
@@ -33,6 +37,8 @@ _WARNINGS_FIELD = b'"warnings":'
 _MAX_WARNINGS_BYTES = 32 * 1024
 # Each warning is logged once, until this many other warnings have followed it.
 MAX_REMEMBERED = 100
+# Any other header that the program has given may be a secret.
+_PUBLIC_HEADERS = {"accept", "user-agent", CALLER_HEADER.lower()}
 _ANY_NUMBER = 0
 # Separate connections, so that heartbeats do not wait for reads that hang.
 _MAX_CONNECTIONS_FOR = {
@@ -49,7 +55,7 @@ _PURPOSES_OF_LOCKS = {"GET": "streams", "PUT": "contenders"}
 # The exceptions of a request without an answer.
 FAILURES = (aiohttp.ClientError, OSError, TimeoutError)
 # The failures that prove that no replica has received the request.
-NEVER_SENT = (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError)
+NEVER_SENT = (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError, NotInUse)
 
 _log = logging.getLogger("registry.client")
 
@@ -108,6 +114,36 @@ class HttpTransport:
         self._loop: asyncio.AbstractEventLoop | None = None
         self._is_closed = False
         self._warnings = WarningLog()
+        self._learning: Learning | None = None
+        # True if a learned address must prove its name.
+        self._verifies = False
+        self._streams: dict[aiohttp.ClientResponse, str] = {}
+
+    def learn_for(self, replicas: Replicas) -> None:
+        """Let ``replicas`` follow the cluster's members, if that gives no secret away.
+
+        Raises ValueError for a wrong setting.
+        """
+        has_tls = any(url.lower().startswith("https:") for url in replicas.given)
+        tls, authorization = self._tls, self._authorization
+        self._verifies = has_tls and (isinstance(tls, bool) or tls.check_hostname)
+        has_secret = bool(authorization and authorization.has_token) or any(
+            name.lower() not in _PUBLIC_HEADERS for name in self._headers
+        )
+        # A password in an address is for a proxy, which the client must not bypass.
+        has_login = authorization and authorization.has_login
+        if (
+            is_on(LEARN_SETTING)
+            and not has_login
+            and (self._verifies or not has_secret)
+        ):
+            scheme = "https" if has_tls else "http"
+            self._learning = Learning(replicas, scheme, self._test, self._end_streams)
+
+    def heard_members(self, url: str, text: str) -> None:
+        """Take the list of members that a replica has sent."""
+        if self._learning is not None:
+            self._learning.heard(url, text)
 
     async def exchange(
         self, url: str, method: str, path: str, body: object, *, within_s: float
@@ -115,51 +151,68 @@ class HttpTransport:
         """See Transport."""
         data = None if body is None else msgspec.json.encode(body)
         headers = {} if data is None else {"Content-Type": "application/json"}
-        async with self._session(_purpose(method, path)).request(
-            method,
-            url + path,
-            data=data,
-            headers=self._headers_to(url) | headers,
-            allow_redirects=False,
-            timeout=aiohttp.ClientTimeout(total=within_s, sock_connect=CONNECT_S),
-        ) as response:
-            content = await read_body(response)
-            self._warnings.note(method, path, response.headers, content)
-            return ReplicaResponse(
-                url,
-                response.status,
-                content,
-                index=_number(response, "X-Registry-Index"),
-                age_ms=_number(response, "X-Registry-Age-Ms"),
-                date=response.headers.get("Date", ""),
-                has_routing="X-Registry-Policy" in response.headers
-                or "X-Registry-Hidden" in response.headers,
-                defaults=response.headers.get("X-Registry-Defaults", ""),
-            )
+        try:
+            async with self._session(_purpose(method, path)).request(
+                method,
+                url + path,
+                data=data,
+                headers=self._headers_to(url) | headers,
+                allow_redirects=False,
+                timeout=aiohttp.ClientTimeout(total=within_s, sock_connect=CONNECT_S),
+            ) as response:
+                content = await read_body(response)
+        except FAILURES:
+            self._on_failure(url)
+            raise
+        self._warnings.note(method, path, response.headers, content)
+        self.heard_members(url, response.headers.get(MEMBERS_HEADER, ""))
+        return ReplicaResponse(
+            url,
+            response.status,
+            content,
+            index=_number(response, "X-Registry-Index"),
+            age_ms=_number(response, "X-Registry-Age-Ms"),
+            date=response.headers.get("Date", ""),
+            has_routing="X-Registry-Policy" in response.headers
+            or "X-Registry-Hidden" in response.headers,
+            defaults=response.headers.get("X-Registry-Defaults", ""),
+        )
 
     @asynccontextmanager
     async def stream(
         self, url: str, path: str, headers: Mapping[str, str], *, silence_s: float
     ) -> AsyncIterator[aiohttp.ClientResponse]:
         """Open a stream of events that breaks after ``silence_s`` without a byte."""
-        async with self._session("streams").get(
-            url + path,
-            headers={
-                **self._headers_to(url),
-                "Accept": "text/event-stream",
-                **headers,
-            },
-            allow_redirects=False,
-            timeout=aiohttp.ClientTimeout(
-                total=None, sock_connect=CONNECT_S, sock_read=silence_s
-            ),
-        ) as response:
-            self._warnings.note("GET", path, response.headers)
-            yield response
+        response = None
+        try:
+            async with self._session("streams").get(
+                url + path,
+                headers={
+                    **self._headers_to(url, is_stream=True),
+                    "Accept": "text/event-stream",
+                    **headers,
+                },
+                allow_redirects=False,
+                timeout=aiohttp.ClientTimeout(
+                    total=None, sock_connect=CONNECT_S, sock_read=silence_s
+                ),
+            ) as response:
+                self._warnings.note("GET", path, response.headers)
+                self._streams[response] = url
+                self._end_streams()  # The address may have gone out of use meanwhile.
+                yield response
+        except aiohttp.ClientError:
+            self._on_failure(url)
+            raise
+        finally:
+            if response is not None:
+                self._streams.pop(response, None)
 
     async def close(self) -> None:
         """See Transport."""
         self._is_closed = True
+        if self._learning is not None:
+            await self._learning.close()
         while self._sessions:
             _, session = self._sessions.popitem()
             connector = cast(Connector, session.connector)
@@ -167,10 +220,39 @@ class HttpTransport:
             if self._loop is asyncio.get_running_loop():
                 await connector.abort_rest()
 
-    def _headers_to(self, url: str) -> dict[str, str]:
+    def _headers_to(self, url: str, *, is_stream: bool = False) -> dict[str, str]:
         token = self._authorization.header(url) if self._authorization else {}
-        name = self._caller.header() if self._caller else {}
-        return {**token, **name, **policies_header(), **self._headers}
+        name, members = self._caller.header() if self._caller else {}, {}
+        if (learning := self._learning) is not None:
+            members = learning.header(url, is_stream=is_stream)
+            if not (self._verifies or learning.is_given(url)):
+                token = {}  # The program has got one since it made this client.
+        return {**token, **name, **members, **policies_header(), **self._headers}
+
+    async def _test(self, url: str) -> tuple[int, str]:
+        """See ``learning.Test``."""
+        is_given = self._learning is not None and self._learning.is_given(url)
+        try:
+            async with self._session("streams").get(
+                f"{url}/ready?leader=1",
+                headers=(self._headers if is_given else {}) | {MEMBERS_HEADER: "0"},
+                allow_redirects=False,
+                timeout=aiohttp.ClientTimeout(total=CONNECT_S),
+            ) as response:
+                await read_body(response)
+        except (*FAILURES, ClientClosed):
+            return 0, ""
+        return response.status, response.headers.get(MEMBERS_HEADER, "")
+
+    def _on_failure(self, url: str) -> None:
+        if self._learning is not None:
+            self._learning.lost(url)
+
+    def _end_streams(self) -> None:
+        """End the streams of addresses that are no longer in use."""
+        for response, url in list(self._streams.items()):
+            if self._learning is not None and not self._learning.is_in_use(url):
+                response.close()
 
     def _session(self, purpose: str) -> aiohttp.ClientSession:
         """Return the session for one purpose. Raises ClientClosed."""

@@ -107,13 +107,14 @@ class LockRequests:
                 return error
 
         hedge_s = min(MAX_HEDGE_S, max(MIN_HEDGE_S, ttl_s * HEDGE_SHARE))
-        urls = self._asker.replicas.urls
-        first = urls.index(first_url or self._asker.replicas.choose(now_s())[0])
+        replicas = self._asker.replicas
+        first_url = first_url or replicas.choose(now_s())[0]
         tries: set[asyncio.Task[Reply | RegistryError]] = set()
         turns = itertools.count()
         try:
             while True:
-                turn, began_s = next(turns), now_s()
+                turn, began_s, urls = next(turns), now_s(), replicas.urls
+                first = urls.index(first_url) if first_url in urls else 0
                 tries.add(asyncio.create_task(ask(urls[(first + turn) % len(urls)])))
                 done, tries = await asyncio.wait(
                     tries, timeout=hedge_s, return_when=asyncio.FIRST_COMPLETED

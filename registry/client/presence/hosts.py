@@ -220,7 +220,7 @@ class OwnHost:
         await self._look_up(places, until_s)
         found = best_host(self._routes())
         if not found:
-            names = ", ".join(self._asker.replicas.urls)
+            names = ", ".join(self._asker.replicas.given)
             raise Unavailable(
                 f"cannot find this machine's address: no route to {names}"
             )
@@ -262,7 +262,7 @@ class OwnHost:
 
     async def _ask_for_places(self, timeout_s: float) -> list[_Place]:
         """Return the addresses that this client has, and those replicas advertise."""
-        urls, members = self._asker.replicas.urls, list[_MemberAddress]()
+        urls, members = self._asker.replicas.given, list[_MemberAddress]()
         try:
             answer = await self._asker.look("/cluster", timeout_s=timeout_s)
             cluster = decode(answer.body, _Cluster)

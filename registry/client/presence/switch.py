@@ -4,10 +4,9 @@ This module imports neither ssl nor asyncio, as gunicorn's master uses it.
 """
 
 import logging
-import os
 from functools import lru_cache
 
-from registry.parsing.scalars import flag
+from registry.client.switches import is_on
 
 REGISTER_SETTING = "SERVICE_REGISTRY_REGISTER"
 
@@ -19,12 +18,7 @@ def is_off() -> bool:
 
     It reads the variable each time, as tests set it after their imports.
     """
-    # Env files leave quotes around a value.
-    text = os.environ.get(REGISTER_SETTING, "").strip().strip("\"'")
-    is_on = flag(text) if text else True
-    if is_on is None:
-        raise ValueError(f"{REGISTER_SETTING} must be true or false, not {text[:20]!r}")
-    return not is_on
+    return not is_on(REGISTER_SETTING)
 
 
 def off_notice(name: str) -> str:

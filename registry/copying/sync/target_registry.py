@@ -52,6 +52,7 @@ class TargetRegistry:
             tls=tls,
         )
         self.asker = Asker(urls, self.transport, timeout_s=TIMEOUT_S)
+        self.transport.learn_for(self.asker.replicas)
         self._step = 0
 
     async def report(self, sync: str, report: dict[str, object]) -> SyncTerm:

@@ -21,6 +21,7 @@ from math import inf
 from time import perf_counter
 from typing import Protocol
 
+from registry.discovery.members import MemberList
 from registry.http.answers import AWAITED, Held, Reply, Stream
 from registry.http.app import COUNTED_STATUS, completed, refused
 from registry.http.connections.request_queue import Priority
@@ -99,6 +100,7 @@ class FastPath:
         self._router = Router(mounts)
         self._encoder = Encoder(context.node_id)
         self.gate = context.gate
+        self.member_list = MemberList(context)
         varying = [name for mount in mounts for name in mount.varying]
         self.parser = Parser(["Authorization", TOKEN_HEADER, "User-Agent", *varying])
         self.queue = TurnQueue(SHARE, context.clock, on_refused=lambda: None)

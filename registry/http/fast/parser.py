@@ -18,6 +18,7 @@ from registry.http.access.pages import may_be_browser
 from registry.http.callers import origin_in, said_in
 from registry.http.problems import MAX_BODY_BYTES
 from registry.http.request import Head, Sent
+from registry.names.member_list import MEMBERS_HEADER
 
 # These stay below aiohttp's limits for one line, and for the number of headers.
 MAX_HEAD_BYTES = 8 * 1024 - 2
@@ -163,6 +164,7 @@ class Parser(Evictable):
             said=said,
             origin=origin,
             known_as=said or origin,
+            members_tag=headers.get(MEMBERS_HEADER),
         )
         if _TRACING("", text) == text:  # Else further ones could be added to it.
             self._count(3 * len(text) + PAIR_BYTES * len(pairs))

@@ -160,6 +160,9 @@ class FastProtocol(Connection):
             if sent is None or len(sent.body) != sent.head.body_bytes:
                 self._take_unusual(data, sent, may_wait=begun is None)
                 return
+        if (tag := sent.head.members_tag) and fast.member_list.news_for(tag):
+            self._pass_on(data)  # Cached bytes would lack the news.
+            return
         if sent.method == "GET" and not sent.body:
             now_s = self._loop.time()
             if answer := fast.cached.answer(sent, self.identity, self.remote, now_s):

@@ -61,6 +61,7 @@ class Instances:
         replicas, pause_s = Replicas(target.asker.replicas.urls, random.random), 0.0
         failures = 0
         while True:
+            replicas.use(target.asker.replicas.urls)
             url, _ = replicas.choose(now_s())
             await asyncio.sleep(pause_s)
             pause_s = min(MAX_PAUSE_S, 2 * pause_s or MIN_PAUSE_S)

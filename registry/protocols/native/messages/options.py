@@ -38,6 +38,7 @@ from registry.keys.state.limits import MAX_KEY_BYTES
 from registry.model import BreakerState, Instance, ServiceName, Status
 from registry.names.addresses import split_host_port
 from registry.names.labels import LABEL_NAMES, ZONE
+from registry.names.member_list import MEMBERS_HEADER
 from registry.protocols.native.messages import route_options
 from registry.protocols.native.messages.parameters import (
     ANY_NAME,
@@ -372,6 +373,11 @@ USES = Header(
     "X-Registry-Uses",
     STRING,
     "The services that the client is a caller of, with commas. Default: all it watches",
+)
+MEMBERS = Header(
+    MEMBERS_HEADER,
+    STRING,
+    "Any value, such as 0, adds the events `members`, with the replicas' addresses",
 )
 POLICIES = Header(
     "X-Registry-Policies",

@@ -11,8 +11,10 @@ from collections import Counter
 
 import structlog
 
+from registry.discovery.members import MemberList
 from registry.discovery.reads import Discovery
 from registry.discovery.watch import ANYTHING, Change, Watch, is_policy
+from registry.names.member_list import tag_of
 from registry.names.remote_names import is_among
 from registry.protocols.native.stream.client_stream import FAILED, Stream
 from registry.protocols.native.stream.event_source import Events, EventSource
@@ -22,6 +24,7 @@ from registry.protocols.native.stream.event_text import (
     block,
     event_id,
     keep_alive,
+    members_event,
 )
 from registry.protocols.native.stream.link_news import LinkNews
 from registry.protocols.native.stream.policy_source import PolicySource
@@ -58,6 +61,9 @@ class Broadcast:
         self._source = source
         self._policies = policies
         self._links = LinkNews(context)
+        self._members = MemberList(context)
+        # The tag of the members that all streams have been told of.
+        self._members_tag = ""
         # Each stream with a future that is done when the stream must leave.
         self._present: dict[Stream, asyncio.Future[None]] = {}
         # The streams that want a service; under None, those that want all.
@@ -79,6 +85,7 @@ class Broadcast:
         self._has_sent_age |= stream.knows_silence
         self._links.tell(stream)
         self._has_late_links |= bool(stream.late_links)
+        self._tell_members(stream)
         left = self._present[stream] = asyncio.get_running_loop().create_future()
         for name in stream.names or (None,):
             self._by_name.setdefault(name, {})[stream] = None
@@ -126,6 +133,7 @@ class Broadcast:
                 if is_keep_alive or self._clock.now_s() >= check_s:
                     check_s = self._clock.now_s() + CHECK_EVERY_S
                     await self._send_link_ages(again=is_keep_alive)
+                    await self._send_members(again=is_keep_alive)
         except Exception:
             _log.critical("Event streams ended by a defect", exc_info=True)
             for stream in list(self._present):
@@ -233,6 +241,21 @@ class Broadcast:
             if stream in self._present and not stream.wire.is_full:
                 self._links.tell(stream, again=again)
         self._has_late_links = any(stream.late_links for stream in self._present)
+
+    async def _send_members(self, *, again: bool) -> None:
+        """``again``: look at all streams, as some may have been full the last time."""
+        if text := self._members.news_for("" if again else self._members_tag):
+            self._members_tag = tag_of(text)
+            following = [stream for stream in self._present if stream.members_tag]
+            async for stream in self._lane.paced(following):
+                if stream in self._present:
+                    self._tell_members(stream)
+
+    def _tell_members(self, stream: Stream) -> None:
+        text = stream.members_tag and self._members.news_for(stream.members_tag)
+        if text and not stream.wire.is_full:
+            stream.members_tag = tag_of(text)
+            stream.write(members_event(text))
 
     def _id(self) -> str:
         return event_id(self._discovery.cluster_id(), self.at)

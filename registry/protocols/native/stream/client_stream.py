@@ -45,6 +45,7 @@ class Stream:
         "events",
         "knows_silence",
         "late_links",
+        "members_tag",
         "names",
         "part",
         "reason",
@@ -78,6 +79,8 @@ class Stream:
         self.knows_silence = False
         # The datacenters whose links the client knows not to be current.
         self.late_links: frozenset[str] = frozenset()
+        # The tag of the members that the client knows; empty if it wants no news.
+        self.members_tag = ""
         # Why the stream has ended.
         self.reason = ""
         self._span: asyncio.Timeout | None = None

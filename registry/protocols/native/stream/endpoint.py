@@ -145,6 +145,7 @@ class EventsApi(Endpoints):
         wire.stream = stream = Stream(
             wire, names, at, wants_policies=follows, datacenters=added, part=part
         )
+        stream.members_tag = request.headers.get(options.MEMBERS.name, "")
         with self._context.watchers.admitted(request, wire, wire.judge):
             services = _used(request, names)
             note(self._context.lookups, request, WATCH, lambda _: services)

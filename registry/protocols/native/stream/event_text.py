@@ -163,6 +163,11 @@ def link_event(datacenter: str, age_ms: int) -> Block:
     return Block(_event("link", fields) + b"\n")
 
 
+def members_event(text: str) -> Block:
+    """Return the event with the members' addresses; see ``names.member_list``."""
+    return Block(_event("members", {"members": text}) + b"\n")
+
+
 def end_event(reason: str) -> Block:
     """Return the last event of a stream that the registry ends."""
     return Block(_event("end", {"reason": reason}) + b"\n")

@@ -1,0 +1,190 @@
+"""Learns the cluster's members, and uses them while the given replicas fail.
+
+    given replicas --all have failed--> test them, then the learned ones
+          ^                                   | a learned one does better
+          |                                   v
+          +--a given one does as well-- learned replicas, tested again every few seconds
+
+1. **Requests go only to a learned address that has passed a test.** Tests run in the
+   background, so addresses that a client cannot reach from behind a NAT or a tunnel
+   delay no request.
+2. **A test carries no secret,** and passes only with the id of the client's cluster.
+   A broken connection voids it, because another program may take over the port.
+3. **Only a given replica can change the cluster's id.**
+"""
+
+import asyncio
+import logging
+import random
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from enum import IntEnum
+
+from registry.client.asking.addresses import MAX_REPLICAS, URL_SETTING, replica_urls
+from registry.client.asking.replicas import Replicas
+from registry.names.member_list import MEMBERS_HEADER, tag_of
+
+LEARN_SETTING = "SERVICE_REGISTRY_LEARN_REPLICAS"
+# The pause between two rounds of tests: while requests fail, and at most.
+SHORTEST_PAUSE_S = 2.0
+LONGEST_PAUSE_S = 5.0
+# After news, requests ask for none for so long. Replicas behind a load balancer may
+# disagree for a while, and a response with news costs a replica more.
+QUIET_S = 1.0
+
+_log = logging.getLogger("registry.client")
+
+# Returns the status and the members' header of ``/ready``; 0 without a response.
+Test = Callable[[str], Awaitable[tuple[int, str]]]
+
+
+class NotInUse(ConnectionError):
+    """A request was not sent, as its learned address has no valid test any more."""
+
+
+class _Grade(IntEnum):
+    GONE = 0
+    # It still answers reads.
+    LEADERLESS = 1
+    READY = 2
+
+
+class Learning:
+    """Decides which addresses ``replicas`` uses. It belongs to one event loop."""
+
+    def __init__(
+        self, replicas: Replicas, scheme: str, test: Test, on_change: Callable[[], None]
+    ) -> None:
+        """Learn only from addresses with this scheme, and only such addresses."""
+        self._replicas = replicas
+        self._scheme = f"{scheme}://"
+        self._test = test
+        self._on_change = on_change
+        self._cluster_id = ""
+        self._learned: list[str] = []
+        self._tag = tag_of("")
+        self._quiet_until_s = 0.0
+        self._has_failed = asyncio.Event()
+        self._task: asyncio.Task[None] | None = None
+        replicas.on_all_failed = self._on_all_failed
+
+    def is_given(self, url: str) -> bool:
+        """True for an address that the user has named."""
+        return url in self._replicas.given
+
+    def is_in_use(self, url: str) -> bool:
+        """True if new requests may be sent to this address now."""
+        return url in self._replicas.urls
+
+    def header(self, url: str, *, is_stream: bool) -> dict[str, str]:
+        """Return the header that asks a replica for news. Raises NotInUse."""
+        if not (self.is_given(url) or self.is_in_use(url)):
+            raise NotInUse("this learned replica is no longer in use")
+        is_quiet = asyncio.get_running_loop().time() < self._quiet_until_s
+        if (is_quiet and not is_stream) or not url.lower().startswith(self._scheme):
+            return {}
+        return {MEMBERS_HEADER: self._tag}
+
+    def heard(self, url: str, text: str) -> None:
+        """Take a replica's list of members; see ``names.member_list``."""
+        if not text.strip() or not url.lower().startswith(self._scheme):
+            return
+        self._quiet_until_s = asyncio.get_running_loop().time() + QUIET_S
+        cluster_id, *words = text.split()
+        if cluster_id != self._cluster_id:
+            if not self.is_given(url):
+                self.lost(url)
+                return
+            self._cluster_id, self._learned, self._tag = cluster_id, [], tag_of("")
+            self._use(())
+        if words:  # A client without a valid token gets only the id.
+            self._tag = tag_of(text)
+            self._learned = self._usable(words[:MAX_REPLICAS])
+
+    def lost(self, url: str) -> None:
+        """Stop using a learned address until its next test."""
+        if self.is_in_use(url) and not self.is_given(url):
+            self._use([other for other in self._replicas.urls if other != url])
+            if not self._uses_learned:
+                self._has_failed.set()
+
+    async def close(self) -> None:
+        """End the tests."""
+        self._replicas.on_all_failed = lambda: None
+        if self._task is not None:
+            self._task.cancel()
+            if self._task.get_loop() is asyncio.get_running_loop():
+                await asyncio.wait([self._task])
+
+    def _usable(self, words: list[str]) -> list[str]:
+        urls: list[str] = []
+        for word in words:
+            if word.startswith(self._scheme) and "@" not in word:
+                with suppress(ValueError):
+                    urls += replica_urls(word)[:1]
+        return [url for url in urls if not self.is_given(url)]
+
+    @property
+    def _uses_learned(self) -> bool:
+        return self._replicas.urls != self._replicas.given
+
+    def _on_all_failed(self) -> None:
+        if self._learned:
+            self._has_failed.set()
+            if self._task is None or self._task.done():
+                self._task = asyncio.create_task(self._run(), name="registry members")
+
+    async def _run(self) -> None:
+        has_warned = False
+        while self._uses_learned or self._has_failed.is_set():
+            self._has_failed.clear()
+            given = await self._choose()
+            if self._uses_learned and not has_warned:
+                has_warned = True
+                _log.warning(
+                    "No given replica works (%s). Using other members of its cluster"
+                    " (%s). If the replicas were replaced, correct %s before this"
+                    " program restarts",
+                    ", ".join(self._replicas.given),
+                    ", ".join(self._replicas.urls),
+                    URL_SETTING,
+                )
+            elif has_warned and given is _Grade.READY:
+                has_warned = False
+                _log.warning("A given replica works again")
+            await asyncio.sleep(SHORTEST_PAUSE_S)
+            if self._uses_learned:
+                rest_s = random.random() * (LONGEST_PAUSE_S - SHORTEST_PAUSE_S)
+                with suppress(TimeoutError):
+                    await asyncio.wait_for(self._has_failed.wait(), rest_s)
+
+    async def _choose(self) -> _Grade:
+        """Test the addresses, and use the better kind. Return the best given grade."""
+        given = max(await asyncio.gather(*map(self._grade, self._replicas.given)))
+        urls = self._learned if given < _Grade.READY else []
+        grades = await asyncio.gather(*map(self._grade, urls))
+        # Meanwhile a given replica may have named another cluster.
+        passed = {
+            url: grade
+            for url, grade in zip(urls, grades, strict=True)
+            if grade and url in self._learned
+        }
+        self._use(list(passed) if max(passed.values(), default=given) > given else ())
+        return given
+
+    async def _grade(self, url: str) -> _Grade:
+        status, text = await self._test(url)
+        if self.is_given(url):
+            self.heard(url, text)
+        elif text.split()[:1] != [self._cluster_id]:
+            return _Grade.GONE
+        # A load balancer need not pass on ``/ready``, so its refusals count as ready.
+        if 0 < status < 500:
+            return _Grade.READY
+        return _Grade.LEADERLESS if text else _Grade.GONE
+
+    def _use(self, learned: Sequence[str]) -> None:
+        urls = tuple(dict.fromkeys(learned)) or self._replicas.given
+        if urls != self._replicas.urls:
+            self._replicas.use(urls)
+            self._on_change()
