@@ -515,6 +515,8 @@ ADVICE = {
     "tokens_expire": "give their clients a new secret from `registry token rotate`, or"
     " extend them with `registry token change`:"
     " docs/operations/on-call.md#a-token-expires-soon",
+    "token_refused": "give these clients a valid token, or stop them:"
+    " docs/operations/on-call.md#a-known-token-is-refused",
     "tokens_restored": "as an administrator, check `registry token list`, repeat the"
     " lost changes, and run `registry token review`",
     "tokens_lost": "if all disks were lost, restore a snapshot:"

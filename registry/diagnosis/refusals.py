@@ -13,6 +13,7 @@ from typing import TypeVar
 import msgspec
 
 from registry.diagnosis.client_troubles import ClientTroubles
+from registry.diagnosis.refused_tokens import TokenRefusals
 from registry.names.addresses import canonical_host
 from registry.wording.redaction import redact
 
@@ -61,6 +62,7 @@ class Refusals:
         # The time when each warning was last seen; the newest is at the end.
         self._warned: dict[Warned, int] = {}
         self.troubles = ClientTroubles()
+        self.tokens = TokenRefusals()
 
     def __len__(self) -> int:
         return len(self._kept)

@@ -20,7 +20,7 @@ from registry.http.problems import MAX_BODY_BYTES, MAX_EXPLAINED_BYTES
 from registry.http.reading import parse
 from registry.http.reading.large_bodies import LargeBodies
 from registry.http.refusal_log import RefusalLog
-from registry.http.request import PlainRequest, Request
+from registry.http.request import Caller, PlainRequest, Request
 from registry.http.watchers import Watchers
 from registry.ports import AllMembers, Operated
 from registry.registration.registrar import Registrar
@@ -110,6 +110,19 @@ class ServerContext(ReplicaContext):
     def refusal_log(self) -> RefusalLog:
         """Records refused writes and warnings."""
         return RefusalLog(self.refusals, self.new_cluster, self.metrics, self.clock)
+
+    def note_unauthenticated(
+        self, caller: Caller, token: str | None, renewed: Mapping[str, str] | None
+    ) -> None:
+        """Count a refusal if its token was valid once.
+
+        ``renewed`` has the parts of the path, if the request may be a heartbeat.
+        """
+        if (former := self.gate.former(caller, token)) is not None:
+            self.refusals.tokens.note(former, caller.address, self.clock.now_s())
+            if renewed:
+                at_ms = self.clock.wall_ms()
+                self.refusals.tokens.note_heartbeat(former, renewed, at_ms)
 
     def deadline_s(self) -> float:
         """Return when work that begins now must end. A body has its own time limit."""

@@ -20,6 +20,7 @@ from registry.errors import (
     RegistryError,
     SentByPage,
     TooManyRequests,
+    Unauthenticated,
     UnknownServiceId,
 )
 from registry.http.access import pages
@@ -65,6 +66,7 @@ class Guard:
             return await handler(request)
         is_read = request.method in pages.READS
         is_logged = not rule.is_routine and not is_read
+        token = None
         try:
             token = _token(request, owner.authorization(request))
             why = _against_page(request, gate) if by_page else ""
@@ -104,6 +106,9 @@ class Guard:
             if (is_logged and not is_routine) or error.status in _DENIED:
                 path, client = route_template(request), client or error.client
                 self._audit.refused(request, path, client, error.code, rule.kind)
+            if isinstance(error, Unauthenticated):
+                renewed = request.match_info if rule.is_routine else None
+                self._context.note_unauthenticated(caller_of(request), token, renewed)
             raise
         if isinstance(answer, Held):
             wait_s = gate.longest_wait_s(grant, answer.wait_s)

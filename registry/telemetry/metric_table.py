@@ -219,6 +219,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_tokens": (GAUGE, "Entries in the cluster, without the file's"),
         "registry_tokens_expiring": (GAUGE, "Those in use that expire soon, or have"
             " just expired"),
+        "registry_token_refusals_total": (COUNTER, "Requests and xDS streams refused"
+            " for a known token that was removed or has expired", "reason"),
     },
     "Login by ServiceAccount": {
         "registry_issuer_keys": (GAUGE, "Usable keys of a token issuer; with 0, its"

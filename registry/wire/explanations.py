@@ -35,6 +35,7 @@ TroubleCode = Literal[
     "keys_need_backup",
     "cluster_replaced",
 ]
+EndReason = Literal["removed", "expired"]
 
 
 class Transition(Struct, kw_only=True):
@@ -206,6 +207,28 @@ class Refusals(Struct):
 
     refusals: list[Refusal]
     client_troubles: list[ClientTrouble] | UnsetType = UNSET
+
+
+class RefusedToken(Struct):
+    """A token that was valid once, and some addresses that still send it.
+
+    `name` is empty if it left the tokens file before this replica started. `clients`
+    is empty unless you may discover every service.
+    """
+
+    name: str
+    reason: EndReason
+    clients: list[str]
+
+
+class RefusedTokens(Struct):
+    """The known tokens that this replica has refused in the last 150 seconds.
+
+    `hidden` counts those whose names you may not see.
+    """
+
+    tokens: Essential[list[RefusedToken]]
+    hidden: int
 
 
 class Replica(Struct):

@@ -1,5 +1,6 @@
 """Envoy and gRPC programs with tokens and TLS."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
@@ -7,8 +8,9 @@ import pytest
 from bench.launchers.waiting import wait_until
 from registry.http.access import token_file
 from registry.http.access.grants import Right
-from tests.clients.xds_callers import FAILED, Envoy
-from tests.clients.xds_site import SERVICES, XdsSite
+from tests.clients.xds_callers import FAILED, Envoy, envoy_config, reporting_config
+from tests.clients.xds_site import CALLS, SERVICES, XdsSite
+from tests.support.api.key_tokens import entry
 
 pytestmark = [pytest.mark.clients, pytest.mark.gate]
 
@@ -59,3 +61,31 @@ def test_callers_get_what_their_token_permits(tmp_path: Path) -> None:
         for stranger in strangers:
             if isinstance(stranger, Envoy):
                 assert "web" not in stranger.admin("/clusters")
+
+
+def test_envoy_with_a_revoked_token_keeps_its_endpoints(tmp_path: Path) -> None:
+    file, admin = tmp_path / "tokens.toml", entry("ops", admin=True)
+    file.write_text(admin + entry("edge", discover=["*"]))
+
+    with XdsSite(tmp_path) as site:
+        site.start(file, "ops")
+        site.add("first")
+        registry = replace(site.registry, token="edge")
+        for transport in ("rest", "ads"):
+            site.envoy(transport, envoy_config(transport, registry))
+        site.envoy("delta", reporting_config(registry))
+        site.expect("first")
+        failures = {each: each.count("cds.update_failure") for each in site.envoys}
+
+        file.write_text(admin)
+
+        site.until(
+            lambda each: each.count("cds.update_failure") > failures[each] + 1,
+            "try again",
+            site.envoys,
+        )
+        for envoy in site.envoys:
+            assert envoy.calls(CALLS) == {"first": CALLS}
+            assert envoy.admin("/ready").strip() == "LIVE"
+        wait_until(lambda: site.ask("GET", "/refusals/tokens")["tokens"], "a refusal")
+        assert site.ask("GET", "/refusals/tokens")["tokens"][0]["name"] == "edge"

@@ -17,6 +17,7 @@ SAME_ADVICE = {
     "RegistryReplicaAlone": "leader_silent",
     "RegistryTokensDiffer": "tokens_differ",
     "RegistryTokensExpire": "tokens_expire",
+    "RegistryTokenRefused": "token_refused",
     "RegistryDiskSlow": "slow_disk",
     "RegistryDiskNearlyFull": "disk_low",
     "RegistryCertificateEnds": "http_certificate_ends",

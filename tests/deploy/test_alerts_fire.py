@@ -89,6 +89,7 @@ WELL: Series = {
     "registry_registrations": _for_ever("100"),
     "registry_keys": _for_ever("100"),
     "registry_tokens_expiring": _for_ever("0"),
+    'registry_token_refusals_total{reason="removed"}': _for_ever("0"),
     "registry_keys_limit": _for_ever("5e5"),
     "registry_keys_bytes": _for_ever("1e4"),
     "registry_keys_limit_bytes": _for_ever("5e8"),
@@ -282,6 +283,10 @@ TROUBLES: dict[str, tuple[Series, set[str]]] = {
     "a token expires": (
         {"registry_tokens_expiring": _for_ever("1")},
         {"RegistryTokensExpire"},
+    ),
+    "a known token is refused": (
+        {'registry_token_refusals_total{reason="removed"}@b': _for_ever("0+2")},
+        {"RegistryTokenRefused"},
     ),
     "a follower has missed a rotation": (
         {"registry_tokens_expiring@c": _for_ever("1")},

@@ -598,6 +598,16 @@ groups:
           summary: "Tokens in use that expire soon, or have expired: {{ $value }}"
           try: Give their clients a new secret from `registry token rotate`, or extend them with `registry token change`.
           runbook: docs/operations/on-call.md#a-token-expires-soon
+      - alert: RegistryTokenRefused
+        # Unknown tokens are not counted. The wait lets a rollout hand out a new secret.
+        expr: sum by (job) (increase(registry_token_refusals_total{job="service-registry"}[5m])) > 0
+        for: 10m
+        labels:
+          severity: ticket
+        annotations:
+          summary: Clients keep sending a token that was removed or has expired, so they get no updates
+          try: Give these clients a valid token, or stop them.
+          runbook: docs/operations/on-call.md#a-known-token-is-refused
       - alert: RegistryKeysNearlyFull
         expr: >-
           max by (job, kind) (

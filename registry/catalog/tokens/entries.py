@@ -8,6 +8,11 @@ import msgspec
 BY_SECRET, BY_CERTIFICATE, BY_ACCOUNT = "secret:", "certificate:", "account:"
 
 
+def id_of(identity: str) -> str:
+    """Return the ``TokenEntry.id`` of an identity."""
+    return hashlib.sha256(identity.encode(errors="replace")).hexdigest()[:16]
+
+
 class TokenEntry(
     msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True
 ):
@@ -61,7 +66,7 @@ class TokenEntry(
     @property
     def id(self) -> str:
         """A short form of the identity, which administrators may see."""
-        return hashlib.sha256(self.identity.encode(errors="replace")).hexdigest()[:16]
+        return id_of(self.identity)
 
     def without_rights(self) -> "TokenEntry":
         return TokenEntry(

@@ -20,6 +20,7 @@ from registry.diagnosis.advice import finding
 from registry.diagnosis.barred_names import barred_findings
 from registry.diagnosis.client_troubles import ENDED_BY_OTHER
 from registry.diagnosis.refusals import Refusal, Refusals, Sent, Warned
+from registry.diagnosis.refused_tokens import TOKEN_REFUSED, FormerToken
 from registry.diagnosis.why import why_links
 from registry.diagnosis.why.findings import Explanation, findings_of, gone_text, is_well
 from registry.diagnosis.why.why_match import (
@@ -29,7 +30,7 @@ from registry.diagnosis.why.why_match import (
     place_of,
     seen_of,
 )
-from registry.errors import NotPermitted
+from registry.errors import NotPermitted, UnknownToken
 from registry.fields import ANY_NAME
 from registry.health.plan import CheckSettings, Plan, plans_of
 from registry.machines.failures import LOST_FOR_MS
@@ -60,6 +61,7 @@ from registry.selection.shares import shares_of
 from registry.syncs.coordinator import has_problem, sync_findings
 from registry.wire.explanations import MAX_NAMES, ClientTrouble
 from registry.wire.findings import Finding
+from registry.wording.enumerations import listed
 
 MAX_INSTANCES = 50
 MAX_REFUSALS = 20
@@ -68,6 +70,7 @@ MAX_HISTORY = 10
 MAX_UNRESOLVED = 10
 MAX_MACHINES = 5
 MAX_OF_SYNCS = 5
+MAX_OF_TOKENS = 5
 
 _WORDS = re.compile(r"[\w.~-]+")
 _ADDRESS = re.compile(r"[\d.]+|.*:\d+|.*::.*")
@@ -236,6 +239,30 @@ class Why:
         warnings = self._warned(known.query, registrations)
         known.warnings = tuple(each for each in warnings if may_show(each[0]))
         known.client_troubles = self._troubles(known.query, known.names, sees)
+        known.of_tokens = tuple(islice(self._of_tokens(known, sees), MAX_OF_TOKENS))
+
+    def _of_tokens(self, known: Explanation, sees: Sees) -> Iterator[Finding]:
+        """Find tokens that were refused since the last heartbeat that counted."""
+        catalog = self.catalog
+        unwell = (one for one in known.instances if one.status is not Status.HEALTHY)
+        lost = (end for end in known.gone if kind_of(end.cause) in LOSSES)
+        leases = (
+            *(catalog.lease(one.registration.service_id) for one in unwell),
+            *(catalog.tombstones.get(end.service_id) for end in lost),
+        )
+        places: dict[FormerToken, set[str]] = {}
+        for lease in filter(None, leases):
+            r = lease.registration
+            ids = [r.service_id, *self._known_ids(r), *(one.id for one in r.checks)]
+            ids += [r.copy.sync] if r.copy else []
+            if token := self._refusals.tokens.of_heartbeats(ids, lease.heartbeat_ms):
+                shown = token if sees(token.name) else token._replace(name="")
+                places.setdefault(shown, set()).add(host_port(r.host, r.port))
+        for token, own in places.items():
+            text = (
+                f"the heartbeats of {listed(sorted(own), MAX_OF_TOKENS)} were refused"
+            )
+            yield finding(TOKEN_REFUSED, f"{text}: {token}")
 
     def plans(self, registration: Registration) -> list[Plan]:
         """Return how each check of a registration is probed, with the defaults."""
@@ -508,10 +535,11 @@ def _listed_twice(instances: Sequence[Instance]) -> Iterator[Finding]:
 
 
 def _without_rights(refusal: Refusal) -> Refusal:
-    """Hide which other services the sender's token permits."""
-    if refusal.code != NotPermitted.code:
-        return refusal
-    return msgspec.structs.replace(refusal, detail=NotPermitted.title)
+    """Hide the name of the sender's token, and which other services it permits."""
+    for error in (NotPermitted, UnknownToken):
+        if refusal.code == error.code:
+            return msgspec.structs.replace(refusal, detail=error.title)
+    return refusal
 
 
 def _names(claims: Iterable[Registration]) -> tuple[str, ...]:

@@ -150,6 +150,8 @@ class Explanation(msgspec.Struct):
     # The datacenters whose links matter to the answer, and what is known through them.
     links: tuple[str, ...] = ()
     of_links: tuple[Finding, ...] = ()
+    # The known tokens with which heartbeats of these registrations were refused.
+    of_tokens: tuple[Finding, ...] = ()
 
 
 def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding]:
@@ -167,6 +169,7 @@ def findings_of(known: Explanation, settings: CheckSettings) -> Iterator[Finding
     elif known.total and not known.healthy:
         yield Finding("none_healthy", f"{known.healthy} of {known.total} healthy")
     yield from findings_about(known.client_troubles)
+    yield from known.of_tokens
     yield from known.of_syncs
     for name in known.panicking:
         text = f"{name}: all healthy instances are cut off, so they are listed anyway"

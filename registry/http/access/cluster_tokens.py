@@ -17,6 +17,7 @@ from registry.catalog.tokens.entries import (
     TokenEntry,
 )
 from registry.catalog.tokens.store import UNMARKED_ALLOWED, StoredTokens
+from registry.diagnosis.refused_tokens import FormerToken
 from registry.http.access.accounts import KUBERNETES, Account, AccountIndex
 from registry.http.access.entries import certificate_name, grant_for
 from registry.http.access.grants import Grant
@@ -96,21 +97,21 @@ class ClusterTokens(Listener):
             return self.has_expired(found)
         return identity in self.store.lost_keys
 
-    def why_ended(self, identity: str) -> tuple[str, str] | None:
+    def why_ended(self, identity: str) -> FormerToken | None:
         """Return the name of a former entry, and how it has ended."""
         if (found := self.store.by_identity.get(identity)) is not None:
-            return (
-                (found.entry.name, "has expired") if self.has_expired(found) else None
-            )
+            expired = FormerToken(found.entry.name, "expired")
+            return expired if self.has_expired(found) else None
         removed = self.store.removed.get(identity)
-        return None if removed is None else (removed.name, "was removed")
+        return None if removed is None else FormerToken(removed.name, "removed")
 
     def has_expired(self, token: StoredToken) -> bool:
         return token.has_expired(self._wall_s() * 1000)
 
     def tokens_changed(self, entries: list[TokenEntry]) -> None:
         self._add_accounts(entries)
-        stored = len(self.store.by_identity) + len(self.store.lost_keys)
+        store = self.store
+        stored = len(store.by_identity) + len(store.lost_keys) + len(store.removed)
         if len(self._indexed) > 2 * stored:
             self._index_accounts()
         in_use = [one for one in entries if self._grants.pop(one.identity, None)]
@@ -135,6 +136,7 @@ class ClusterTokens(Listener):
         self._indexed: dict[str, str] = {}
         self._add_accounts(one.entry for one in self.store.by_identity.values())
         self._add_accounts(self.store.lost_keys.values())
+        self._add_accounts(self.store.removed.values())
 
     def _add_accounts(self, entries: Iterable[TokenEntry]) -> None:
         for entry in entries:

@@ -16,7 +16,8 @@ from copy import copy
 from itertools import islice
 from typing import NoReturn
 
-from registry.catalog.tokens.entries import BY_SECRET
+from registry.catalog.tokens.entries import BY_SECRET, id_of
+from registry.diagnosis.refused_tokens import FormerToken
 from registry.errors import (
     KeysMissing,
     LocalOnly,
@@ -74,6 +75,9 @@ class Gate:
         # The tokens with rights for keys that were removed while this process runs, by
         # their digests, oldest first.
         self._removed: dict[bytes, Grant] = {}
+        # The names of all secrets and certificates that have left the file while this
+        # process runs, by identity, oldest first.
+        self._former_names: dict[str, str] = {}
 
     def follow(self, context: ReplicaContext) -> None:
         """Admit the cluster's tokens, too."""
@@ -91,6 +95,10 @@ class Gate:
                     and digest not in tokens.by_digest
                 }
                 self._removed = dict(list(removed.items())[-MAX_HOLDERS:])
+                names = self._former_names | _names_in(self.tokens)
+                present = _names_in(tokens)
+                former = [pair for pair in names.items() if pair[0] not in present]
+                self._former_names = dict(former[-MAX_HOLDERS:])
             self.tokens = copy(self.tokens) if tokens is None else tokens
 
     def longest_wait_s(self, grant: Grant | None, wanted_s: float) -> float:
@@ -176,9 +184,8 @@ class Gate:
         # A former account is not named, because its JWT has not been verified.
         for one in _identities(caller, token):
             if self.cluster is not None and (ended := self.cluster.why_ended(one)):
-                name, how = ended
-                refusal = UnknownToken(f"the token of {name!r} {how}")
-                refusal.client = name
+                refusal = UnknownToken(str(ended))
+                refusal.client = ended.name
                 raise refusal
         if len(token) > MAX_TOKEN_CHARS:
             raise UnknownToken(
@@ -210,6 +217,32 @@ class Gate:
                 f" one, or {SEND_ONE}"
             )
         raise TokenRequired(SEND_ONE)
+
+    def former(self, caller: Caller, authorization: str | None) -> FormerToken | None:
+        """Say how the token of a refused client has ended; None: it is a stranger.
+
+        The cluster keeps tombstones of its own tokens. A file keeps none, so a restart
+        loses the names that have left it. But the log has recorded their use.
+        """
+        token, cluster = token_of(authorization or ""), self.cluster
+        if cluster is None or self.tokens is None:
+            return None
+        if _is_jwt(token):
+            tokens, now_s = self.with_accounts(self.tokens), self.wall_s()
+            if self.logins.is_genuine(token, tokens, now_s):
+                claimed = self.logins.claimed(token, tokens.declared)
+                ends = map(cluster.why_ended, cluster.accounts.matching(*claimed))
+                found = next(filter(None, ends), None)
+                return found or self.logins.former(token, tokens, now_s)
+        identities = _identities(caller, token)
+        if token.startswith(CLUSTER_PREFIX):  # Its certificate was not judged.
+            del identities[1:]
+        for one in identities:
+            if ended := cluster.why_ended(one):
+                return ended
+            if one in self._former_names or id_of(one) in cluster.store.used_ms:
+                return FormerToken(self._former_names.get(one, ""), "removed")
+        return None
 
     def admit_optional(
         self, caller: Caller, authorization: str | None, right: Right
@@ -262,6 +295,10 @@ class Gate:
 
 def _identities(caller: Caller, token: str) -> list[str]:
     return [BY_SECRET + digest_of(token).hex(), *identities_of(caller.names)]
+
+
+def _names_in(file: Tokens) -> dict[str, str]:
+    return {one.identity: one.name for one in file.entries if not one.accounts}
 
 
 def _is_jwt(token: str) -> bool:

@@ -17,10 +17,11 @@ import jwt
 import msgspec
 
 from registry.budgets.cache import Cache
+from registry.diagnosis.refused_tokens import FormerToken
 from registry.errors import KeysMissing, UnknownToken
 from registry.http.access.accounts import KUBERNETES, Account, Issuer, KeySource, joined
 from registry.http.access.grants import Grant, Right
-from registry.http.access.token_file import Tokens
+from registry.http.access.token_file import Tokens, digest_of
 
 RSA_ALGORITHMS = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512")
 ALGORITHMS = (*RSA_ALGORITHMS, "ES256", "ES384", "ES512", "EdDSA")
@@ -165,6 +166,33 @@ class Logins:
             login.generation = self._generation
         return login.grant
 
+    def is_genuine(self, token: str, tokens: Tokens, now_s: float) -> bool:
+        """True if an issuer has signed a token that ``admit`` has just refused."""
+        if self._logins.get(digest := digest_of(token)) is not None:
+            return True
+        try:
+            login = _parse(token)
+            if now_s < login.claims.exp:  # So ``admit`` has tried to verify it.
+                return False
+            self._accepting(token, login, tokens)
+        except (UnknownToken, KeysMissing):
+            return False
+        self._logins.put(digest, login, 1)
+        return True
+
+    def former(self, token: str, tokens: Tokens, now_s: float) -> FormerToken | None:
+        """Say how a genuine token has ended; None if no entry is known to match it."""
+        if (login := self._logins.get(digest_of(token))) is None:
+            return None
+        has_expired = now_s >= login.claims.exp
+        if login.grant is not None:
+            name = login.grant.name
+            return FormerToken(name, "expired" if has_expired else "removed")
+        issuers, account = self.claimed(token, tokens.issuers)
+        if has_expired and tokens.grants_of_account(issuers, account):
+            return FormerToken(_client_name(issuers, account), "expired")
+        return None
+
     def claims_right(self, token: str, tokens: Tokens, right: Right) -> bool:
         """True if a token, unverified, names an account with a right for something."""
         grants = tokens.grants_of_account(*self.claimed(token, tokens.issuers))
@@ -244,7 +272,7 @@ class Logins:
         if (grant := self._grants.get(key)) is not None:
             return grant
         account = Account.of(subject)
-        client = str(account) if KUBERNETES in issuers else f"{issuers[0]}:{account}"
+        client = _client_name(issuers, account)
         grants = tokens.grants_of_account(issuers, account)
         if not grants:
             kind = "service_account" if account.namespace else "subject"
@@ -257,6 +285,10 @@ class Logins:
         grant = joined(client, account, grants)
         self._grants.put(key, grant, 1)
         return grant
+
+
+def _client_name(issuers: list[str], account: Account) -> str:
+    return str(account) if KUBERNETES in issuers else f"{issuers[0]}:{account}"
 
 
 def _parse(token: str) -> _Login:
@@ -290,7 +322,8 @@ def _verify(token: str, login: _Login, audience: str, key: Key) -> str:
             algorithms=key.algorithms,
             audience=audience,
             leeway=CLOCK_SKEW_S,
-            options={"require": ["exp"]},
+            # ``Logins.admit`` judges the expiry, at each request.
+            options={"require": ["exp"], "verify_exp": False},
         )
     except (jwt.InvalidAudienceError, jwt.MissingRequiredClaimError):
         return (

@@ -1,4 +1,4 @@
-"""What clients keep doing wrong, and whether they know a former cluster."""
+"""What clients keep doing wrong, such as sending a token that has ended."""
 
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
@@ -6,8 +6,9 @@ from contextlib import suppress
 from registry.commands.asking.all_replicas import ClusterState, ask_each
 from registry.commands.asking.replicas import authorization_for
 from registry.commands.failures import Unavailable
+from registry.diagnosis import refused_tokens
 from registry.diagnosis.client_troubles import findings_about
-from registry.wire.explanations import ClientTrouble, Refusals
+from registry.wire.explanations import ClientTrouble, Refusals, RefusedTokens
 from registry.wire.findings import Finding
 
 
@@ -19,4 +20,10 @@ def client_troubles(state: ClusterState, named: Sequence[str]) -> Iterator[Findi
     for answer in answers.values():
         with suppress(Unavailable):
             troubles += answer.read(Refusals).client_troubles or ()
-    return findings_about(troubles)
+    yield from findings_about(troubles)
+    answers, _ = ask_each(state.answering, "/refusals/tokens", token)
+    refused: list[RefusedTokens] = []
+    for answer in answers.values():
+        with suppress(Unavailable):
+            refused.append(answer.read(RefusedTokens))
+    yield from refused_tokens.findings_about(refused)

@@ -37,6 +37,7 @@ from registry.commands.diagnose.doctor.services import (
 )
 from registry.commands.printing.output import is_terminal, plain, print_json, say
 from registry.diagnosis.client_troubles import CODES
+from registry.diagnosis.refused_tokens import TOKEN_REFUSED
 from registry.wire.findings import Finding
 from registry.wording.enumerations import in_words
 
@@ -59,6 +60,7 @@ NOTES = frozenset(
         *locks.CODES,
         *syncs.CODES,
         syncs.LINK,
+        TOKEN_REFUSED,
         "even_voters",
         "open_http",
         "outdated_name",
@@ -97,6 +99,7 @@ def doctor(context: click.Context, url: str, output: str, *, permitted: bool) ->
     - unknown names that callers ask for
     - a host or zone that has most of the failures
     - Consul clients that keep making a mistake
+    - clients whose token was removed, or has expired
     - sessions that can never expire
     - syncs that are stale or gone, and each link to another datacenter
 
@@ -159,7 +162,8 @@ def _lines(
     no_leader = "no leader is known" if is_unknown else "there is no leader"
     leader = f"{state.leader} leads" if state.leader else no_leader
     verdict = plain(_verdict(state, findings))
-    beyond = (*CODES, *syncs.CODES, *locks.CODES, keys.ENDLESS, "keys_nearly_full")
+    of_clients = (*CODES, TOKEN_REFUSED, *syncs.CODES, *locks.CODES)
+    beyond = (*of_clients, keys.ENDLESS, "keys_nearly_full")
     first, last = list(report.notes()), list(services.notes)
     # Without a count, a note says already that the services' state is unknown.
     if report.unknown and services.count is not None:

@@ -30,6 +30,7 @@ from registry.http.warnings import warn
 from registry.model import Drain, Instance, Transition
 from registry.names.hidden_names import Sees, cause_for, line_for
 from registry.names.remote_names import is_among, is_remote
+from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import datacenters, options, parameters
 from registry.protocols.native.messages.explained import (
@@ -62,6 +63,11 @@ _IP = re.compile(r"\d+\.\d+\.\d+\.\d+|[0-9a-fA-F]*:[0-9a-fA-F:]*:")
 
 class ExplainApi(Endpoints):
     """Handlers that explain the state of services and instances."""
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        refused = {"registry_token_refusals_total": context.refusals.tokens.totals}
+        context.metrics.register_families(lambda: refused)
 
     @handles("GET /history")
     async def latest(self, request: web.Request) -> web.Response:
@@ -178,6 +184,12 @@ class ExplainApi(Endpoints):
         troubles = self._context.refusals.troubles.recent(self._context.clock.now_s())
         named = [one for one in troubles if name in ("", one.subject, one.client)]
         return struct_response(wire.Refusals(shown, named or UNSET))
+
+    @handles("GET /refusals/tokens")
+    async def refused_tokens(self, request: web.Request) -> web.Response:
+        """The known tokens that this replica has refused lately."""
+        refused, now_s = self._context.refusals.tokens, self._context.clock.now_s()
+        return struct_response(refused.recent(now_s, seen_by(request)))
 
     async def _reach(self, request: web.Request) -> dict[str, str]:
         """Wait for the wanted consistency; return the index and the age as headers."""

@@ -85,7 +85,15 @@ from registry.wire.cluster import (
     SnapshotSaved,
     Upgrade,
 )
-from registry.wire.explanations import Changes, Gone, History, Living, Refusals, Why
+from registry.wire.explanations import (
+    Changes,
+    Gone,
+    History,
+    Living,
+    Refusals,
+    RefusedTokens,
+    Why,
+)
 from registry.wire.instances import (
     HostWritten,
     Registrations,
@@ -737,6 +745,10 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             Refusals,
             (InvalidField,),
             (options.REFUSED_NAME, options.REFUSED_LIMIT),
+        ),
+        "GET /refusals/tokens": Operation(
+            "Removed or expired tokens that this replica has refused lately",
+            RefusedTokens,
         ),
     },
     "Tokens": {

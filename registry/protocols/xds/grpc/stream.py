@@ -163,6 +163,7 @@ class Access:
     def __init__(self, context: Context, call: Call, authorization: str) -> None:
         self._gate = context.gate
         self._audit = context.audit
+        self._note_unauthenticated = context.note_unauthenticated
         self._caller = call.caller
         self._method = call.method
         self._authorization = authorization
@@ -200,6 +201,8 @@ class Access:
             self._grant = self._gate.admit(self._caller, self._authorization or None)
         except RegistryError as error:
             self._refuse(error.code, client=error.client)
+            if isinstance(error, Unauthenticated):
+                self._note_unauthenticated(self._caller, self._authorization, None)
             raise
         expires_s = self._grant.expires_s if self._grant else None
         self._until_s = min(expires_s or inf, self._gate.wall_s() + ADMIT_EVERY_S)

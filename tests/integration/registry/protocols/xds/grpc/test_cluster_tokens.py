@@ -32,6 +32,7 @@ async def test_stream_with_a_new_token_waits_for_the_replica_or_tries_again():
         await stream.take()
         await set_in_cluster(context, "new")
         assert (await stream.end())[0] == "UNAUTHENTICATED"
+        assert context.refusals.tokens.totals == {"removed": 1, "expired": 0}
 
 
 async def test_idle_stream_keeps_its_token_in_use():

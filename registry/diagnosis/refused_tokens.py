@@ -1,0 +1,114 @@
+"""Refusals of known tokens: those that were removed, or have expired.
+
+Their clients keep running on old lists, so nothing else shows the trouble until an
+instance moves. Each replica counts the refusals that it has sent, and the command line
+asks all replicas. Unknown tokens never get here, so strangers can push nothing out.
+"""
+
+from collections import OrderedDict
+from collections.abc import Iterable, Iterator, Mapping
+from typing import NamedTuple, TypeVar, get_args
+
+from registry.diagnosis.advice import finding
+from registry.names.hidden_names import Sees
+from registry.wire.explanations import EndReason, RefusedToken, RefusedTokens
+from registry.wire.findings import Finding
+from registry.wording.enumerations import listed
+
+TOKEN_REFUSED = "token_refused"
+# Longer than clients wait between two tries: Envoy up to 30 s, and gRPC up to 144 s.
+RECENT_S = 150
+MAX_TOKENS = 500
+# For each token.
+MAX_CLIENTS = 5
+MAX_HEARTBEATS = 10_000
+MAX_ID_CHARS = 512
+MAX_NAMED = 10
+# The parts of a path that say what a heartbeat renews, in any protocol.
+_RENEWED = ("service_id", "instance_id", "check_id", "sync")
+_ENDED = {"removed": "was removed", "expired": "has expired"}
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+
+class FormerToken(NamedTuple):
+    """A token that was valid once. ``name`` is empty if the replica has lost it."""
+
+    name: str
+    reason: EndReason
+
+    def __str__(self) -> str:
+        whose = f"the token of {self.name!r}" if self.name else "a known token"
+        return f"{whose} {_ENDED.get(self.reason, 'has ended')}"
+
+
+class TokenRefusals:
+    """The refusals at one replica. At its bound, each table forgets the oldest."""
+
+    def __init__(self) -> None:
+        self.totals: dict[str, float] = dict.fromkeys(get_args(EndReason), 0)
+        # When each address last sent a token.
+        self._clients: OrderedDict[FormerToken, OrderedDict[str, float]] = OrderedDict()
+        # By the id that was sent: the token and wall time of the last refusal.
+        self._heartbeats: OrderedDict[str, tuple[FormerToken, int]] = OrderedDict()
+
+    def note(self, token: FormerToken, address: str, now_s: float) -> None:
+        """Count one refusal."""
+        self.totals[token.reason] += 1
+        clients = self._clients.get(token) or OrderedDict()
+        _put(clients, address, now_s, MAX_CLIENTS)
+        _put(self._clients, token, clients, MAX_TOKENS)
+
+    def note_heartbeat(
+        self, token: FormerToken, path_parts: Mapping[str, str], at_ms: int
+    ) -> None:
+        """Remember what a refused heartbeat would have renewed."""
+        for sent_id in filter(None, map(path_parts.get, _RENEWED)):
+            key = sent_id.strip()[:MAX_ID_CHARS]
+            _put(self._heartbeats, key, (token, at_ms), MAX_HEARTBEATS)
+
+    def of_heartbeats(self, ids: Iterable[str], after_ms: int) -> FormerToken | None:
+        """Return the token of a heartbeat for one of these ids, if it came later."""
+        found = filter(None, (self._heartbeats.get(i[:MAX_ID_CHARS]) for i in ids))
+        return next((token for token, at_ms in found if at_ms >= after_ms), None)
+
+    def recent(self, now_s: float, sees: Sees) -> RefusedTokens:
+        """Return the tokens that are still being refused, the latest first."""
+        answer = RefusedTokens([], hidden=0)
+        for token, seen_s in reversed(self._clients.items()):
+            clients = [one for one, at_s in seen_s.items() if now_s - at_s < RECENT_S]
+            if clients and sees(token.name):
+                answer.tokens.append(RefusedToken(*token, clients if sees("") else []))
+            elif clients:
+                answer.hidden += 1
+        return answer
+
+
+def findings_about(answers: Iterable[RefusedTokens]) -> Iterator[Finding]:
+    """Yield one finding for the answers of all replicas, if any has a refusal."""
+    clients: dict[FormerToken, set[str]] = {}
+    is_hidden = False
+    for answer in answers:
+        is_hidden |= answer.hidden > 0
+        for one in answer.tokens:
+            token = FormerToken(one.name, one.reason)
+            clients.setdefault(token, set()).update(one.clients)
+    texts = [
+        f"{token} (sent from {listed(sorted(at), MAX_CLIENTS)})" if at else str(token)
+        for token, at in sorted(clients.items())
+    ]
+    if len(texts) > MAX_NAMED:
+        texts[MAX_NAMED:] = [f"and {len(texts) - MAX_NAMED} more"]
+    if is_hidden:
+        texts.append("a known token is refused, whose name your token may not see")
+    if texts:
+        text = f"clients were refused in the last {RECENT_S} s, and get no updates"
+        yield finding(TOKEN_REFUSED, f"{text}: {'; '.join(texts)}")
+
+
+def _put(entries: OrderedDict[K, V], key: K, value: V, most: int) -> None:
+    entries[key] = value
+    entries.move_to_end(key)
+    if len(entries) > most:
+        entries.popitem(last=False)
