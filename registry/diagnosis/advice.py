@@ -151,6 +151,8 @@ ADVICE = {
     " with `registry member remove {node_id}`",
     "not_yet_started": "start it, on its data if it ever had some. If it will never"
     " run, replace it in SERVICE_REGISTRY_PEERS of all replicas, and restart them",
+    "outdated_peers": "set it there as `registry member list` prints it. A replica"
+    " reads it at its next start, which can wait: docs/operations/members.md",
     "out_of_reach": f"ask again soon if it was just replaced: {_FORMER_ADDRESS}."
     f" Otherwise {_OTHER_URL}",
     "no_answer": "look at its load, and at its open files (/proc/PID/fd): without a"

@@ -64,6 +64,7 @@ NOTES = frozenset(
         "even_voters",
         "open_http",
         "outdated_name",
+        "outdated_peers",
         "raft_key_left",
         "raft_switch_pending",
         "secrets_in_snapshots",
@@ -240,6 +241,7 @@ CHECKS: tuple[Callable[[ClusterState], Iterator[Finding]], ...] = (
     reachability.not_asked,
     condition.unreported,
     reachability.outdated_names,
+    reachability.outdated_peers,
     reachability.strays,
     condition.even_voters,
 )

@@ -184,6 +184,21 @@ def outdated_names(state: ClusterState) -> Iterator[Finding]:
             yield finding("outdated_name", f"{text} {replica.url}")
 
 
+def outdated_peers(state: ClusterState) -> Iterator[Finding]:
+    """Settings that lack voters. Replicas that lack the same ones share a finding."""
+    lacking: dict[str, list[str]] = {}
+    for status in state.statuses:
+        if status.outdated_peers:
+            lacking.setdefault(listed(status.outdated_peers), []).append(status.node_id)
+    for peers, ids in lacking.items():
+        yield finding(
+            "outdated_peers",
+            f"{listed(ids)}: SERVICE_REGISTRY_PEERS lacks the present address of"
+            f" {peers}. A restart works, but an empty disk or a rollback needs the"
+            " right peers",
+        )
+
+
 def _peers_in_contact(state: ClusterState, node_id: str) -> list[str]:
     """Return the peers that hear this replica, or that it has refused."""
     return [
