@@ -15,7 +15,7 @@ from registry.catalog.causes.cause_kinds import LOSSES, kind_of
 from registry.catalog.commands import Key
 from registry.catalog.instances.tombstones import Gone
 from registry.catalog.policies.policy_texts import routes_of
-from registry.catalog.records import key_of
+from registry.catalog.records import Lease, key_of
 from registry.diagnosis.advice import finding
 from registry.diagnosis.barred_names import barred_findings
 from registry.diagnosis.client_troubles import ENDED_BY_OTHER
@@ -246,7 +246,7 @@ class Why:
         catalog = self.catalog
         unwell = (one for one in known.instances if one.status is not Status.HEALTHY)
         lost = (end for end in known.gone if kind_of(end.cause) in LOSSES)
-        leases = (
+        leases: tuple[Lease | Gone | None, ...] = (
             *(catalog.lease(one.registration.service_id) for one in unwell),
             *(catalog.tombstones.get(end.service_id) for end in lost),
         )
