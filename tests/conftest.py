@@ -27,6 +27,7 @@ pytest_plugins = [
     f"tests.support.plugins.{name}"
     for name in (
         "tiers",
+        "cache_home",
         "turns",
         "leaks",
         "second_try",

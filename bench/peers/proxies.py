@@ -35,7 +35,8 @@ def ours(
         listen = f"{LOOPBACK}:{port}"
         command = [*program, "proxy", "--listen", listen, "--caller", caller]
         command.append("--by-host")  # All proxies get the same requests.
-        with process("proxy", command, folder, setting.cores, login) as pid:
+        settings = {**login, "XDG_CACHE_HOME": str(folder.absolute())}
+        with process("proxy", command, folder, setting.cores, settings) as pid:
             yield Server(f"http://{listen}", (pid,))
 
 

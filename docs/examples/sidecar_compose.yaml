@@ -10,7 +10,8 @@ x-registry: &registry
 services:
   proxy:
     <<: *registry
-    command: proxy --caller checkout --service shop --listen sidecar:8180
+    command: proxy --caller checkout --service shop --listen sidecar:8180 --cache-dir /data/lists
+    volumes: ["lists:/data"]   # for a restart while the registry is down
     networks: {clients: {}, private: {aliases: [sidecar]}}
     healthcheck: {test: "curl --fail http://sidecar:8180/-/ready"}
   checkout:
@@ -27,6 +28,8 @@ services:
 networks:
   clients: {name: service-registry_clients, external: true}   # reaches replicas and services
   private: {internal: true}
+volumes:
+  lists: {}
 secrets:
   token: {file: ./checkout.token}
   ca: {file: ./ca.pem}

@@ -18,7 +18,7 @@ spec:
     - name: proxy
       image: YOUR.REGISTRY/service-registry:0.6.0
       restartPolicy: Always   # makes it a sidecar
-      args: [proxy, --caller=checkout, --service=shop, "--status-listen=:8181"]
+      args: [proxy, --caller=checkout, --service=shop, "--status-listen=:8181", --cache-dir=/cache/lists]
       ports: [{name: proxy-status, containerPort: 8181}]
       startupProbe: {httpGet: {path: /-/ready, port: 8181}, periodSeconds: 1, failureThreshold: 3600}
       resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: 384Mi}}
@@ -27,7 +27,7 @@ spec:
         - {name: SERVICE_REGISTRY_URL, value: "https://service-registry.service-registry.svc:8100"}
         - {name: SERVICE_REGISTRY_TOKEN_FILE, value: /run/registry/token}
         - {name: SERVICE_REGISTRY_CA_FILE, value: /run/registry/ca.crt}
-      volumeMounts: [{name: registry, mountPath: /run/registry}]
+      volumeMounts: [{name: registry, mountPath: /run/registry}, {name: lists, mountPath: /cache}]
   containers:
     - name: checkout
       image: YOUR.REGISTRY/checkout
@@ -35,6 +35,7 @@ spec:
       securityContext: {allowPrivilegeEscalation: false, capabilities: {drop: [ALL]}}
       readinessProbe: {tcpSocket: {port: 8000}}
   volumes:
+    - {name: lists, emptyDir: {}}   # for a restart while the registry is down
     - name: registry
       projected:
         sources:

@@ -50,6 +50,7 @@ from registry.client.presence.registrations import DRAIN_S, Registrations
 from registry.client.presence.signals import DEPARTURES
 from registry.client.presence.switch import is_off, warn_of_off
 from registry.client.presence.unentered import warns_unless_entered
+from registry.client.watching.disk_cache import MAX_AGE_S, files_for
 from registry.client.watching.polling import InstanceList
 from registry.client.watching.source import ServicePage, ViewSource
 from registry.client.watching.view import HAND_OVER_S, View
@@ -88,6 +89,8 @@ class AsyncRegistry:
         token: str = "",
         tls: ssl.SSLContext | None = None,
         caller: str = "",
+        cache_dir: str | os.PathLike[str] = "",
+        cache_max_age_s: float = MAX_AGE_S,
     ) -> None:
         """Make a client; it connects when it is first used.
 
@@ -102,6 +105,9 @@ class AsyncRegistry:
           callers of a service; ``-``: not at all. Default: the value of
           ``SERVICE_REGISTRY_CALLER``, or the service that the client or process has
           registered.
+        - ``cache_dir``: keep the lists and policies of ``call`` and ``watch`` in this
+          folder, so that the program can restart while no replica answers.
+        - ``cache_max_age_s``: how long after its last confirmation such a list is used.
 
         Raises ValueError for a wrong argument or setting.
         """
@@ -131,6 +137,14 @@ class AsyncRegistry:
             self._transport,
             self._caller,
             on_new_cluster=self.registrations.renew_all,
+            files=files_for(
+                cache_dir,
+                cache_max_age_s,
+                urls=given,
+                caller=caller,
+                token=token,
+                headers=headers,
+            ),
         )
         self._reporter = Reporter(self._asker)
         trials = Trials(self._asker, self._reporter)

@@ -59,6 +59,7 @@ from registry.client.presence.registrations import DRAIN_S
 from registry.client.presence.signals import DEPARTURES
 from registry.client.presence.switch import is_off
 from registry.client.presence.unentered import warns_unless_entered
+from registry.client.watching.disk_cache import MAX_AGE_S
 from registry.client.watching.source import REFRESH_WITHIN_S
 from registry.client.watching.view import HAND_OVER_S, Change, View
 
@@ -130,6 +131,8 @@ class Registry:
         token: str = "",
         tls: ssl.SSLContext | None = None,
         caller: str = "",
+        cache_dir: str | os.PathLike[str] = "",
+        cache_max_age_s: float = MAX_AGE_S,
     ) -> None:
         """Make a client; the arguments are those of AsyncRegistry."""
         self._new = functools.partial(
@@ -140,6 +143,8 @@ class Registry:
             token=token,
             tls=tls,
             caller=caller,
+            cache_dir=cache_dir,
+            cache_max_age_s=cache_max_age_s,
         )
         self._inner = self._new()
         self._timeout_s = float(timeout_s)

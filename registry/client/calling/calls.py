@@ -10,6 +10,7 @@ import math
 import time
 from collections.abc import Callable, Collection, Coroutine, Iterator, Mapping
 from contextlib import contextmanager, nullcontext
+from functools import partial
 from typing import Any, TypedDict, TypeVar, Unpack
 
 from registry.client.asking.queries import Words, tags_of
@@ -41,6 +42,7 @@ from registry.client.calling.trials import Permit, Trials
 from registry.client.errors import NoInstance, Refused, Unavailable
 from registry.client.instance import Instance
 from registry.client.options import warn_of_unknown
+from registry.client.watching.list_files import SavedList
 from registry.client.watching.source import ViewSource
 from registry.client.watching.view import View
 from registry.names.addresses import NO_INSTANCE
@@ -145,7 +147,8 @@ class Calls:
     async def check_access(self, timeout_s: float) -> None:
         """Raise Refused or Unavailable, unless a replica accepts this client."""
         try:
-            await self._source.asker.look("/access", timeout_s=timeout_s)
+            with self._source.noting_refusals():
+                await self._source.asker.look("/access", timeout_s=timeout_s)
         except Refused as error:
             if error.status != 404:
                 raise
@@ -240,10 +243,17 @@ class Calls:
                 return
 
     async def _find(self, wanted: UrlName) -> View:
+        look_up = partial(self._look_up, wanted)
+        found = await self._source.fallback.race(look_up, wanted.name, is_in_url=True)
+        view = await self.view(found.name) if isinstance(found, SavedList) else found
+        self._source.disk.alias(wanted.name, view.name)
+        return self._remember(wanted, view)
+
+    async def _look_up(self, wanted: UrlName) -> View:
         turn = nullcontext() if wanted.name.lower() in self._kept else self._lookups
         try:
             async with asyncio.timeout(self._source.asker.timeout_s), turn:
-                view = await self._view_of(wanted, is_repeated=wanted in self._refused)
+                return await self._view_of(wanted, is_repeated=wanted in self._refused)
         except TimeoutError:
             raise self._source.asker.unavailable() from None
         except Refused as error:
@@ -253,7 +263,6 @@ class Calls:
                 error.add_note(wanted.hint)
             self._remember_refusal(wanted, error)
             raise
-        return self._remember(wanted, view)
 
     def _remember(self, wanted: UrlName, view: View) -> View:
         self._refused.pop(wanted, None)
@@ -395,6 +404,8 @@ class Calls:
         if call.has_hung and meaning != "failed":
             meaning = "given_up"
         if meaning != "ok":
+            if meaning in ("failed", "given_up"):
+                view.on_failure(view.name)
             self._retries.add(instance.address)
             outcome = _reported(call, outcome, meaning)
             if outcome in self.abandoned:
@@ -461,6 +472,7 @@ class Calls:
                 wait_s,
             )
         except NoInstance:
+            view.on_failure(view.name)
             if tags and view.instances:
                 raise  # As in the registry, an empty filter is no fault of the service.
             self._source.misses.add(view.name)

@@ -9,14 +9,15 @@ leader, and when the watched services or the client's name change. The views kee
 content meanwhile.
 
 Some proxies forward only complete answers, and a stream is never complete. Then queries
-replace the events, and a stream is tried again after pauses that grow.
+replace the events, and a stream is tried again after pauses that grow. While replicas
+refuse the stream, plain reads replace it. While they refuse the token, the lists stay.
 """
 
 import asyncio
 import logging
 import random
 import time
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from urllib.parse import urlencode
 
@@ -27,11 +28,13 @@ from registry.client.asking.asker import BUSY, STALE_MS, Asker, now_s
 from registry.client.asking.caller import FOLLOWS_POLICIES, unnoted
 from registry.client.asking.reasons import reason
 from registry.client.asking.transport import FAILURES, HttpTransport
-from registry.client.errors import ClientClosed, problem_of
+from registry.client.errors import ClientClosed, Refused, problem_of
+from registry.client.watching.disk_cache import DiskCache
 from registry.client.watching.event_stream import Event, EventParser, Garbage
+from registry.client.watching.list_files import SavedList
 from registry.client.watching.listing import Listing, listed_in
 from registry.client.watching.mirror import HELD_S, Mirror
-from registry.client.watching.polling import Polling
+from registry.client.watching.polling import GENTLE_READS_PER_S, Polling
 from registry.client.watching.view import SIGN_S, Freshness, View
 from registry.names.remote_names import is_remote
 from registry.selection.defaults import DEFAULTS_HEADER, Defaults
@@ -49,6 +52,11 @@ MAX_NAMED_CHARS = 7_000
 # How long queries replace events before events are tried again; doubled each time.
 POLLED_S = 60.0
 MAX_POLLED_S = 3_600.0
+# After a refused stream, others are tried for this time. Then plain reads replace the
+# events for at least READ_FOR_S.
+REFUSED_S, READ_FOR_S = 1.5, 10.0
+# The pause after a refusal of the token doubles between these times.
+FIRST_DENIED_S, MAX_DENIED_S = 0.1, 5.0
 # Time limit of a plain request, which finds out if a replica without events is alive.
 CHECK_S = 2.0
 # The clients of a lost replica connect to the others spread over this time.
@@ -95,6 +103,7 @@ class Feed:
         on_new_cluster: Callable[[], None],
         is_unnoted: Callable[[], bool] = lambda: False,
         on_forbidden: Callable[[str], None] = lambda _: None,
+        cache: DiskCache | None = None,
     ) -> None:
         """``on_new_cluster`` is called if the cluster lost its data and began again.
 
@@ -105,7 +114,11 @@ class Feed:
         self._asker = asker
         self._transport = transport
         self._on_new_cluster = on_new_cluster
+        self._on_forbidden = on_forbidden
+        self._disk = cache or DiskCache()
         self._views: dict[str, set[View]] = {}
+        # The lists from disk that no replica has confirmed yet; see ``View.saved_s``.
+        self._saved_s: dict[str, float] = {}
         # The views that do not make the client a caller of their service.
         self._caches: set[View] = set()
         self._mirror = Mirror()
@@ -113,15 +126,22 @@ class Feed:
         self._polling = Polling(
             asker,
             listed=self._listed,
-            lost=self._freshness.lost,
+            lost=self._on_no_answer,
             on_new_cluster=self._hold,
-            on_forbidden=on_forbidden,
+            on_refused=self._on_refused_query,
         )
         # A new stream must begin at this index or later, so that no view goes back.
         self._min_index = 0
         self._polled_until_s = 0.0
         # How long queries last replaced events; 0 if events arrived since.
         self._polled_s = 0.0
+        # Since when streams are refused, and whether plain reads replace them.
+        self._refused_s: float | None = None
+        self._is_gentle = False
+        # The pause after the last refusal of the token; 0 if it was accepted since.
+        self._denied_s = 0.0
+        # The replica that is followed.
+        self._url = ""
         # When queries read each service the last time.
         self._read_s: dict[str, float] = {}
         self._is_closed = False
@@ -130,15 +150,22 @@ class Feed:
         self._task: asyncio.Task[None] | None = None
         self._span: asyncio.Timeout | None = None
 
-    def add(self, name: str, listing: Listing, *, is_cache: bool = False) -> View:
-        """Follow a service, starting with a list just read. Raises ClientClosed."""
+    def add(
+        self, name: str, first: Listing | SavedList, *, is_cache: bool = False
+    ) -> View:
+        """Follow a service, from a list just read or loaded. Raises ClientClosed."""
         if self._is_closed:
             raise ClientClosed("the client was closed during the call")
         view = View(name, self._freshness, self._remove)
+        listing = first if isinstance(first, Listing) else first.listing()
+        is_new = name not in self._views
         if not self._views:  # Not for other views, as their lists were not read now.
-            self._freshness.heard()
-        if name not in self._views:
+            age_s = 0 if isinstance(first, Listing) else time.time() - first.confirmed_s
+            self._freshness.heard(is_live=listing is first, ago_s=max(0, age_s))
+        if is_new:
             self._views[name] = set()
+            if isinstance(first, SavedList):
+                self._saved_s[name] = first.confirmed_s
             self._mirror.put(name, listing)
             self._min_index = max(self._min_index, listing.index)
             self._reconnect()
@@ -150,6 +177,9 @@ class Feed:
             self._end_stream()  # The client becomes a caller.
         self._views[name].add(view)
         self._show({name})
+        view.saved_s = self._saved_s.get(name)
+        if is_new and listing is first:
+            self._confirm([name])
         return view
 
     def refresh(self, name: str, listing: Listing) -> None:
@@ -157,6 +187,29 @@ class Feed:
         if name in self._views:
             self._put_if_newer(name, listing)
             self._show({name})
+            if name not in self._saved_s:
+                self._confirm([name])
+
+    def compare(self, name: str, listing: Listing, url: str) -> None:
+        """Take a list that was read at ``url`` because calls fail.
+
+        Connect again if the followed replica has not answered, or has missed a change.
+        """
+        if name not in self._views:
+            return
+        shown = next(iter(self._views[name])).instances
+        read = listed_in(listing.entries)
+        differs = {(i.address, i.tags) for i in shown} != {
+            (i.address, i.tags) for i in read
+        }
+        if differs and listing.index >= max(self._min_index, self._mirror.index):
+            self._mirror.put(name, listing)
+            self._show({name})
+            self._confirm([name])
+            self._min_index = listing.index
+            self._reconnect()
+        elif url != self._url:
+            self._end_stream()
 
     def _put_if_newer(self, name: str, listing: Listing) -> None:
         """Use a list of a watched service if the stream has not reached its index."""
@@ -191,6 +244,8 @@ class Feed:
             del self._views[view.name]
             self._mirror.drop(view.name)
             self._read_s.pop(view.name, None)
+            self._saved_s.pop(view.name, None)
+            self._disk.drop(view.name)
         if not self._views and self._task is not None:
             self._task.cancel()
             self._task = None
@@ -223,7 +278,10 @@ class Feed:
         pause_s = 0.0
         while True:
             url, wait_s = self._asker.replicas.choose(now_s(), KIND)
-            await asyncio.sleep(wait_s + pause_s)
+            self._url = url
+            if self._reads_instead(wait_s):
+                wait_s = 0.0
+            await asyncio.sleep(max(wait_s, self._denied_s) + pause_s)
             pause_s = random.random() * SPREAD_S
             self._freshness.replica_age_s = 0.0
             is_polled = now_s() < self._polled_until_s
@@ -256,9 +314,54 @@ class Feed:
                 self._asker.replicas.mark_silent(url, now_s())
                 await self._asker.look_ahead(url)
 
+    def _reads_instead(self, wait_s: float) -> bool:
+        """Tell if plain reads replace a refused stream, which must wait ``wait_s``."""
+        if now_s() < self._polled_until_s:
+            return self._is_gentle
+        since_s = self._refused_s
+        if since_s is None or now_s() + wait_s < since_s + REFUSED_S:
+            return False
+        if not self._is_gentle:
+            _log.warning("No replica accepts the watch. Polling for changes instead")
+        round_s = len(self._views) / GENTLE_READS_PER_S
+        for_s = max(wait_s, READ_FOR_S + round_s) + random.random()
+        self._refused_s = self._polled_until_s = now_s() + for_s
+        self._is_gentle = True
+        return True
+
     async def _poll(self) -> None:
         self._read_s = dict.fromkeys(self._views, now_s() - self._freshness.age_s)
-        await self._polling.follow(tuple(self._views), set(self._used()))
+        names, used = tuple(self._views), set(self._used())
+        if self._is_gentle:
+            self._min_index = max(self._min_index, self._mirror.index)
+            await self._polling.follow_gently(names, used, self._min_index)
+        else:
+            await self._polling.follow(names, used)
+
+    def _stop_polling(self) -> None:
+        self._polled_until_s, self._refused_s = 0.0, None
+        self._end_stream()
+
+    def _on_no_answer(self) -> None:
+        self._freshness.lost()
+        if self._is_gentle:  # It is an outage, which reads do not help with.
+            self._stop_polling()
+
+    def _on_refused_query(self, name: str, error: Refused) -> None:
+        if error.status == 401:
+            self._on_denied(error.detail)
+            self._stop_polling()  # One refused stream replaces a query per service.
+        elif error.status == 403:
+            self._disk.delete(name)
+            self._on_forbidden(name)
+        self._freshness.lost()
+
+    def _on_denied(self, detail: str) -> None:
+        """Go on asking, as the token's file may get a new token."""
+        self._freshness.refusal = detail or "answered 401"
+        self._denied_s = min(MAX_DENIED_S, 2 * self._denied_s or FIRST_DENIED_S)
+        self._refused_s = None
+        self._disk.delete()
 
     async def _follow(self, url: str) -> None:
         """Handle the events of one replica until it ends the stream, or we leave it."""
@@ -288,6 +391,8 @@ class Feed:
                     if self._mirror.last_id:
                         is_heard = True
                         self._freshness.heard()
+                        if not self._is_outdated:
+                            self._confirm(self._views, self._freshness.replica_age_s)
                         self._on_events(url, lasted_s=now_s() - began_s)
                 raise ConnectionError("the stream ended")
         except FAILURES as error:
@@ -316,6 +421,7 @@ class Feed:
                 url,
                 error,
             )
+        self._refused_s, self._is_gentle = None, False
         self._polled_s = min(MAX_POLLED_S, 2 * self._polled_s or POLLED_S)
         self._polled_until_s = now_s() + self._polled_s
 
@@ -350,6 +456,7 @@ class Feed:
         """Raise unless the response is a stream of events."""
         if response.status == 200 and response.content_type == _STREAM:
             self._asker.replicas.worked(url, KIND)
+            self._refused_s, self._is_gentle, self._denied_s = None, False, 0.0
             return
         if response.status == 200 or response.status in _NO_SUCH_PATH:
             raise NoEvents(f"answered {response.status}, {response.content_type}")
@@ -362,7 +469,9 @@ class Feed:
             self._min_index = 0
         problem = problem_of(await response.content.read(_MAX_REFUSAL_BYTES))
         if response.status == 401:
-            self._freshness.refusal = problem.detail
+            self._on_denied(problem.detail)
+        elif self._refused_s is None:
+            self._refused_s = now_s()
         is_of_proxy = response.status == 504 and not problem.code
         if is_of_proxy and await self._is_alive(url):
             raise NoEvents("a proxy waited for the end of the stream")
@@ -392,6 +501,7 @@ class Feed:
         """Register again; the mirror keeps the former instances for a while."""
         _log.warning("The registry lost its data and began again; registering again")
         self._min_index = 0
+        self._disk.delete()
         self._on_new_cluster()
         asyncio.get_running_loop().call_later(HELD_S + 0.1, self._release)
 
@@ -410,7 +520,20 @@ class Feed:
             ago_s = 0.0 if is_live else now_s() - min(self._read_s.values())
             self._freshness.heard(is_live=is_live, ago_s=ago_s)
             self._mirror.put(name, msgspec.structs.replace(listing, index=0))
+            self._denied_s = 0.0
+            if self._is_gentle:  # The next stream must not begin before this list.
+                self._min_index = max(self._min_index, listing.index)
+                self._mirror.restart()
             self._show({name})
+            self._confirm([name])
+
+    def _confirm(self, names: Collection[str], age_s: float = 0.0) -> None:
+        """Record that these lists are those of a replica."""
+        for name in [name for name in self._saved_s if name in names]:
+            del self._saved_s[name]
+            for view in self._views[name]:
+                view.saved_s = None
+        self._disk.confirm(names, age_s)
 
     def _hold(self, name: str) -> None:
         """Keep the present list, as the next answer comes from a new cluster."""
@@ -426,6 +549,9 @@ class Feed:
                 instances = listed_in(entries)
                 half_open = self._mirror.half_open(name)
                 defaults = self._mirror.defaults[name]
+                policy = routing.policy if routing else None
+                vacated = routing.vacated if routing else frozenset()
+                self._disk.show(SavedList(name, entries, policy, vacated, defaults))
                 for view in tuple(views):
                     if len(half_open) != len(view.half_open):
                         view.half_open_s = time.monotonic()

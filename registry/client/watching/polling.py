@@ -2,7 +2,8 @@
 
 A proxy may end requests that wait for long. Then plain reads still work, and the
 queries wait for half as long from then on, in the end not at all. Queries that wait
-occupy connections, so many services are read one after another instead.
+occupy connections, so many services are read one after another instead. A replica that
+refuses watchers refuses such queries, too, so it gets only a few plain reads.
 """
 
 import asyncio
@@ -37,6 +38,8 @@ CHANGED_PAUSE_S = 0.2
 # With more services, no query waits: the other reads of the program need connections.
 MAX_WAITING = MAX_CONNECTIONS // 2
 READS_PER_S = 25.0
+# The same for replicas that refuse watchers, as they may be overloaded.
+GENTLE_READS_PER_S = 2.0
 UNKNOWN_HISTORY = "index_unknown_history"
 
 
@@ -94,9 +97,9 @@ class Polling:
         listed: Listed,
         lost: Callable[[], None],
         on_new_cluster: Callable[[str], None],
-        on_forbidden: Callable[[str], None] = lambda _: None,
+        on_refused: Callable[[str, Refused], None] = lambda *_: None,
     ) -> None:
-        """``listed`` is called for each answer, and ``lost`` if there is none.
+        """Each query ends with a call of ``listed``, ``on_refused`` or ``lost``.
 
         ``on_new_cluster`` is called before the first answer of a cluster that lost its
         data and began again.
@@ -105,7 +108,7 @@ class Polling:
         self._listed = listed
         self._lost = lost
         self._on_new_cluster = on_new_cluster
-        self._on_forbidden = on_forbidden
+        self._on_refused = on_refused
         self._wait_s = WAIT_S
         self._pause_s = PAUSE_S
 
@@ -121,9 +124,22 @@ class Polling:
                 with unnoted(name not in used):
                     group.create_task(self._follow(name))
 
-    async def _follow(self, name: str) -> None:
-        # ``failed_s``: the wait of a query that has just failed.
-        index, failed_s = 0, 0
+    async def follow_gently(
+        self, names: Collection[str], used: Collection[str], index: int
+    ) -> None:
+        """Like ``follow``, but by evenly spaced plain reads, from this index on."""
+        self._wait_s = 0
+        self._pause_s = max(PAUSE_S, len(names) / GENTLE_READS_PER_S)
+        async with asyncio.TaskGroup() as group:
+            # In a fixed order, frequent restarts would starve the last services.
+            for name in random.sample(list(names), len(names)):
+                with unnoted(name not in used):
+                    group.create_task(self._follow(name, index))
+                await asyncio.sleep(1 / GENTLE_READS_PER_S)
+
+    async def _follow(self, name: str, index: int = 0) -> None:
+        # The wait of a query that has just failed.
+        failed_s = 0
         while True:
             asked_s, wait_s = now_s(), 0 if failed_s else self._wait_s
             has_changed = False
@@ -136,9 +152,7 @@ class Polling:
                     self._on_new_cluster(name)
                     index = 0
                     continue
-                if error.status == HTTPStatus.FORBIDDEN:
-                    self._on_forbidden(name)
-                self._lost()
+                self._on_refused(name, error)
             except (RegistryError, TimeoutError, *UNREADABLE):
                 if wait_s:
                     failed_s = wait_s

@@ -1,9 +1,11 @@
 """Reads lists from the registry, and makes views of them."""
 
 import asyncio
+import logging
 import time
-from collections.abc import Callable
-from contextlib import AsyncExitStack
+from collections.abc import Callable, Iterator
+from contextlib import AsyncExitStack, contextmanager
+from functools import partial
 from urllib.parse import quote
 
 import msgspec
@@ -12,13 +14,17 @@ from registry.client.asking.asker import Asker, decoded
 from registry.client.asking.caller import Caller, failing_over, unnoted
 from registry.client.asking.misses import Misses
 from registry.client.asking.queries import service_path
-from registry.client.asking.transport import HttpTransport
-from registry.client.errors import RegistryError
+from registry.client.asking.transport import HttpTransport, ReplicaResponse
+from registry.client.errors import Refused, RegistryError
 from registry.client.instance import Instance, ServiceSummary
+from registry.client.watching.disk_cache import DiskCache
 from registry.client.watching.failovers import Failovers
+from registry.client.watching.fallback import Fallback
 from registry.client.watching.feed import Feed
+from registry.client.watching.list_files import ListFiles, SavedList
 from registry.client.watching.listing import Listing
 from registry.client.watching.polling import InstanceList, listing_of
+from registry.client.watching.rechecks import Rechecks
 from registry.client.watching.view import View
 
 # Many services watch others first, and then register. So the stream of a client without
@@ -29,6 +35,8 @@ NAME_WAIT_S = 10.0
 FRESH_S = 1.0
 REFRESH_WITHIN_S = 1.0
 REFRESH_AGAIN_S = 10.0
+
+_log = logging.getLogger("registry.client")
 
 
 class ServicePage(msgspec.Struct):
@@ -48,8 +56,13 @@ class ViewSource:
         caller: Caller,
         *,
         on_new_cluster: Callable[[], None],
+        files: ListFiles | None = None,
     ) -> None:
+        """``files``: where the lists are kept on disk, if they are."""
         self.asker = asker
+        self.disk = DiskCache(files)
+        self.fallback = Fallback(asker, transport, self.disk)
+        self._rechecks = Rechecks(self._recheck)
         self._caller = caller
         self._awaits_name = True
         self._name_timer: asyncio.TimerHandle | None = None
@@ -62,6 +75,7 @@ class ViewSource:
             on_new_cluster=on_new_cluster,
             is_unnoted=lambda: self._awaits_name and not caller.name,
             on_forbidden=self._failovers.forbidden,
+            cache=self.disk,
         )
         self.misses = Misses(asker)
         caller.on_change = self._feed.renamed
@@ -100,16 +114,47 @@ class ViewSource:
 
     async def _read(self, name: str, *, is_cache: bool, is_unnoted: bool) -> Listing:
         with unnoted(is_unnoted), failing_over(is_cache):
-            answer = await self.asker.read(service_path(name), is_urgent=True)
+            answer = await self._ask(name)
+        return await self._listing(name, answer)
+
+    async def _recheck(self, name: str) -> None:
+        with unnoted(), failing_over(True):
+            answer = await self._ask(name)
+            listing = await self._listing(name, answer)
+        self._feed.compare(name, listing, answer.url)
+
+    async def _ask(self, name: str) -> ReplicaResponse:
+        with self.noting_refusals(name):
+            return await self.asker.read(service_path(name), is_urgent=True)
+
+    async def _listing(self, name: str, answer: ReplicaResponse) -> Listing:
         instances = decoded(answer, InstanceList).instances
-        return await listing_of(self.asker, name, answer, instances)
+        with self.noting_refusals(name):
+            return await listing_of(self.asker, name, answer, instances)
+
+    @contextmanager
+    def noting_refusals(self, name: str = "") -> Iterator[None]:
+        """Delete all lists on disk after a 401, and this service's after a 403."""
+        try:
+            yield
+        except Refused as error:
+            if error.status == 401:
+                self.disk.delete()
+            elif error.status == 403 and name:
+                self.disk.delete(name)
+            raise
 
     async def _follow(self, name: str, *, is_cache: bool, is_unnoted: bool) -> View:
-        listing = await self._read(name, is_cache=is_cache, is_unnoted=is_unnoted)
-        view = self._feed.add(name, listing, is_cache=is_cache)
+        read = partial(self._read, name, is_cache=is_cache, is_unnoted=is_unnoted)
+        first = await self.fallback.race(read, name)
+        view = self._feed.add(name, first, is_cache=is_cache)
+        if isinstance(first, SavedList):
+            text = "No replica gives the list of %s: using the last one, %.0f s old"
+            _log.warning(text, name, view.age_s)
         view.fresh_until_s = time.monotonic() + FRESH_S
-        view.on_miss = self.misses.add
+        view.on_miss, view.on_failure = self.misses.add, self._rechecks.add
         self.misses.start()
+        self._rechecks.start()
         return view
 
     def _stop_awaiting_name(self) -> None:
@@ -125,7 +170,7 @@ class ViewSource:
     async def peek(self, name: str) -> list[Instance]:
         """Read a service without becoming its caller."""
         with unnoted():
-            answer = await self.asker.read(service_path(name), is_urgent=True)
+            answer = await self._ask(name)
         return decoded(answer, InstanceList).instances
 
     async def services(
@@ -143,6 +188,8 @@ class ViewSource:
         if self._name_timer is not None:
             self._name_timer.cancel()
         async with AsyncExitStack() as steps:
+            steps.push_async_callback(self.disk.close)
             steps.push_async_callback(self.misses.close)
+            steps.push_async_callback(self._rechecks.close)
             steps.push_async_callback(self._failovers.close)
             await self._feed.close()

@@ -106,8 +106,8 @@ class Freshness:
         self._is_live = False
         # When the present outage began; None while there is none.
         self._lost_s: float | None = None
-        # True if this outage is in the log.
-        self._is_logged = False
+        # True if this outage is in the log, and if a refusal of the token is.
+        self._is_logged = self._is_refusal_logged = False
         # Why a replica has refused the token, since changes last arrived.
         self.refusal = ""
         # How old the data of our replica may be; above 0 if it hears no leader.
@@ -122,7 +122,7 @@ class Freshness:
         self._heard_s, self._is_live = self._clock() - ago_s, is_live
         self._lost_s, self.refusal = None, ""
         if self._is_logged:
-            self._is_logged = False
+            self._is_logged = self._is_refusal_logged = False
             _log.warning("The registry pushes changes again")
 
     def connecting(self) -> None:
@@ -134,8 +134,9 @@ class Freshness:
         self._is_live, now_s = False, self._clock()
         if self._lost_s is None:
             self._lost_s = now_s
-        if now_s - self._lost_s >= LOG_AFTER_S and not self._is_logged:
-            self._is_logged = True
+        is_logged = self._is_refusal_logged if self.refusal else self._is_logged
+        if now_s - self._lost_s >= LOG_AFTER_S and not is_logged:
+            self._is_logged, self._is_refusal_logged = True, bool(self.refusal)
             accepts = f"accepts the token: {self.refusal}"
             _log.warning(
                 "No replica pushes changes: the lists of services may be %.0f s old,"
@@ -219,6 +220,10 @@ class View:
         self.on_update: Callable[[], None] = lambda: None
         # Called with the service, tags and zone of a pick that no stand-in can take.
         self.on_miss: Callable[[str, Tags, str], None] = lambda *_: None
+        # Called from any thread with the service of a call that has failed.
+        self.on_failure: Callable[[str], None] = lambda _: None
+        # While the list is one from disk: its last confirmation, as a Unix time.
+        self.saved_s: float | None = None
 
     def __repr__(self) -> str:
         listed = ", ".join(one.address for one in self.instances[:3])
@@ -243,7 +248,10 @@ class View:
     @property
     def age_s(self) -> float:
         """How old the list may be, in seconds; 0 while the registry pushes changes."""
-        return self._freshness.age_s
+        saved_s = self.saved_s
+        if saved_s is None:
+            return self._freshness.age_s
+        return max(0.0, time.time() - saved_s)
 
     def pick(
         self,

@@ -1,6 +1,7 @@
 """`registry proxy`: a local URL through which any program calls services."""
 
 import asyncio
+import logging
 import re
 import signal
 import socket
@@ -121,6 +122,22 @@ def _setting(option: str, *names: str, **details: Any) -> Callable[[F], F]:
     metavar="FILE",
     help="The certificate authorities of https instances. Default: the system's.",
 )
+@_setting(
+    "--cache-dir",
+    default="",
+    metavar="FOLDER",
+    help="Where to keep the lists, for a restart while the registry is down. Default:"
+    " service-registry/lists in XDG_CACHE_HOME or ~/.cache.",
+)
+@_setting(
+    "--cache-max-age",
+    "cache_max_age_s",
+    type=Seconds(1, 30 * 86_400),
+    default="1h",
+    metavar="TIME",
+    help="Start with such a list only this long after a replica last confirmed it.",
+)
+@_setting("--no-cache", is_flag=True, help="Keep no lists on disk.")
 @target_options
 def proxy(
     *,
@@ -135,13 +152,17 @@ def proxy(
     services: tuple[str, ...],
     max_connections: int,
     instance_ca_file: str,
+    cache_dir: str,
+    cache_max_age_s: float,
+    no_cache: bool,
     **given: Any,
 ) -> None:
     """Let a program in any language call services through a local URL.
 
     The proxy picks instances by their service's policy, retries, and reports each
     call, so breakers and canaries work. Services that it knows keep working while the
-    registry is down. Its token needs the rights discover and report.
+    registry is down, also after a restart. Its token needs the rights discover and
+    report.
 
     \b
     Examples:
@@ -152,6 +173,7 @@ def proxy(
     _import_structlog_alone()
     # Imported here, as they bring aiohttp, which other commands do not need.
     from registry.client import AsyncRegistry
+    from registry.client.watching.list_files import default_folder
     from registry.http.connections.aiohttp_private import check_aiohttp
     from registry.node.event_loop import new_event_loop
     from registry.proxy.server import ProxySettings
@@ -160,9 +182,12 @@ def proxy(
     urls, offered = parse_urls(url), _offered(services)
     authorization_for(urls)
     named_authorities(urls)
+    cache_dir = "" if no_cache else cache_dir or default_folder()
     try:
         check_aiohttp()
-        registry = AsyncRegistry(urls, caller=caller)
+        registry = AsyncRegistry(
+            urls, caller=caller, cache_dir=cache_dir, cache_max_age_s=cache_max_age_s
+        )
         tls = None
         if instance_ca_file:
             tls = trusting_setting(instance_ca_file, "--instance-ca-file")
@@ -195,6 +220,10 @@ def proxy(
         **given,
     )
     logs.configure(log_format="json" if output == "json" else "auto", stream=sys.stderr)
+    if not (cache_dir or no_cache):
+        logging.getLogger("registry.client").warning(
+            "Lists cannot be kept on disk: there is no home folder, so set --cache-dir"
+        )
     try:
         with asyncio.Runner(loop_factory=new_event_loop) as runner:
             runner.run(_serve(settings, registry, is_under_run=under_run is not None))

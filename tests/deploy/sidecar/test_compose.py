@@ -109,6 +109,11 @@ def test_application_without_python_calls_through_its_sidecar(projects):
     assert (visit(), readiness()) == (CART, "200")
 
     project.run("restart", "--no-deps", "proxy")
+    wait_until(lambda: readiness() == "200", "a proxy with its lists from disk")
+    assert visit() == CART
+
+    project.execute("proxy", "rm", "-r", "/data/lists")
+    project.run("restart", "--no-deps", "proxy")
     wait_until(lambda: readiness() == "503", "a proxy without lists")
     with pytest.raises(AssertionError, match="proxy-1 is unhealthy"):
         project.run("up", "--detach")

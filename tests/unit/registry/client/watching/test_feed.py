@@ -47,6 +47,8 @@ class Full:
 
     def __init__(self) -> None:
         self.asked = 0
+        self.status, self.code = 503, "too_many_watchers"
+        self.port, self.reads = 1, 0
 
     @asynccontextmanager
     async def stream(
@@ -55,8 +57,52 @@ class Full:
         """See HttpTransport."""
         self.asked += 1
         content = asyncio.StreamReader()
-        content.feed_data(b'{"code": "too_many_watchers"}')
-        yield SimpleNamespace(status=503, content_type="text/plain", content=content)
+        content.feed_data(json.dumps({"code": self.code}).encode())
+        yield SimpleNamespace(status=self.status, content_type="", content=content)
+
+    async def exchange(
+        self, url: str, method: str, path: str, body: object, *, within_s: float
+    ) -> ReplicaResponse:
+        """Answer a read. A query that waits is a watcher, too."""
+        assert path.endswith("wait=0s")
+        self.reads += 1
+        listed = [{"service_id": "", "host": "a", "port": self.port}]
+        text = json.dumps({"instances": listed}).encode()
+        return ReplicaResponse(url, 200, text, index=self.port)
+
+
+@pytest.mark.parametrize(
+    "refusal", [(503, "too_many_watchers"), (429, ""), (500, "internal_error")]
+)
+@virtually
+async def test_refused_watch_is_replaced_by_a_few_reads(refusal) -> None:
+    transport: Any = Full()
+    transport.status, transport.code = refusal
+    asker = Asker([URL, f"{URL}2"], transport, timeout_s=1.0)
+    feed = Feed(asker, transport, on_new_cluster=lambda: None)
+    views = [feed.add(name, Listing((), 1)) for name in ("web", "api")]
+    for transport.port in range(1, 9):
+        await asyncio.sleep(6.0)
+        assert [view.pick().port for view in views] == [transport.port] * 2
+    await feed.close()
+
+    assert transport.reads <= 2 * 48
+
+
+@virtually
+async def test_refused_token_keeps_the_list_and_is_tried_every_few_seconds() -> None:
+    transport: Any = Full()
+    transport.status, transport.code = 401, "token_unknown"
+    asker = Asker(list("abc"), transport, timeout_s=1.0)
+    feed = Feed(asker, transport, on_new_cluster=lambda: None)
+    view = feed.add("web", Listing.of([Instance(service_id="", host="a", port=7)], 1))
+    await asyncio.sleep(20.0)
+    before = transport.asked
+    await asyncio.sleep(60.0)
+    await feed.close()
+
+    assert 6 <= transport.asked - before <= 13
+    assert view.pick().port == 7
 
 
 @virtually

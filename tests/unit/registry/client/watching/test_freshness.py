@@ -33,3 +33,14 @@ def test_restart_of_a_replica_is_not_logged(
         freshness.heard()
 
     assert caplog.messages == []
+
+
+def test_refused_token_is_logged_even_during_a_logged_outage(caplog) -> None:
+    now_s = 0.0
+    freshness = Freshness(lambda: now_s)
+    for refusal in ("", "", "it has expired", "it has expired"):
+        now_s += 5.0
+        freshness.refusal = refusal
+        freshness.lost()
+
+    assert ["it has expired" in line for line in caplog.messages] == [False, True]

@@ -1,0 +1,239 @@
+"""Keeps the followed lists on disk, for a caller that restarts during an outage.
+
+    feed --show, confirm--> pending --one task--> files --load--> a new view
+
+Only a list that a replica has confirmed is written, so a list from disk cannot renew
+itself. No call waits for a write, and trouble with the disk is only logged.
+"""
+
+import asyncio
+import logging
+import math
+import os
+import time
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
+from pathlib import Path
+from typing import TypeVar
+from urllib.parse import urlsplit
+
+from msgspec.structs import replace
+
+from registry.client import credentials, file_options
+from registry.client.asking.caller import CALLER_SETTING
+from registry.client.lookups import Lookups, has_lookups
+from registry.client.watching.list_files import ListFiles, SavedList
+
+T = TypeVar("T")
+
+MAX_AGE_S = 3_600.0
+# The pause between two rounds of writes.
+PAUSE_S = 1.0
+# An unchanged list is written again after this time, or a tenth of the maximum age.
+RENEW_S = 60.0
+# Time limits of a read, and of the last writes when the client closes.
+LOAD_S = CLOSE_S = 1.0
+# A disk that hangs costs this many threads for reads, and one for writes.
+MAX_LOADS = 4
+# Other spellings of one service in URLs, such as in lower case or with a port.
+MAX_ALIASES = 4
+# No service's name has a space.
+_ALIAS = "alias "
+
+_log = logging.getLogger("registry.client")
+
+
+def files_for(
+    folder: str | os.PathLike[str],
+    max_age_s: float,
+    *,
+    urls: Sequence[str],
+    caller: str,
+    token: str,
+    headers: Mapping[str, str] | None,
+) -> ListFiles | None:
+    """Return the files of a client with these arguments. Raises ValueError.
+
+    A token file counts by its name, as its token may be renewed during an outage.
+    """
+    if not (max_age_s := float(max_age_s)) > 0:
+        raise ValueError(f"cache_max_age_s must be above 0, not {max_age_s:g}")
+    if not folder:
+        return None
+    file = file_options.given(credentials.FILE_SETTING)
+    if not (file or os.environ.get(credentials.TOKEN_SETTING)):
+        file = os.environ.get(credentials.FILE_SETTING, "")
+    if file and not token and not credentials.is_from_descriptor():
+        login = str(Path(credentials.file_name(file)).absolute())
+    else:
+        login = str(credentials.authorization(token))
+    places = {(u.scheme, u.netloc, u.path) for u in map(urlsplit, urls)}
+    name = caller or os.environ.get(CALLER_SETTING, "")
+    owner = repr((sorted(places), name, login, sorted((headers or {}).items())))
+    path = Path(credentials.file_name(os.fspath(folder))).absolute()
+    return ListFiles(path, owner, max_age_s)
+
+
+class DiskCache:
+    """Without ``files`` it keeps nothing.
+
+    Invariant: only ``_task`` changes the files, so no write overtakes a deletion.
+    """
+
+    def __init__(self, files: ListFiles | None = None) -> None:
+        self._files = files
+        self.is_on = files is not None
+        self._shown: dict[str, SavedList] = {}
+        self._aliases: dict[str, set[str]] = {}
+        # Lists with the Unix time of their confirmation: not yet written, and written.
+        self._pending: dict[str, tuple[SavedList, float]] = {}
+        self._written: dict[str, tuple[SavedList, float]] = {}
+        # The lists that must be deleted; None: all of them.
+        self._doomed: set[str] | None = set()
+        # Lists that were confirmed before a refusal do not count, even if a read-only
+        # disk keeps them.
+        self._refused_s = -math.inf
+        self._pruned_s = -math.inf
+        self._task: asyncio.Task[None] | None = None
+        self._has_work, self._closing = asyncio.Event(), asyncio.Event()
+        self._threads = Lookups()
+        self._loads = asyncio.Semaphore(MAX_LOADS)
+        self._logged_s = -math.inf
+
+    def show(self, saved: SavedList) -> None:
+        """Note the present list of a followed service."""
+        if self.is_on:
+            self._shown[saved.name] = saved
+
+    def confirm(self, names: Iterable[str], age_s: float = 0.0) -> None:
+        """Note that the present lists were up to date ``age_s`` seconds ago."""
+        if self.is_on:
+            at_s = time.time() - age_s
+            shown = self._shown
+            self._pending |= {n: (shown[n], at_s) for n in names if n in shown}
+            self._wake()
+
+    def alias(self, spelling: str, name: str) -> None:
+        """Note that a name in a URL means this followed service."""
+        if spelling != name and name in self._shown:
+            known = self._aliases.setdefault(name, set())
+            if spelling not in known and len(known) < MAX_ALIASES:
+                known.add(spelling)
+                if last := self._written.pop(name, None):
+                    self._pending.setdefault(name, last)
+                    self._wake()
+
+    def drop(self, name: str) -> None:
+        """Forget a service that is no longer followed. Its file stays."""
+        self._shown.pop(name, None)
+        self._written.pop(name, None)
+        if self.is_on:
+            self._wake()
+
+    def delete(self, name: str = "") -> None:
+        """Delete the list of a service, or all lists, until a replica confirms them."""
+        if not self.is_on:
+            return
+        if not name:
+            self._pending, self._written, self._doomed = {}, {}, None
+            self._refused_s = time.time()
+        else:
+            self._pending.pop(name, None)
+            self._written.pop(name, None)
+            if self._doomed is not None:
+                self._doomed.add(name)
+        self._wake()
+
+    async def load(self, name: str, *, is_in_url: bool = False) -> SavedList | None:
+        """Return a list that still counts. For an alias, it has only the right name."""
+        saved = await self._load(name)
+        if is_in_url and not (saved and saved.entries):
+            return await self._load(_ALIAS + name) or saved
+        return saved
+
+    async def close(self) -> None:
+        """Write what is pending."""
+        self._closing.set()
+        self._has_work.set()
+        if self._task is not None:
+            try:
+                await asyncio.wait([self._task], timeout=CLOSE_S)
+            finally:
+                self._task.cancel()
+
+    async def _load(self, key: str) -> SavedList | None:
+        if self._files is None or self._doomed is None or key in self._doomed:
+            return None
+        try:
+            async with asyncio.timeout(LOAD_S):
+                await self._loads.acquire()
+                reading = self._in_thread(partial(self._files.read, key))
+                reading.add_done_callback(lambda _: self._loads.release())
+                saved = await asyncio.shield(reading)
+        except TimeoutError:
+            self._warn(f"a read took over {LOAD_S:g} s")
+            return None
+        return saved if saved and saved.confirmed_s > self._refused_s else None
+
+    def _wake(self) -> None:
+        self._has_work.set()
+        if self._task is None and self._files and not self._closing.is_set():
+            self._task = asyncio.create_task(
+                self._run(self._files), name="registry cache"
+            )
+
+    async def _run(self, files: ListFiles) -> None:
+        while True:
+            await self._has_work.wait()
+            self._has_work.clear()
+            is_last = self._closing.is_set()
+            doomed, self._doomed = self._doomed, set()
+            if doomed is None or doomed:
+                await self._in_thread(partial(files.delete, doomed))
+            await self._write(files, 0 if is_last else files.max_age_s / 10)
+            if is_last:
+                return
+            with suppress(TimeoutError):
+                async with asyncio.timeout(PAUSE_S):
+                    await self._closing.wait()
+
+    async def _write(self, files: ListFiles, renew_s: float) -> None:
+        """Write the lists that have changed, or whose files are ``renew_s`` behind."""
+        due: dict[str, SavedList] = {}
+        prunes = time.monotonic() >= self._pruned_s + RENEW_S
+        for name, (saved, at_s) in list(self._pending.items()):
+            before, before_s = self._written.get(name, (None, 0.0))
+            if saved == before and abs(at_s - before_s) < min(renew_s, RENEW_S):
+                continue
+            del self._pending[name]
+            if name in self._shown:
+                self._written[name] = saved, at_s
+            prunes |= before is None
+            due[name] = replace(saved, confirmed_s=at_s)
+            for spelling in self._aliases.get(name, ()):
+                due[_ALIAS + spelling] = SavedList(name, confirmed_s=at_s)
+        self._aliases = {n: a for n, a in self._aliases.items() if n in self._shown}
+        if due:
+            self._pruned_s = time.monotonic() if prunes else self._pruned_s
+            await self._in_thread(partial(files.write, due, prunes=prunes))
+
+    def _in_thread(self, job: Callable[[], T]) -> "asyncio.Task[T | None]":
+        """Python's own pool would make the process wait for a disk that hangs."""
+        loop = asyncio.get_running_loop()
+        # A blocking client must be able to pause its threads for a fork.
+        threads = None if has_lookups(loop) else self._threads
+
+        async def run() -> T | None:
+            try:
+                return await loop.run_in_executor(threads, job)
+            except (OSError, ValueError, RuntimeError) as error:
+                self._warn(str(error))
+                return None
+
+        return loop.create_task(run(), name="registry cache file")
+
+    def _warn(self, cause: str) -> None:
+        if self._files and time.monotonic() >= self._logged_s + MAX_AGE_S:
+            self._logged_s = time.monotonic()
+            _log.warning("Lists cannot be kept in %s: %s", self._files.folder, cause)

@@ -1,0 +1,200 @@
+"""The files of the lists on disk. Every method blocks, so call it in a thread.
+
+    FOLDER/OWNER-KEY.list    line 1: FORMAT, and a SHA-256 of the file name and line 2
+                             line 2: a ``SavedList`` as JSON
+
+``OWNER`` is a hash of the cluster's addresses and the caller; ``KEY`` is a hash of the
+service's name. A file is replaced by a rename, so processes can share the folder
+without a lock. Nothing is synced: a file that a crash has damaged counts as missing.
+"""
+
+import hashlib
+import os
+import re
+import stat
+import time
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+import msgspec
+from msgspec.structs import replace
+
+from registry.catalog.policies.policy import DEFAULT, Policy
+from registry.client.watching.listing import Entry, Listing, PolicyEvent
+from registry.selection.defaults import USUAL, Defaults
+
+# Files of another format count as missing.
+FORMAT = 1
+MAX_FILE_BYTES = 16 * 1024 * 1024
+# For all callers that share the folder. The oldest files go first.
+MAX_FILES, MAX_FOLDER_BYTES = 4_000, 128 * 1024 * 1024
+# A time further in the future shows a wrong clock, so the list's age is unknown.
+MAX_AHEAD_S = 60.0
+# An older temporary file belongs to a process that has died.
+ABANDONED_S = 600.0
+_OURS = re.compile(r"[0-9a-f]{32}-[0-9a-f]{32}\.list(\.[0-9a-f]{16})?")
+
+
+class SavedList(msgspec.Struct, frozen=True):
+    """A service's instances and policy."""
+
+    name: str
+    entries: Sequence[Entry] = ()
+    policy: Policy | None = None
+    vacated: frozenset[tuple[str, int]] = frozenset()
+    defaults: Defaults = USUAL
+    # When a replica last confirmed it, as a Unix time.
+    confirmed_s: float = 0.0
+
+    def listing(self) -> Listing:
+        """Return it without an index, so that any replica's list replaces it."""
+        policy = self.policy or DEFAULT
+        event = PolicyEvent(
+            policy=self.policy,
+            vacated=self.vacated,
+            breaker=policy.breaker,
+            timeout_ms=policy.timeout_ms,
+            explicit=policy.explicit,
+        )
+        return Listing(self.entries, 0, event, self.defaults)
+
+
+_DECODER = msgspec.json.Decoder(SavedList)
+
+
+def default_folder() -> str:
+    """Return our place in the user's cache folder; empty if there is no home."""
+    cache = os.environ.get("XDG_CACHE_HOME", "")
+    with suppress(RuntimeError):
+        base = Path(cache) if Path(cache).is_absolute() else Path.home() / ".cache"
+        return str(base / "service-registry" / "lists")
+    return ""
+
+
+class ListFiles:
+    """The files of one caller of one cluster. Each method may raise OSError."""
+
+    def __init__(self, folder: Path, owner: str, max_age_s: float) -> None:
+        """``owner``: any text that tells this caller and its cluster from others."""
+        self.folder, self.max_age_s = folder, max_age_s
+        self._prefix = f"{_hash(owner)}-"
+
+    def read(self, key: str) -> SavedList | None:
+        """Return a list, unless it is missing, damaged or too old."""
+        name = self._name(key)
+        # A named pipe must not block the call of ``open``.
+        flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
+        try:
+            with (
+                self._opened() as folder,
+                open(name, "rb", opener=lambda n, _: _open(n, flags, folder)) as file,
+            ):
+                found = os.fstat(file.fileno())
+                if not (stat.S_ISREG(found.st_mode) and _is_ours(found, 0o077)):
+                    raise PermissionError(f"{name} is not this user's private file")
+                head, _, body = file.read(MAX_FILE_BYTES).partition(b"\n")
+            saved = _DECODER.decode(body) if head == _head(name, body) else None
+        except (FileNotFoundError, ValueError, msgspec.DecodeError):
+            return None
+        if saved and -MAX_AHEAD_S <= time.time() - saved.confirmed_s <= self.max_age_s:
+            return saved
+        return None
+
+    def write(self, lists: Mapping[str, SavedList], *, prunes: bool) -> None:
+        """Save lists by their keys. One that fails does not keep the others back."""
+        self.folder.mkdir(0o700, parents=True, exist_ok=True)
+        failure: OSError | None = None
+        with self._opened() as folder:
+            for key, saved in lists.items():
+                try:
+                    self._write(folder, self._name(key), saved)
+                except OSError as error:
+                    failure = error
+            if prunes:
+                self._prune(folder)
+        if failure:
+            raise failure
+
+    def delete(self, keys: Collection[str] | None) -> None:
+        """Delete these lists, or all of this owner."""
+        with suppress(FileNotFoundError), self._opened() as folder:
+            for name in _listed(folder) if keys is None else map(self._name, keys):
+                if name.startswith(self._prefix):
+                    _unlink(name, folder)
+
+    def _name(self, key: str) -> str:
+        return f"{self._prefix}{_hash(key)}.list"
+
+    @contextmanager
+    def _opened(self) -> Iterator[int]:
+        """All work uses the checked descriptor, so the folder cannot be swapped."""
+        folder = os.open(self.folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+        try:
+            if not _is_ours(os.fstat(folder), 0o022):
+                raise PermissionError("other users can write to this folder")
+            yield folder
+        finally:
+            os.close(folder)
+
+    def _write(self, folder: int, name: str, saved: SavedList) -> None:
+        with suppress(FileNotFoundError):
+            present = os.stat(name, dir_fd=folder, follow_symlinks=False)
+            if saved.confirmed_s + 0.001 < present.st_mtime <= time.time():
+                return  # Another process has saved a newer list.
+        followers = [entry.as_follower() for entry in saved.entries]
+        body = msgspec.json.encode(replace(saved, entries=followers))
+        content = b"\n".join([_head(name, body), body])
+        if len(content) > MAX_FILE_BYTES:
+            _unlink(name, folder)
+            raise OSError(f"the list of {saved.name} has over {MAX_FILE_BYTES} bytes")
+        new = f"{name}.{os.urandom(8).hex()}"
+        try:
+            with open(new, "xb", opener=lambda n, how: _open(n, how, folder)) as file:
+                file.write(content)
+            os.utime(new, (saved.confirmed_s, saved.confirmed_s), dir_fd=folder)
+            os.replace(new, name, src_dir_fd=folder, dst_dir_fd=folder)
+        finally:
+            _unlink(new, folder)
+
+    def _prune(self, folder: int) -> None:
+        files = []
+        for name in _listed(folder):
+            with suppress(FileNotFoundError):
+                found = os.stat(name, dir_fd=folder, follow_symlinks=False)
+                files.append((time.time() - found.st_mtime, found.st_size, name))
+        count = total_bytes = 0
+        for age_s, size, name in sorted(files):
+            count, total_bytes = count + 1, total_bytes + size
+            # Other owners may allow another age.
+            is_expired = name.startswith(self._prefix) and age_s > self.max_age_s
+            is_old = is_expired if name.endswith(".list") else age_s > ABANDONED_S
+            if is_old or count > MAX_FILES or total_bytes > MAX_FOLDER_BYTES:
+                _unlink(name, folder)
+
+
+def _hash(text: str) -> str:
+    return hashlib.sha256(text.encode(errors="backslashreplace")).hexdigest()[:32]
+
+
+def _head(name: str, body: bytes) -> bytes:
+    return f"{FORMAT} {hashlib.sha256(name.encode() + body).hexdigest()}".encode()
+
+
+def _is_ours(found: os.stat_result, forbidden_bits: int) -> bool:
+    return found.st_uid == os.geteuid() and not found.st_mode & forbidden_bits
+
+
+def _listed(folder: int) -> list[str]:
+    """Leave out other programs' files, as users can name any folder."""
+    with os.scandir(folder) as entries:
+        return [entry.name for entry in entries if _OURS.fullmatch(entry.name)]
+
+
+def _open(name: str, flags: int, folder: int) -> int:
+    return os.open(name, flags, 0o600, dir_fd=folder)
+
+
+def _unlink(name: str, folder: int) -> None:
+    with suppress(FileNotFoundError):
+        os.unlink(name, dir_fd=folder)
