@@ -251,7 +251,7 @@ class Why:
             *(catalog.tombstones.get(end.service_id) for end in lost),
         )
         places: dict[FormerToken, set[str]] = {}
-        for lease in filter(None, leases):
+        for lease in (one for one in leases if one is not None):
             r = lease.registration
             ids = [r.service_id, *self._known_ids(r), *(one.id for one in r.checks)]
             ids += [r.copy.sync] if r.copy else []
