@@ -128,6 +128,7 @@ class AsyncRegistry:
             timeout_s=timeout_s,
             reads_ca_setting=tls is None,
         )
+        self._transport.learn_for(self._asker.replicas)
         self.locks = Locks(self._asker)
         self.registrations = Registrations(
             self._asker, self._caller, timeout_s=timeout_s, locks=self.locks

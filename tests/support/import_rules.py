@@ -126,6 +126,7 @@ CLIENT_LIBRARIES = (
     "registry.outbound",
     "registry.names.labels",
     "registry.names.leader_tag",
+    "registry.names.member_list",
     "registry.model",
     "registry.names.remote_names",
     "registry.selection",

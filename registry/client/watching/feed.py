@@ -83,10 +83,11 @@ class Busy(ConnectionError):
 
 
 class _Notice(msgspec.Struct):
-    """The fields of the events ``age`` and ``end``."""
+    """The fields of the events ``age``, ``end`` and ``members``."""
 
     reason: str = ""
     age_ms: int = 0
+    members: str = ""
 
 
 class Feed:
@@ -485,6 +486,9 @@ class Feed:
             age_ms = event.decoded(_Notice).age_ms
             self._freshness.replica_age_s = age_ms / 1000
             return age_ms < STALE_MS or not replicas.mark_stale(url, now_s())
+        if event.kind == "members":
+            self._transport.heard_members(url, event.decoded(_Notice).members)
+            return True
         if event.kind == "end":
             if event.decoded(_Notice).reason == "expired":
                 replicas.spread()

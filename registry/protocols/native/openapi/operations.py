@@ -253,6 +253,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
                 options.WATCHED,
                 *_OF_ALL,
                 options.USES,
+                options.MEMBERS,
                 options.POLICIES,
                 *options.RESUMED,
                 *_NEVER_STALE,
