@@ -118,7 +118,7 @@ async def test_only_calls_miss_a_service_that_has_ended(
         for _ in range(calls):
             await _miss(client)
 
-    assert replica.callers == ["shop", "-"] + ["shop", "shop"] * bool(calls)
+    assert replica.callers == ["shop", "-"] + ["-", "shop", "shop"] * bool(calls)
     counts = {"ok": 0, "error": calls, "first_tries": [{"calls": 0}]}
     report = {"reports": [{"service": "web", "instance": "(none)", **counts}]}
     assert (report in replica.bodies) == bool(calls)

@@ -61,9 +61,9 @@ def test_what_others_could_have_written_is_refused(tmp_path):
 
 
 def test_older_list_does_not_replace_that_of_another_process(tmp_path):
-    save(tmp_path, age_s=1)
+    newer = save(tmp_path, age_s=1).read("shop")
 
-    assert time.time() - save(tmp_path, age_s=50).read("shop").confirmed_s < 50
+    assert save(tmp_path, age_s=30).read("shop") == newer
 
 
 def test_full_folder_loses_its_oldest_lists_and_no_other_file(tmp_path, monkeypatch):
