@@ -1,6 +1,6 @@
 """The settings of one replica."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, field
 
 KIB = 1024
@@ -113,6 +113,8 @@ class ClusterConfig:
     may_be_large: Callable[[bytes, int], bool] = none_is_large
     # Once this schema is agreed, the cluster may grow beyond FORMER_MAX_MEMBERS.
     max_members_schema: int = 1
+    # ``host:port`` of the members as the settings give them, by node id.
+    peer_addresses: Mapping[str, str] = field(default_factory=dict)
 
     @property
     def peers(self) -> tuple[str, ...]:

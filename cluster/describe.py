@@ -113,7 +113,7 @@ def describe(node: RaftNode, *, stopping: bool) -> ClusterView:
         lag_s=lag_s if lag_s > node.config.timing.near_s else 0.0,
         lags_behind_majority=nearness.is_lagging and nearness.is_majority_near(),
         began_empty_s=_began_empty_s(node),
-        outdated_peers=tuple(v for v in voters if v not in node.config.members),
+        outdated_peers=node.gateway.outdated_peers(voters),
     )
 
 

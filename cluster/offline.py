@@ -20,6 +20,7 @@ from cluster.errors import DiskCorrupt, StartRefused
 from cluster.identity import Identity, Standing, new_cluster_id
 from cluster.ledger import Ledger
 from cluster.ports import Files, ReadFile
+from cluster.raft import member_addresses
 from cluster.raft.recovery import RESTORING, align
 from cluster.state_machine import UnknownCommand
 from cluster.storage.segment import sequence_of
@@ -155,7 +156,7 @@ def begin(files: Files, ledger: Ledger, *, bits: int) -> SnapshotMeta:
     store.release_reserve()  # a full disk may be what ended the other replicas
     meta = store.write(meta, ledger.snapshot(), is_only_copy=True)
     for name in files.names():  # oldest first, so that the rest has no gap
-        if sequence_of(name) is not None:
+        if sequence_of(name) is not None or name == member_addresses.FILE:
             files.unlink(name)
             files.sync_directory()
     return meta

@@ -170,6 +170,9 @@ class Links(Protocol):
     def peer_addresses(self) -> dict[str, str]:
         """Return ``host:port`` of each connected peer: where it is, not its name."""
 
+    def moved(self) -> frozenset[str]:
+        """Return the peers that have left the address in our settings."""
+
     def forget(self, peer: str) -> None:
         """End the links with ``peer``, and stop dialling it; it may still dial us."""
 

@@ -20,6 +20,9 @@ prevents that this breaks a promise:
    well.
 4. It joins only when a vote that it gave before can no longer elect a leader
    (``vote_counts_s``).
+5. Rule 1 asks only the peers in the settings, which may be outdated. So an empty
+   replica that has heard a member outside them takes no part in founding, until that
+   member turns out to be empty, too.
 """
 
 from collections.abc import Callable
@@ -85,6 +88,8 @@ class Founding:
         # Peers in clusters that have held an election, while this replica has no
         # cluster.
         self._seen: dict[str, Seen] = {}
+        # The replicas of rule 5.
+        self._unlisted_members: set[str] = set()
 
     def tick(self, now_s: float) -> None:
         """Begin a round of questions if one is due, and this replica is to ask."""
@@ -105,7 +110,7 @@ class Founding:
 
     def _is_mine_to_ask(self, me: Identity) -> bool:
         if me.standing is Standing.EMPTY:
-            return me.node_id == min(me.members)
+            return me.node_id == min(me.members) and not self._unlisted_members
         return (
             me.standing is Standing.MEMBER and self._term() == 0 and len(me.members) > 1
         )
@@ -136,7 +141,9 @@ class Founding:
         self._adopt(self._becoming)
 
     def on_query(self, peer: str, message: FoundQuery) -> None:
-        """Answer with our cluster and term."""
+        """Answer with our cluster and term, unless rule 5 forbids founding."""
+        if self._unlisted_members and self._becoming is None:
+            return
         mine = self._becoming or self._current()  # even if it is not on the disk yet
         state = FoundState(message.round, mine.cluster_id, self._term())
         self._send(peer, state)
@@ -167,6 +174,7 @@ class Founding:
         if (
             me.standing is Standing.EMPTY
             and tuple(sorted(message.members)) == me.members
+            and not self._unlisted_members
         ):
             self._become(me, message.cluster_id, Standing.MEMBER, "founded")
 
@@ -179,8 +187,11 @@ class Founding:
         # from before the peer's restart, in which it may have lost its disk
         self._answers.pop(peer, None)
         self._seen.pop(peer, None)
+        self._unlisted_members.discard(peer)
         if me.standing is not Standing.EMPTY or not seen.cluster_id or not seen.term:
             return
+        if peer not in me.members:
+            self._unlisted_members.add(peer)
         if not self._may_join():
             return
         self._seen[peer] = seen

@@ -94,6 +94,9 @@ class Node(Protocol):
     def note_acks(self) -> None:
         """As leader, note how far the followers' logs reach."""
 
+    def save_addresses(self) -> None:
+        """Write down where the members are, if that has changed."""
+
     def wake(self) -> None:
         """Ask for a turn, soon."""
 
@@ -212,6 +215,7 @@ class Gateway:
             seen = Seen(said.cluster_id, said.term, said.member_list)
             node.founding.on_cluster_seen(peer, seen)
             self._compare_logs(peer, said)
+            node.save_addresses()
         elif reason == "left":  # The peer has a newer list, without us.
             node.removal.notified()
         elif reason in (OTHER_CLUSTER, OTHER_HISTORY) or (
@@ -428,8 +432,15 @@ class Gateway:
             self._links.forget(peer)
         for peer in sorted(wanted - self._dialled):
             self._links.reach(peer, "")
+            for address in self.peers.addresses_of(peer):
+                self._links.hint(peer, address)
         self._dialled = wanted
         self.send_keep_alives()
+
+    def outdated_peers(self, voters: tuple[str, ...]) -> tuple[str, ...]:
+        """Return the voters that the settings lack, or list at a former address."""
+        listed, moved = self._node.config.members, self._links.moved()
+        return tuple(one for one in voters if one not in listed or one in moved)
 
     def send_keep_alives(self) -> None:
         """Send a keep-alive to every connected peer now."""

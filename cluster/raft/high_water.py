@@ -10,28 +10,20 @@ newer version, nothing is remembered, and the replica starts all the same. Damag
 reported, since the disk may spoil other files, too.
 """
 
-import zlib
 from collections.abc import Callable, Collection
-from contextlib import closing
 from typing import NamedTuple
 
 import msgspec
 
 from cluster.ports import Files, Report, Worker
 from cluster.raft.wire import Count
-from cluster.storage.synced_writer import SyncedWriter
+from cluster.storage import small_file
 
 FILE = "high-water"
 FORMAT = 1
-# Far above what the largest cluster needs.
-MAX_FILE_BYTES = 64 * 1024
 # In ``ClusterView.degraded``, for this long after a start that found the file damaged.
 HIGH_WATER_DAMAGED = "high_water_damaged"
 DAMAGE_SHOWN_S = 3_600.0
-
-
-class Damaged(Exception):
-    """The file exists, but is not what was written."""
 
 
 class HighWater(NamedTuple):
@@ -72,18 +64,11 @@ _decoder = msgspec.msgpack.Decoder(Remembered)
 def read(files: Files, cluster_id: str) -> Remembered | None:
     """Return what the file says of this cluster; None if it says nothing of it.
 
-    Raises Damaged.
+    Raises small_file.Damaged.
     """
-    try:
-        with closing(files.open_read(FILE)) as file:
-            data = file.read_at(0, MAX_FILE_BYTES)
-    except FileNotFoundError:
+    content = small_file.read(files, FILE)
+    if content is None:
         return None
-    except OSError as error:
-        raise Damaged(f"it cannot be read: {error}") from error
-    content = data[4:]
-    if len(data) < 4 or zlib.crc32(content) != int.from_bytes(data[:4], "big"):
-        raise Damaged("its checksum is wrong")
     try:
         found = _decoder.decode(content)
     except (msgspec.MsgspecError, UnicodeDecodeError):  # of a newer version
@@ -94,17 +79,7 @@ def read(files: Files, cluster_id: str) -> Remembered | None:
 
 def write(files: Files, remembered: Remembered) -> None:
     """Replace the file durably. Raises OSError."""
-    temporary = FILE + ".tmp"
-    if temporary in files.names():  # from a crash
-        files.unlink(temporary)
-    writer = SyncedWriter(files, temporary)
-    content = _encoder.encode(remembered)
-    try:
-        writer.append(zlib.crc32(content).to_bytes(4, "big") + content)
-        writer.publish(FILE)
-    except OSError:
-        writer.abort()
-        raise
+    small_file.write(files, FILE, _encoder.encode(remembered))
 
 
 class HighWaterMarks:

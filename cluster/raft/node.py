@@ -29,6 +29,7 @@ from cluster.raft.gateway import Gateway
 from cluster.raft.high_water import FORMAT, HighWater, HighWaterMarks, Remembered
 from cluster.raft.leader_contact import LeaderContact
 from cluster.raft.log_writer import LogWriter
+from cluster.raft.member_addresses import MemberAddresses
 from cluster.raft.missing_files import MissingFiles
 from cluster.raft.nearness import Nearness
 from cluster.raft.outbox import Outbox
@@ -87,12 +88,17 @@ class RaftNode:
         self._turn_asked = self.is_closed = False
         self._next_housekeeping_s = 0.0
         self.elections_won = 0
+        # The first identity with a cluster, while it is on its way to the disk.
+        self._entering: Identity | None = None
         self._guarded_turn = fail_stop(self._turn, surroundings.fatal)
         self._timer = Timer(
             fail_stop(self._on_timer, surroundings.fatal), tick_s=config.timing.tick_s
         )
         self.gateway = Gateway(self, surroundings, incarnation)
         self.peers = self.gateway.peers
+        self.addresses = MemberAddresses(
+            recovery.addresses, config, self.peers, surroundings
+        )
         self.writer = LogWriter(
             self.journal,
             recovery.wal,
@@ -250,7 +256,7 @@ class RaftNode:
             term=lambda: self.core.term,
             connected=self.peers.connected,
             send=self.gateway.put,
-            adopt=self.durable_identity.adopt,
+            adopt=self._enter_cluster,
             learn_term=self.election.learn_term,
             new_cluster_id=lambda: new_cluster_id(surroundings.random.getrandbits(64)),
             report=surroundings.report,
@@ -272,6 +278,7 @@ class RaftNode:
     def start(self) -> None:
         """Begin to take turns."""
         self.gateway.follow_members()
+        self.addresses.dial()
         self._on_timer()
 
     def _on_timer(self) -> None:
@@ -290,6 +297,7 @@ class RaftNode:
             self.compaction.make_if_due()
             self.compaction.release()
             self.high_water.save_if_due(now)
+            self.save_addresses()
             if self.journal.write_commit():
                 self.wake()
             self.writer.repeat()
@@ -449,7 +457,21 @@ class RaftNode:
         """This replica's identity, as it is on disk."""
         return self.durable_identity.identity
 
+    def save_addresses(self) -> None:
+        """Write down where the members are, if that has changed."""
+        me = self._entering or self.identity
+        members = {*me.members, *self.journal.member_lists.present.ids}
+        self.addresses.save(me.cluster_id, members)
+
+    def _enter_cluster(self, identity: Identity) -> None:
+        # The addresses go first: the next start needs them once it finds the identity.
+        self._entering = identity
+        self.save_addresses()
+        self.durable_identity.adopt(identity)
+
     def _identity_changed(self) -> None:
+        self._entering = None
+        self.save_addresses()
         self.journal.member_lists.begin(self.identity.member_list)
         self.gateway.follow_members()
         if self.journal.member_lists.is_settled:
@@ -488,6 +510,7 @@ class RaftNode:
         if self.identity.standing is Standing.EMPTY:
             return
         self.high_water.save()
+        self.save_addresses()
         self.journal.write_commit()
         await self.writer.wait_synced(unless_refused=True)
 

@@ -195,6 +195,11 @@ class Peers:
             if peer.hello is not None and peer.hello.epoch > epoch
         )
 
+    def addresses_of(self, peer: str) -> list[str]:
+        """Return where the other peers reached ``peer``, by their hellos."""
+        hellos = (one.hello for one in self._peers.values() if one.hello is not None)
+        return [h.peer_addresses[peer] for h in hellos if peer in h.peer_addresses]
+
     def refusals(self) -> dict[str, str]:
         """The codes with which peers refuse us, by id."""
         return {n: p.refused_us for n, p in self._of_members() if p.refused_us}

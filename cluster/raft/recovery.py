@@ -8,8 +8,8 @@ again at the snapshot.
 
 import asyncio
 from collections import deque
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterator
+from dataclasses import dataclass, field
 from functools import partial
 from typing import TypeVar
 
@@ -20,11 +20,13 @@ from cluster.identity import Identity, Standing
 from cluster.ledger import Ledger
 from cluster.members import Members
 from cluster.ports import Surroundings, Worker
-from cluster.raft import high_water
+from cluster.raft import high_water, member_addresses
 from cluster.raft.high_water import Remembered
 from cluster.raft.journal import RaftJournal
+from cluster.raft.member_addresses import MemberAddress
 from cluster.state_machine import UnknownCommand
 from cluster.storage.recovery import Recovered
+from cluster.storage.small_file import Damaged
 from cluster.storage.snapshot_file import SnapshotMeta
 from cluster.storage.snapshots import SnapshotStore
 from cluster.storage.wal import Wal
@@ -52,6 +54,8 @@ class Recovery:
     remembered: Remembered | None = None
     # True if that is because their file is damaged.
     has_damaged_marks: bool = False
+    # Where the other members were before this start.
+    addresses: dict[str, MemberAddress] = field(default_factory=dict)
 
     @property
     def stands_at(self) -> tuple[int, int]:
@@ -124,8 +128,12 @@ async def recover(
         journal = align(found, newest, identity)
         if newest is not None:
             journal.learn_history(newest)
-        remembered, is_damaged = await _read_marks(surroundings, identity.cluster_id)
-        check_peer_list(config, journal.member_lists.present)
+        read = partial(_read_small_files, config, surroundings, identity.cluster_id)
+        remembered, addresses, damaged = await in_worker(worker, read)
+        for name, reason in damaged.items():
+            fields: dict[str, object] = {"file": name, "reason": reason}
+            surroundings.report("a damaged file is written anew", fields)
+        check_peer_list(config, journal.member_lists.present, addresses)
         if newest is not None:
             await restore_in_slices(
                 ledger, store.chunks(newest), surroundings.bulk_worker, config.limits
@@ -142,21 +150,32 @@ async def recover(
         message = f"cannot be recovered: {type(error).__name__}: {error}"
         raise StartRefused(message) from error
     return Recovery(
-        wal, store, newest, identity, journal, found.torn_bytes, remembered, is_damaged
+        wal,
+        store,
+        newest,
+        identity,
+        journal,
+        found.torn_bytes,
+        remembered,
+        has_damaged_marks=high_water.FILE in damaged,
+        addresses=addresses,
     )
 
 
-async def _read_marks(
-    surroundings: Surroundings, cluster_id: str
-) -> tuple[Remembered | None, bool]:
-    """Return what the file of marks says, and whether it is damaged."""
-    read = partial(high_water.read, surroundings.files, cluster_id)
+def _read_small_files(
+    config: ClusterConfig, surroundings: Surroundings, cluster_id: str
+) -> tuple[Remembered | None, dict[str, MemberAddress], dict[str, str]]:
+    """Return the marks, the members' addresses, and the damage of each file by name."""
+    marks, addresses, damaged = None, {}, {}
     try:
-        return await in_worker(surroundings.log_worker, read), False
-    except high_water.Damaged as error:
-        fields: dict[str, object] = {"file": high_water.FILE, "reason": str(error)}
-        surroundings.report("a damaged file is written anew", fields)
-        return None, True
+        marks = high_water.read(surroundings.files, cluster_id)
+    except Damaged as error:
+        damaged[high_water.FILE] = str(error)
+    try:
+        addresses = member_addresses.read(surroundings.files, cluster_id, config)
+    except Damaged as error:
+        damaged[member_addresses.FILE] = str(error)
+    return marks, addresses, damaged
 
 
 def _read(
@@ -196,14 +215,23 @@ def identity_for(
     return recorded
 
 
-def check_peer_list(config: ClusterConfig, recorded: Members) -> None:
-    """Refuse to start if the peer list in the settings lacks two or more voters.
+def check_peer_list(
+    config: ClusterConfig, recorded: Members, remembered: Collection[str] = ()
+) -> None:
+    """Refuse to start if this replica may never find the voters. Raises StartRefused.
 
     The log decides which replicas are members; the settings only say where they are.
     Without two of the voters, a replica may never reach a majority, or the settings are
     those of another cluster. Additional names are allowed: replicas that are to be
-    added, or were removed. Raises StartRefused.
+    added, or were removed.
+
+    One ``remembered`` voter is enough, because its hello says where the others are. All
+    voters would be too much to ask: some may have joined while they were partitioned
+    from this replica. But a replica without peers in its settings has no Raft port, so
+    no address helps it.
     """
+    if config.peers and any(voter in remembered for voter in recorded.voters):
+        return
     missing = sorted({*recorded.voters} - {*config.members})
     if len(missing) > 1:
         message = (

@@ -122,6 +122,11 @@ class AddressBook:
         """Return the addresses to dial, in this order."""
         return list(dict.fromkeys((*self._names(peer), *self._guesses.get(peer, ()))))
 
+    def disputed(self, peer: str) -> Address | None:
+        """Return the address in the settings if the peer has announced another one."""
+        configured = self._configured.get(peer)
+        return None if self._learned.get(peer) in (None, configured) else configured
+
     def _names(self, peer: str) -> list[Address]:
         known = (self._learned.get(peer), self._configured.get(peer))
         return [address for address in known if address is not None]

@@ -34,6 +34,7 @@ class Dialer:
         report: Report,
     ) -> None:
         self._peer = peer
+        self._book = book
         self._limits = limits
         self._counters = counters
         self._backoff = backoff
@@ -56,6 +57,8 @@ class Dialer:
         self._setback = ""
         # Why the peer cannot be reached now; None if it can.
         self.problem: Trouble | None = None
+        # True if the peer was last found elsewhere than where the settings lead.
+        self.has_moved = False
 
     async def run(self) -> None:
         """Dial until cancelled, which also ends the present connection."""
@@ -108,6 +111,7 @@ class Dialer:
         loop = asyncio.get_running_loop()
         made_at_s = loop.time()
         self._link = link
+        comparing = loop.create_task(self._compare_with_settings(link))
         try:
             await asyncio.shield(link.ended)
         except asyncio.CancelledError:
@@ -115,8 +119,21 @@ class Dialer:
             raise
         finally:
             self._link = None
+            comparing.cancel()
         if loop.time() - made_at_s >= self._limits.lasted_s:
             self._backoff.reset()
+
+    async def _compare_with_settings(self, link: OutgoingLink) -> None:
+        """Set ``has_moved``. Another name for the same address is no move."""
+        configured = self._book.disputed(self._peer)
+        if configured is None:
+            self.has_moved = False
+            return
+        try:
+            found = await self._resolver.resolve(configured)
+        except (OSError, UnicodeError):  # also a TimeoutError
+            found = []
+        self.has_moved = all(one.address != link.address for one in found)
 
     async def _pause(self) -> None:
         try:

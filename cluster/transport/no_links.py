@@ -29,6 +29,10 @@ class NoLinks:
         """Return nothing: there are no peers."""
         return {}
 
+    def moved(self) -> frozenset[str]:
+        """Return nothing: there are no peers."""
+        return frozenset()
+
     def problems(self) -> dict[str, Trouble]:
         """Return nothing: there are no peers."""
         return {}

@@ -158,6 +158,10 @@ class TcpLinks:
         found |= {peer: link.address for peer, link in self._outgoing.items()}
         return {peer: render(at) for peer, at in found.items() if at is not None}
 
+    def moved(self) -> frozenset[str]:
+        """Return the peers that have left the address in our settings."""
+        return frozenset(peer for peer, d in self._dialers.items() if d.has_moved)
+
     def forget(self, peer: str) -> None:
         """End both connections with ``peer``, and stop dialling it."""
         dial = self._dials.pop(peer, None)

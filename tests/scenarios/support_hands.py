@@ -132,6 +132,10 @@ class HandLinks:
         """Hosts have no addresses here."""
         return {}
 
+    def moved(self) -> frozenset[str]:
+        """Hosts have no addresses here."""
+        return frozenset()
+
     def forget(self, peer: str) -> None:
         """End the link for good."""
         self.dropped.append(peer)

@@ -158,11 +158,12 @@ def test_the_log_is_damaged(alone: ReplicaProcess, tmp_path: Path) -> None:
     assert str(segment.name) in refusal(alone)
 
 
-def test_peer_list_of_another_cluster(three: ProcessCluster) -> None:
+def test_outdated_peers_without_remembered_addresses(three: ProcessCluster) -> None:
     three.start()
     for replica in three:
         replica.kill()
     changed = three["a"]
+    (Path(changed.settings[DATA_DIR]) / "member-addresses").unlink()
     changed.settings[PEERS] = (
         changed.settings[PEERS].replace("b=", "d=").replace("c=", "e=")
     )

@@ -13,7 +13,7 @@ from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.profiles import Conditions
 from tests.programs.simulation.versions import NEW
 from tests.support.simulation.network import SimNetwork
-from tests.support.simulation.node import SimNode
+from tests.support.simulation.node import SimNode, with_peers
 
 STOP_WITHIN_S = 10.0
 # Of the disks that are lost in a run with images.
@@ -112,10 +112,15 @@ class Means:
         if self.album is None or self._random.random() < EMPTY_SHARE:
             self._note_loss([node])
             node.wipe()
+            self._correct_peers(node)
             self._judge.on_wiped(node.node_id)
             self._later(away_s, self._up, node)
         else:
             self._restore([node], away_s)
+
+    def _correct_peers(self, node: SimNode) -> None:
+        """List all hosts in the settings of one, as an empty disk needs."""
+        node.config = with_peers(node.config, (one.node_id for one in self._nodes))
 
     def _restore(self, nodes: list[SimNode], away_s: float) -> bool:
         """Restore hosts from images, if all others know how old these are."""

@@ -103,7 +103,7 @@ class MemberTraps(Operators):
         if self._voters_but(leader, view):
             return False
         second = self._random.choice([one for one in self._nodes if one is not leader])
-        self._let_settings_follow()
+        self._give_peers_to_single()
         second.start()
         self._go_on(self._hang(leader, second.node_id))
         return True

@@ -2,10 +2,12 @@
 
 A host that was removed may lose its disk: nothing depends on it any more. Three members
 at least remain, so that the other faults keep to what a cluster survives.
+
+The operators correct the peers in the settings only where the product demands it: for
+an empty disk, and for a single replica that is to get peers.
 """
 
 import asyncio
-from dataclasses import replace
 from typing import cast
 
 from cluster.errors import ChangeRefused, ClusterError
@@ -14,7 +16,7 @@ from cluster.replica import Replica
 from cluster.status import ClusterView, Role
 from tests.programs.simulation.means import Means
 from tests.support.simulation.host import NodeDown, ReplicaPort
-from tests.support.simulation.node import SimNode
+from tests.support.simulation.node import SimNode, with_peers
 
 WAIT_S = 5.0
 PAUSE_S = 0.2
@@ -34,6 +36,21 @@ class Operators(Means):
         if max((len(view.members) for view in known if view), default=0) <= FEWEST:
             return False
         return self._begin(self._some(), add=False)
+
+    def restart_with_outdated_peers(self) -> bool:
+        """Restart a replica with settings that list only two other hosts, any two."""
+        node = self._some()
+        view = node.status()
+        if view is None or not view.caught_up or len(view.voters) < FEWEST:
+            return False
+        others = [one.node_id for one in self._nodes if one is not node]
+        listed = {node.node_id, *self._random.sample(others, 2)}
+        node.config = with_peers(node.config, listed)
+        self._judge.say(f"{node.node_id} gets the peers {node.config.members}")
+        if sum(voter.node_id not in listed for voter in view.voters) > 1:
+            self._judge.counts["restarts without two voters"] += 1
+        self._end(node, power=self._random.random() < 0.5)
+        return True
 
     def _begin(self, node: SimNode, *, add: bool) -> bool:
         members = self._members_but(node)
@@ -56,6 +73,7 @@ class Operators(Means):
         name, what = node.node_id, "add" if add else "remove"
         self._judge.say(f"{asked.node_id} is asked to {what} {name}")
         if add:
+            self._give_peers_to_single()
             self._prepare(node)
         else:
             self._judge.leaving.add(name)
@@ -77,17 +95,17 @@ class Operators(Means):
         self._judge.say(f"{what} {name}: {roll}")
         if not add:
             self._out.add(name)
-        self._let_settings_follow()
 
-    def _let_settings_follow(self) -> None:
-        for one in self._nodes:
-            everybody = tuple(other.node_id for other in self._nodes)
-            one.config = replace(one.config, members=everybody)
+    def _give_peers_to_single(self) -> None:
+        for node in self._nodes:
+            if not node.config.peers:
+                self._correct_peers(node)
 
     def _prepare(self, node: SimNode) -> None:
         """See that a host which is to join runs; maybe with a new disk."""
         if node.node_id in self._out and self._random.random() < 0.5:
             node.wipe()
+            self._correct_peers(node)
             self._judge.on_wiped(node.node_id)
         self._out.discard(node.node_id)
         node.start()

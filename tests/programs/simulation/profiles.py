@@ -47,6 +47,7 @@ CHANGES = {
     "change_behind_a_cut": 6.0,
     "two_changes_behind_a_cut": 6.0,
     "change_by_a_new_leader": 6.0,
+    "restart_with_outdated_peers": 6.0,
 }
 # Hosts are replaced, and resolvers keep their former addresses for a while.
 MOVES = {"move": 12.0, "move_two": 12.0}

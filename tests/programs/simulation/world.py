@@ -30,9 +30,10 @@ from tests.programs.simulation.versions import FIRST, NEW
 from tests.programs.simulation.watched_machine import WatchedMachine
 from tests.support.simulation.files import SimFiles
 from tests.support.simulation.host import Host, MakeReplica
+from tests.support.simulation.links import PORT
 from tests.support.simulation.loop import SimLoop, SimStuck
 from tests.support.simulation.network import SimNetwork
-from tests.support.simulation.node import SimNode
+from tests.support.simulation.node import SimNode, with_peers
 
 OBSERVE_EVERY_S = 0.005
 TIMELINE_LINES = 120
@@ -216,11 +217,13 @@ class World:
             timing=self.conditions.timing,
             schema=self.schema,
             limits=self.conditions.limits,
+            # Only a cluster whose members change has a use for announced addresses.
+            address=f"{name}:{PORT}" if self.conditions.founders else "",
             may_be_large=lambda _command, _schema: self.conditions.has_large,
         )
         node = SimNode(
             host,
-            config,
+            with_peers(config, ids),
             SimFiles(),
             self._random(name),
             self._machine,

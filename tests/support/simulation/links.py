@@ -77,10 +77,13 @@ class SimLinks:
             self._end_incoming(incoming)
 
     def reach(self, peer: str, address: str) -> None:
-        """Dial ``peer`` from now on, at its name."""
+        """Dial ``peer`` from now on; at its name, once that is known."""
+        if address and peer not in self._names:
+            self._names[peer] = (peer, PORT)
+            if peer in self._dialled:
+                self._dial_now(peer)
         if peer not in self._dialled:
             self._dialled.add(peer)
-            self._names[peer] = (peer, PORT)
             self._attempt.setdefault(peer, 0)
             self._failures[peer] = 0
             self.loop.call_later(self._net.delay_s(), self._dial, peer)
@@ -95,6 +98,10 @@ class SimLinks:
         ends = {peer: one.dialler for peer, one in self._incoming.items() if one.open}
         ends |= {peer: one.target for peer, one in self._outgoing.items()}
         return {peer: render((end._host, PORT)) for peer, end in ends.items()}
+
+    def moved(self) -> frozenset[str]:
+        """Return nothing: a host that moves keeps its name."""
+        return frozenset()
 
     def forget(self, peer: str) -> None:
         """End the links with ``peer``, and dial it no more."""
@@ -177,7 +184,11 @@ class SimLinks:
 
     def _hurry(self, peer: str) -> None:
         """Dial now if the peer was met elsewhere than where its name leads."""
-        if peer not in self._outgoing and not self._net.has_right_name(peer):
+        if peer not in self._names or not self._net.has_right_name(peer):
+            self._dial_now(peer)
+
+    def _dial_now(self, peer: str) -> None:
+        if peer not in self._outgoing:
             self._attempt[peer] += 1  # gives up the attempt that is under way
             self.loop.call_soon(self._dial, peer)
 

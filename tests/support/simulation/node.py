@@ -9,7 +9,8 @@ as a broken connection would be.
 
 import asyncio
 import errno
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
+from dataclasses import replace
 from random import Random
 from typing import Any, NoReturn, TypeVar
 
@@ -21,7 +22,7 @@ from cluster.state_machine import StateMachine
 from cluster.status import ClusterView, Condition
 from tests.support.simulation.files import SimFiles
 from tests.support.simulation.host import Host, NodeDown, ReplicaPort
-from tests.support.simulation.links import SimLinks
+from tests.support.simulation.links import PORT, SimLinks
 from tests.support.simulation.node_loop import NodeLoop
 from tests.support.simulation.worker import Crash, SimWorker
 
@@ -29,6 +30,12 @@ T = TypeVar("T")
 
 # A life's monotonic clock begins at a whole number of seconds below this.
 BOOT_CLOCK_S = 2**16
+
+
+def with_peers(config: ClusterConfig, ids: Iterable[str]) -> ClusterConfig:
+    """Return the settings with this list of peers. Each host's name is its id."""
+    addresses = {name: f"{name}:{PORT}" for name in sorted(ids)}
+    return replace(config, members=tuple(addresses), peer_addresses=addresses)
 
 
 class SimNode:

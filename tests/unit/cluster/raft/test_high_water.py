@@ -4,6 +4,7 @@ import pytest
 
 from cluster.raft import high_water
 from cluster.raft.high_water import FILE, FORMAT, HighWater, HighWaterMarks, Remembered
+from cluster.storage.small_file import Damaged
 from tests.scenarios.support_hands import HandWorker
 from tests.support.simulation.files import SimFiles
 
@@ -40,10 +41,10 @@ def test_a_damaged_file_is_an_error_and_a_newer_one_says_nothing() -> None:
     files = SimFiles()
     high_water.write(files, KEPT)
     files.flip_bit(FILE, 9)
-    with pytest.raises(high_water.Damaged):
+    with pytest.raises(Damaged):
         high_water.read(files, "c1")
     files.put(FILE, b"")
-    with pytest.raises(high_water.Damaged):
+    with pytest.raises(Damaged):
         high_water.read(files, "c1")
     newer = Remembered(FORMAT + 1, "c1", {})
     high_water.write(files, newer)

@@ -1,0 +1,127 @@
+"""Where the other members are, remembered across restarts.
+
+The members change while a replica runs, and its settings do not. So it writes down the
+address in each member's hello, and dials that address after its next start.
+
+1. The file gives only places to dial. The log decides which replicas are members, and
+   the handshake proves who answers.
+2. If an operator has changed a member's address in the settings, the file's address is
+   dropped. So copies of the disks that run elsewhere do not dial the originals.
+3. The log worker writes the file. So it is on disk before the entries that a member
+   sends after its hello.
+4. If the file is missing, damaged, of another cluster or of a newer version, nothing is
+   remembered, and the settings must suffice.
+"""
+
+from collections.abc import Iterable, Mapping
+from functools import partial
+
+import msgspec
+
+from cluster.config import ClusterConfig
+from cluster.ports import Files, Surroundings
+from cluster.raft.peers import Peers
+from cluster.storage import small_file
+
+FILE = "member-addresses"
+FORMAT = 1
+
+
+class MemberAddress(msgspec.Struct, frozen=True, array_like=True):
+    """Where one member is. Each field is ``host:port``, or empty if it is unknown."""
+
+    # From its hello. This may be valid only on its own host (``localhost``).
+    announced: str = ""
+    # The IP address at which this replica was last connected to it.
+    reached: str = ""
+    # What our settings said when this was written.
+    configured: str = ""
+
+
+class _Content(msgspec.Struct, frozen=True, array_like=True):
+    format: int
+    cluster_id: str
+    members: dict[str, MemberAddress]
+
+
+def read(
+    files: Files, cluster_id: str, config: ClusterConfig
+) -> dict[str, MemberAddress]:
+    """Return the addresses that still count, by node id. Raises small_file.Damaged."""
+    data = small_file.read(files, FILE)
+    if data is None:
+        return {}
+    try:
+        found = msgspec.msgpack.decode(data, type=_Content)
+    except (msgspec.MsgspecError, UnicodeDecodeError):  # of a newer version
+        return {}
+    if found.format != FORMAT or found.cluster_id != cluster_id:
+        return {}
+    return {
+        peer: one
+        for peer, one in found.members.items()
+        if config.peer_addresses.get(peer, one.configured) == one.configured
+    }
+
+
+class MemberAddresses:
+    """The addresses of the other members, and their file."""
+
+    def __init__(
+        self,
+        remembered: Mapping[str, MemberAddress],
+        config: ClusterConfig,
+        peers: Peers,
+        surroundings: Surroundings,
+    ) -> None:
+        self._known = dict(remembered)
+        self._configured = config.peer_addresses
+        self._peers = peers
+        self._surroundings = surroundings
+        # True if the last write has failed.
+        self._is_unsaved = False
+        # How many writes the worker has not finished.
+        self._writes = 0
+
+    def dial(self) -> None:
+        """Dial each remembered member that is not where the settings say."""
+        links = self._surroundings.links
+        for peer in sorted(self._known.keys() & self._peers.members):
+            one = self._known[peer]
+            if one.announced != self._configured.get(peer):
+                links.reach(peer, one.announced)
+                links.hint(peer, one.reached)
+
+    def save(self, cluster_id: str, members: Iterable[str]) -> None:
+        """Remember these members and no others. Writes only after a change."""
+        if not cluster_id:
+            return
+        reached = self._surroundings.links.peer_addresses()
+        known = {}
+        for peer in sorted(members):
+            former = self._known.get(peer, MemberAddress())
+            hello = self._peers.find(peer).hello
+            if announced := (hello.address if hello else "") or former.announced:
+                at = reached.get(peer, former.reached)
+                configured = self._configured.get(peer, "")
+                known[peer] = MemberAddress(announced, at, configured)
+        # A failed write is repeated, but retries must not pile up behind a slow disk.
+        if known == self._known and (self._writes or not self._is_unsaved):
+            return
+        self._known = known
+        self._writes += 1
+        data = msgspec.msgpack.encode(_Content(FORMAT, cluster_id, known))
+        write = partial(small_file.write, self._surroundings.files, FILE, data)
+        self._surroundings.log_worker.submit(write, self._saved, self._failed)
+
+    def _saved(self, _: None) -> None:
+        self._writes -= 1
+        self._is_unsaved = False
+
+    def _failed(self, error: BaseException) -> None:
+        # Not fatal: only the next start needs the file, and perhaps not even that.
+        self._writes -= 1
+        if not self._is_unsaved:
+            event = "could not write down where the members are"
+            self._surroundings.report(event, {"error": str(error)})
+        self._is_unsaved = True
