@@ -13,8 +13,10 @@ from registry.canaries.versions import MAX_SHOWN as MAX_SHOWN_VERSIONS
 from registry.catalog import limits
 from registry.catalog.policies.policy_history import MAX_UNDONE
 from registry.client.asking import transport
+from registry.client.asking.addresses import MAX_REPLICAS
 from registry.client.calling.bodies import MAX_REQUESTS
 from registry.client.locking.requests import MAX_WATCHES as LOCK_WATCHES
+from registry.client.watching import disk_cache, list_files
 from registry.client.watching.view import HAND_OVER_S
 from registry.commands.connect.syncing.datacenter import MAX_SERVICES_CHARS
 from registry.config.settings import Config
@@ -23,7 +25,7 @@ from registry.copying.sync.datacenter.source import MAX_LOGGED
 from registry.copying.sync.docker.sharing import MAX_OWNERS
 from registry.copying.sync.kubernetes.lives import MAX_LOSSES
 from registry.copying.sync.kubernetes.pods import LABELS_S
-from registry.diagnosis import client_troubles, refusals
+from registry.diagnosis import client_troubles, refusals, refused_tokens
 from registry.discovery import reach
 from registry.discovery.watch import MAX_REMEMBERED
 from registry.errors import CatalogFull, RegistryError, TooManyRequests, TooManyWatchers
@@ -202,6 +204,10 @@ BOUNDS = {
         f" {edits.MAX_NAME_BYTES:,} together"
     ),
     "removed tokens": f"{limits.MAX_TOKENS:,}",
+    "known tokens whose": (
+        f"{refused_tokens.MAX_TOKENS}, with {refused_tokens.MAX_CLIENTS} addresses each"
+    ),
+    "ids of heartbeats": f"{refused_tokens.MAX_HEARTBEATS:,} each",
     "fetch of an issuer's": (
         f"{issuer_fetch.FETCH_WITHIN_S:g} s, "
         f"{_size(issuer_fetch.MAX_DOCUMENT_BYTES)}, {issuer_fetch.MAX_KEYS} keys"
@@ -237,6 +243,12 @@ BOUNDS = {
     "services or datacenters": f"{options.MAX_WATCHED}",
     "instances that an event": f"{event_source.MAX_OTHERS}",
     "time that the library": f"{HAND_OVER_S:g} s",
+    "replicas that a client": f"{MAX_REPLICAS}",
+    "one [list on disk]": _size(list_files.MAX_FILE_BYTES),
+    "a folder of lists": (
+        f"{list_files.MAX_FILES:,} files, {_size(list_files.MAX_FOLDER_BYTES)}"
+    ),
+    "time to read a list from": f"{disk_cache.LOAD_S:g} s",
     "locks that one library": f"{LOCK_WATCHES} held, {LOCK_WATCHES} wanted",
     "time for a client to read": f"{catch_up.SLOW_S:g} s",
     "crashes that": f"{crashes.MAX_CRASHES} each for {crashes.MAX_SERVICES} services",
