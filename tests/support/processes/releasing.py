@@ -28,21 +28,28 @@ PROMOTED = "v2 is promoted"
 
 
 @contextmanager
-def secured_cluster(folder, monkeypatch, names, rights=(), settings=lambda _: {}):
+def secured_cluster(
+    folder, monkeypatch, names, rights=(), settings=lambda _: {}, *, size=3, start=True
+):
     """The tokens are "ops", "apps", and each service's name for its release.
 
     ``rights`` has further tokens, and ``settings(node_id)`` further settings.
     """
     common = _secured(folder, monkeypatch, names, dict(rights))
     with process_cluster(
-        folder, with_key=True, settings=lambda one: common | settings(one), start=False
+        folder,
+        size=size,
+        with_key=True,
+        settings=lambda one: common | settings(one),
+        start=False,
     ) as cluster:
         for replica in cluster:
             replica.url = replica.url.replace(f"http://{LOOPBACK}", "https://localhost")
             # Reports go to this address, so it must be the one in the certificate.
             replica.settings["SERVICE_REGISTRY_ADVERTISE"] = replica.url
             replica.headers = {"Authorization": "Bearer ops"}
-        cluster.start()
+        if start:
+            cluster.start()
         yield cluster
 
 
