@@ -594,6 +594,12 @@ class CatalogFull(RegistryError):
     retry_safe = True
 
 
+class MemoryFull(CatalogFull):
+    """The replicated state is as large as a replica's memory allows."""
+
+    code = "memory_full"
+
+
 class TooManyRegistrations(CatalogFull):
     """The catalog holds as many registrations as it may."""
 

@@ -7,6 +7,7 @@ from registry.catalog.machine import CatalogMachine
 from registry.keys.state.machine import KeysMachine
 from registry.locks.state.machine import LocksMachine
 from registry.ports import Clock, Consensus
+from registry.quotas.quotas import Quotas
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import Proposals
 
@@ -30,4 +31,7 @@ def replica_context(
         "view": consensus.view,
         "random": lambda: 0.0,
     }
-    return ReplicaContext(clock=clock, observer=observer, **usual | fields)
+    parts = usual | fields
+    if "quotas" not in parts:
+        parts["quotas"] = Quotas(parts["catalog"], parts["keys"], parts["locks"], clock)
+    return ReplicaContext(clock=clock, observer=observer, **parts)

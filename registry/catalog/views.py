@@ -111,7 +111,7 @@ class Catalog(Stores):
 
     def adopt(self, state: State) -> None:
         """Take the stores and the rules of a state: the last step of a restore."""
-        self._state, self.rules = state, state.rules
+        self._state, self.rules, self.limits = state, state.rules, state.limits
         for name in STORES:
             setattr(self, name, getattr(state, name))
 

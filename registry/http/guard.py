@@ -26,8 +26,8 @@ from registry.errors import (
 from registry.http.access import pages
 from registry.http.access.admission import Admit
 from registry.http.access.certificates import caller_at
-from registry.http.access.forwarded import FORWARDED
-from registry.http.access.gate import Gate, demand, demand_for_found
+from registry.http.access.forwarded import FORWARDED, named_address
+from registry.http.access.gate import LOCAL, Gate, demand, demand_for_found
 from registry.http.access.grants import STRANGER, Grant, Right
 from registry.http.access.judged import JUDGED, Judged, judge_again
 from registry.http.access.rules import Rule
@@ -305,6 +305,15 @@ def seen_by(request: Request) -> Sees:
 def judged_grant(request: Request) -> Grant | None:
     """Return what the client of a permitted request may do; None: no token is used."""
     return request[JUDGED].grant if JUDGED in request else None
+
+
+def user_of(request: Request) -> str:
+    """Return whom the shared limits count a request for; see ``budgets.fair_share``."""
+    grant = judged_grant(request)
+    if grant is not None and grant.name and grant is not LOCAL:
+        return grant.name
+    named = is_forwarded(request) and named_address(request.headers)
+    return named or request.remote or ""
 
 
 def judged_service(request: Request) -> str:

@@ -72,6 +72,7 @@ from registry.protocols import PROTOCOLS, known_ids
 from registry.protocols.frontend import CannotListen, Context
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.native.endpoints.status import all_degraded
+from registry.quotas.quotas import Quotas
 from registry.registration.drains import Drains
 from registry.registration.registrar import CheckRules, Registrar, Settings, service_ids
 from registry.replication.consensus import ReplicaConsensus
@@ -240,6 +241,13 @@ class RegistryNode:
             keys=machine.keys,
             locks=machine.locks,
             proposals=Proposals(self.consensus, clock, self._metrics),
+            quotas=Quotas(
+                machine.catalog,
+                machine.keys,
+                machine.locks,
+                clock,
+                self.replication.memory_limit_bytes,
+            ),
             clock=clock,
             pacer=Pacer(),
             view=self.consensus.view,

@@ -146,6 +146,7 @@ class Replication:
         self.machine = ReplicatedCatalog()
         limit_bytes = memory.memory_limit_bytes(config.memory_limit_mib)
         self.machine.keys.room_pct = memory.room_for_keys_pct(limit_bytes)
+        self.memory_limit_bytes = limit_bytes
         self.memory_bytes = memory.planned_bytes(limit_bytes)
         self._surroundings = surroundings
         self.replica = Replica(

@@ -13,6 +13,7 @@ from registry.catalog.views import Catalog
 from registry.keys.state.machine import KeysMachine
 from registry.locks.state.machine import LocksMachine
 from registry.ports import Clock, ClusterView, DutyObserver, RoutingObserver
+from registry.quotas.quotas import Quotas
 from registry.replication.proposals import Proposable, Proposals
 from registry.wire.versions import NONE_YET
 
@@ -33,6 +34,7 @@ class ReplicaContext:
     keys: KeysMachine
     locks: LocksMachine
     proposals: Proposals
+    quotas: Quotas
     clock: Clock
     pacer: Pacer
     view: Callable[[], ClusterView]

@@ -35,6 +35,7 @@ ROOMS = (
     ("health",),
     ("leases",),
     ("replication",),
+    ("quotas",),
     ("budgets", "diagnosis.advice", "fields", "health.plan", "selection"),
     ("wire",),
     ("locks.state",),

@@ -1,0 +1,1 @@
+"""Decides who may add to the replicated state once a shared limit is reached."""
