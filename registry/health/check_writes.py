@@ -57,6 +57,17 @@ class CheckRenewals:
             checked.renew_after_s = now_s + plan.lease_s / 3 - plan.interval_s
             self._put(checked)
 
+    def waits(self, checked: RunningCheck) -> None:
+        """Renew the lease of an instance that gets no chance to prove its life."""
+        now_s, lease_s = self._context.clock.now_s(), checked.plan.lease_s
+        if not lease_s or now_s < checked.extend_after_s:
+            return
+        checked.extend_after_s = now_s + lease_s / 3
+        slot = self._context.catalog.instances.slot(checked.key)
+        is_judged = slot is None or slot.status is Status.UNHEALTHY
+        if not is_judged and not checked.judgement.is_expired:
+            self._put(checked)
+
     def failed(self, checked: RunningCheck) -> None:
         """Put the last proof of life into the log, as no other may follow soon."""
         if checked.has_passed_since and not checked.judgement.is_expired:
@@ -77,6 +88,7 @@ class CheckRenewals:
         for checked in batch:
             checked.renew_after_s = 0.0  # The next proof of life must go into the log.
             checked.has_passed_since = True
+            checked.extend_after_s = 0.0
 
 
 def failing_of(catalog: Catalog, registration: Registration) -> Failing:

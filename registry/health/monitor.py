@@ -20,6 +20,7 @@ Heartbeats outrank a lenient check: see ``lenient_checks``.
 """
 
 import asyncio
+from collections import deque
 from collections.abc import Callable
 from functools import partial
 from heapq import heapify, heappop
@@ -28,6 +29,7 @@ from itertools import islice
 import structlog
 from msgspec.structs import replace
 
+from registry.budgets.fair_share import WARNING_SHARE
 from registry.catalog.causes import cause_texts
 from registry.catalog.causes.cause_kinds import (
     FOUND_UNHEALTHY,
@@ -40,7 +42,7 @@ from registry.catalog.causes.cause_texts import CHECK_PASSED, with_check_id
 from registry.catalog.commands import InstanceKey, Key, Opinion, Renew, Suspect
 from registry.catalog.instances.named_checks import is_change
 from registry.catalog.machine import Listener
-from registry.catalog.records import Lease, Slot, is_machine
+from registry.catalog.records import Lease, Slot
 from registry.catalog.syncs.syncs import START_S
 from registry.health.check_writes import (
     CheckRenewals,
@@ -49,7 +51,7 @@ from registry.health.check_writes import (
     failing_of,
 )
 from registry.health.lenient_checks import LenientChecks
-from registry.health.plan import CheckSettings, Plan, plans_of
+from registry.health.plan import OPINIONS_S, CheckSettings, Plan, plans_of
 from registry.health.running_check import CheckStatus, RunningCheck, stored_status
 from registry.health.scheduler import BASE_AT_ONCE, MAX_AT_ONCE, Scheduler
 from registry.health.second_opinion import SecondOpinion
@@ -62,6 +64,7 @@ from registry.replication.context import ReplicaContext
 from registry.replication.supervise import supervise
 from registry.replication.work_queue import WorkQueue
 from registry.wire.cluster import PartlyReachable
+from registry.wire.limits import LimitUse
 
 # A delay is shortened by up to this share. It is never longer: an interval is a
 # promise.
@@ -77,6 +80,10 @@ BODY_EACH_S = 60.0
 # While the scheduler is crowded, an unhealthy check is retried after its interval, or
 # after this time if that is shorter.
 CROWDED_RETRY_S = 30.0
+# How often the leader counts its probes, and looks for checks that have waited so long.
+LOOK_EACH_S = 1.0
+# The reported use of the limit is the lowest of so many counts, to hide short bursts.
+LASTING_LOOKS = 15
 
 log = structlog.get_logger()
 
@@ -109,6 +116,7 @@ class HealthMonitor(Listener):
         self.prober_lag_s: Callable[[], float] = lambda: 0.0
         self._leadership: Leadership | None = None
         context.listen(self)
+        context.quotas.add_source(self._limit_uses)
 
     def instances_changed(self, keys: list[InstanceKey]) -> None:
         if self._leadership is not None:
@@ -156,6 +164,17 @@ class HealthMonitor(Listener):
             **self._leadership.scheduler.counters(),
             "registry_health_check_lag_seconds": self._leadership.lag_s,
         }
+
+    def _limit_uses(self) -> list[LimitUse]:
+        if self._leadership is None:
+            return []
+        used, maximum = min(self._leadership.counts), self.fitting_probes
+        places = self._leadership.scheduler.places
+        if (used := min(used, len(places))) < WARNING_SHARE * maximum:
+            return [LimitUse("checks", used, maximum)]
+        family = places.largest()
+        share = round(family.weight / len(places), 2)
+        return [LimitUse("checks", used, maximum, "services", family.pattern, share)]
 
     def problems(self) -> tuple[str, ...]:
         """Return the reasons for `/health` to report."""
@@ -205,8 +224,14 @@ class Leadership:
         self._missed: set[RunningCheck] = set()
         self.lenient = LenientChecks(self._clock)
         self.scheduler: Scheduler[RunningCheck] = Scheduler(
-            self, monitor.prober, self._clock, monitor.fitting_probes
+            self,
+            monitor.prober,
+            self._clock,
+            monitor.fitting_probes,
+            RunningCheck.service,
         )
+        # The probes in flight at the last looks.
+        self.counts = deque([0], LASTING_LOOKS)
         self.opinions = SecondOpinion(context, self, monitor.max_probes)
         self._statuses = StatusChanges(context, self._checks, failed=self.undecided)
         self._renewals = CheckRenewals(context, monitor.renewer)
@@ -241,11 +266,23 @@ class Leadership:
             group.create_task(self._statuses.run())
             group.create_task(self._stale_statuses.run())
             group.create_task(self.opinions.run())
+            group.create_task(self._watch_room())
             await self._enter_all()
             while True:
                 await self._changed.wait()
                 async for key in self._lane.paced(self._changed.take()):
                     self._reconcile(key)
+
+    async def _watch_room(self) -> None:
+        """Count the probes, and keep the leases of instances whose checks must wait."""
+        while True:
+            await asyncio.sleep(LOOK_EACH_S)
+            self.counts.append(len(self.scheduler.places))
+            now_s = self._clock.now_s()
+            waiting = self.scheduler.due_before(now_s - LOOK_EACH_S)
+            waiting += self.opinions.asked_before(now_s - OPINIONS_S)
+            async for checked in self._lane.paced(waiting):
+                self._renewals.waits(checked)
 
     async def _enter_all(self) -> None:
         """Spread all instances over one interval, the oldest proof of life first.
@@ -414,8 +451,12 @@ class Leadership:
         return delay_s * (1 - JITTER * share)
 
     def _retry_s(self, checked: RunningCheck, delay_s: float) -> float:
-        """Quick retries of unlisted instances must leave room for the listed ones."""
-        if self.scheduler.is_crowded:
+        """Quick retries of unlisted instances must leave room for the listed ones.
+
+        A probe of a closed port ends at once, and so takes no room.
+        """
+        is_closed = checked.result is not None and checked.result.is_unreachable
+        if self.scheduler.is_crowded and not is_closed:
             return max(delay_s, min(checked.plan.interval_s, CROWDED_RETRY_S))
         return delay_s
 
@@ -543,10 +584,9 @@ class Leadership:
         self.lenient.passed(checked)
         if result is None or not checked.fails_here:
             return  # Then there is no cause to show for the replicas that failed.
-        name, host, port = checked.key[:3]
+        host, port = checked.key[1:3]
         cause = cause_texts.unreachable(failed, result.cause)
-        shown = "machine" if is_machine(checked.key) else name
-        self.partly[checked] = PartlyReachable(shown, host, port, cause)
+        self.partly[checked] = PartlyReachable(checked.service(), host, port, cause)
         # A check that was not healthy has passed now: most replicas reached it.
         if status is not Status.HEALTHY or not is_unreachable_from(slot.cause, failed):
             self._statuses.put(checked, Status.HEALTHY, cause)

@@ -14,7 +14,7 @@ from registry.catalog.causes.cause_kinds import SAID_UNHEALTHY, kind_of, names_c
 from registry.catalog.commands import InstanceKey
 from registry.catalog.instances.named_checks import awaits_probe
 from registry.catalog.limits import MAX_OUTPUT_LENGTH
-from registry.catalog.records import Lease, Slot
+from registry.catalog.records import Lease, Slot, is_machine
 from registry.health.plan import Plan
 from registry.health.thresholds import Judgement
 from registry.model import CheckFinding, CheckResult, CheckState, ServiceId, Status
@@ -53,6 +53,12 @@ class RunningCheck:
     renew_after_s: float = 0.0
     # True if there was a proof of life after the last one in the log.
     has_passed_since: bool = False
+    # From this time on, the lease is renewed again if the check waits for room.
+    extend_after_s: float = 0.0
+
+    def service(self) -> str:
+        """Return the name under which the check is shown and counted."""
+        return "machine" if is_machine(self.key) else self.key[0]
 
     def is_of(self, lease: Lease) -> bool:
         """Tell if this object belongs to the registration of a lease."""

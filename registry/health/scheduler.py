@@ -17,15 +17,18 @@ only, and must have probed them all before their leases end.) Otherwise checks b
 the order in which they fell due: if the ailing ones went last, an overloaded leader
 would never confirm a failure. A check is in one place only, so everything here is
 bounded by their number.
+
+Both limits have a reserve on top, for the services that do not fill them: see
+``fair_queue``.
 """
 
 import asyncio
-from collections import OrderedDict
-from collections.abc import Hashable
+from collections.abc import Callable, Hashable
 from functools import partial
 from heapq import heappop, heappush
 from typing import Generic, Protocol, TypeVar
 
+from registry.health.fair_queue import CENSUS_EACH_S, FairQueue, Places
 from registry.health.guarded_prober import DEFECT
 from registry.ports import Clock, Prober, ProbeResult, ProbeTarget
 
@@ -71,8 +74,15 @@ class Scheduler(Generic[Key]):
     """
 
     def __init__(
-        self, owner: Owner[Key], prober: Prober, clock: Clock, max_at_once: int
+        self,
+        owner: Owner[Key],
+        prober: Prober,
+        clock: Clock,
+        max_at_once: int,
+        service_of: Callable[[Key], str] = lambda _: "",
     ) -> None:
+        """Without ``service_of``, all checks have one user, and none gets a reserve."""
+        self._service_of = service_of
         self._owner = owner
         self._prober = prober
         self._clock = clock
@@ -81,17 +91,17 @@ class Scheduler(Generic[Key]):
         # A heap of the ticks that have a bucket, each once.
         self._ticks: list[int] = []
         self._tick_of: dict[Key, int] = {}
-        # The checks that are due, with their ticks: the others, and the ailing ones.
-        self._lanes: tuple[OrderedDict[Key, int], OrderedDict[Key, int]] = (
-            OrderedDict(),
-            OrderedDict(),
+        # All probes in flight, including cancelled ones that have not ended yet, and
+        # those of ailing checks.
+        self.places, self._ailing = Places(clock, 0), Places(clock, 0)
+        # The checks that are due: the others, and the ailing ones.
+        self._lanes = (
+            FairQueue(service_of, self.places),
+            FairQueue(service_of, self.places, self._ailing),
         )
         self._probes: dict[Key, asyncio.Future[ProbeResult]] = {}
         # Exceptions in callbacks, for `run` to raise.
         self._defects: list[Exception] = []
-        # Probes in flight of each lane, including cancelled ones that have not ended
-        # yet.
-        self._running = [0, 0]
         self._wake = asyncio.Event()
         self._wakes_at_tick: float = 0
         self.limit(max_at_once)
@@ -99,7 +109,8 @@ class Scheduler(Generic[Key]):
     def limit(self, max_at_once: int) -> None:
         """Change the room. Probes in flight go on."""
         self._max_at_once = max_at_once
-        self._max_ailing = max(1, max_at_once * 7 // 8)
+        self.places.limit(max_at_once)
+        self._ailing.limit(max(1, max_at_once * 7 // 8))
 
     def enter(self, key: Key, due_s: float, *, is_ailing: bool) -> None:
         """Probe a check at ``due_s``, and no longer at the time given before.
@@ -142,7 +153,7 @@ class Scheduler(Generic[Key]):
             del self._buckets[tick][key]
             return
         for lane in self._lanes:
-            lane.pop(key, None)
+            lane.discard(key)
         probe = self._probes.pop(key, None)
         if probe is not None:
             probe.cancel()
@@ -150,15 +161,17 @@ class Scheduler(Generic[Key]):
     @property
     def is_crowded(self) -> bool:
         """True if probes take more than half of the room, as when many targets hang."""
-        return 2 * sum(self._running) > self._max_at_once
+        return 2 * len(self.places) > self._max_at_once
 
     @property
     def lag_s(self) -> float:
         """How long the check that waits longest has been due."""
-        waiting = [next(iter(lane.values())) for lane in self._lanes if lane]
-        if not waiting:
-            return 0.0
-        return max(0.0, self._clock.now_s() - min(waiting) / TICKS_PER_S)
+        since_s = min(self._lanes[0].since_s, self._lanes[1].since_s)
+        return max(0.0, self._clock.now_s() - since_s)
+
+    def due_before(self, time_s: float) -> list[Key]:
+        """Return the checks that fell due before a time, and still wait for room."""
+        return [key for lane in self._lanes for key in lane.older_than(time_s)]
 
     def counters(self) -> dict[str, float]:
         """Return the values of metrics."""
@@ -167,7 +180,7 @@ class Scheduler(Generic[Key]):
             "registry_health_checks_scheduled": float(
                 len(self._tick_of) + in_lanes + len(self._probes)
             ),
-            "registry_health_checks_under_way": float(sum(self._running)),
+            "registry_health_checks_under_way": float(len(self.places)),
             "registry_health_check_lag_seconds": self.lag_s,
         }
 
@@ -191,9 +204,11 @@ class Scheduler(Generic[Key]):
     async def _wait(self) -> None:
         loop = asyncio.get_running_loop()
         self._wakes_at_tick = self._ticks[0] if self._ticks else float("inf")
+        left_s = self._wakes_at_tick / TICKS_PER_S - self._clock.now_s()
+        if any(self._lanes):
+            left_s = min(left_s, CENSUS_EACH_S)
         handle = None
-        if self._ticks:
-            left_s = self._ticks[0] / TICKS_PER_S - self._clock.now_s()
+        if left_s < float("inf"):
             handle = loop.call_later(max(0.0, left_s), self._wake.set)
         try:
             await self._wake.wait()
@@ -212,7 +227,7 @@ class Scheduler(Generic[Key]):
             while bucket and budget:
                 key, is_ailing = bucket.popitem()
                 del self._tick_of[key]
-                self._lanes[is_ailing][key] = tick
+                self._lanes[is_ailing].put(key, tick / TICKS_PER_S)
                 budget -= 1
             if bucket:
                 return False
@@ -223,22 +238,19 @@ class Scheduler(Generic[Key]):
     def _start(self) -> bool:
         """Start probes while there is room; False if more can start next turn."""
         budget = HURRIED_TURN_WORK if self.lag_s > HURRY_AFTER_S else TURN_WORK
-        while (lane := self._next_lane()) is not None:
+        others, ailing = self._lanes
+        while True:
+            first, first_ailing = others.first(), ailing.first()
+            if first_ailing and (not first or first_ailing[1] < first[1]):
+                key, lane = first_ailing[0], 1
+            elif first:
+                key, lane = first[0], 0
+            else:
+                return not (others.regroup() or ailing.regroup())
             if budget <= 0:
                 return False
-            budget -= self._begin(self._lanes[lane].popitem(last=False)[0], lane)
-        return True
-
-    def _next_lane(self) -> int | None:
-        """Return the lane whose check has waited longest, among those with room."""
-        others, ailing = self._lanes
-        if sum(self._running) >= self._max_at_once:
-            return None
-        if not ailing or self._running[1] >= self._max_ailing:
-            return 0 if others else None
-        if not others:
-            return 1
-        return int(next(iter(ailing.values())) < next(iter(others.values())))
+            self._lanes[lane].discard(key)
+            budget -= self._begin(key, lane)
 
     def _begin(self, key: Key, lane: int) -> int:
         """Start a probe, and return how much work that is for this loop."""
@@ -247,14 +259,19 @@ class Scheduler(Generic[Key]):
             return 1
         probing = self._prober.probe(target)
         probe = self._probes[key] = asyncio.ensure_future(probing)
-        self._running[lane] += 1
+        service = self._service_of(key)
+        self.places.take(probe, service)
+        if lane:
+            self._ailing.take(probe, service)
         probe.add_done_callback(partial(self._ended, key, lane, self._clock.now_s()))
         return 1 if type(probing) is asyncio.Future else LOCAL_WORK * target.work
 
     def _ended(
         self, key: Key, lane: int, started_s: float, probe: asyncio.Future[ProbeResult]
     ) -> None:
-        self._running[lane] -= 1
+        self.places.give_back(probe)
+        if lane:
+            self._ailing.give_back(probe)
         if any(self._lanes):
             self._wake.set()
         if self._probes.get(key) is not probe:

@@ -17,7 +17,8 @@ all checks of an instance together, and such an answer counts for each of them.
 Only as many questions are open as each connected replica answers at once: more would be
 answered too late. The rest waits, once per check. That number depends on a replica's
 version, open files and spare memory, so each Opinion states it. Without a recent one,
-the leader assumes 256.
+the leader assumes 256. Both sides have a reserve on top of that number, for the
+services that do not fill it: see ``fair_queue``.
 
 **The other replicas** probe each suspected check once. The ports of copies have a queue
 of their own, since another duty of the leader asks about them: in one queue, more
@@ -28,9 +29,10 @@ all the time, since a leader ignores its own questions.
 """
 
 import asyncio
-from collections import OrderedDict
 from collections.abc import Awaitable
 from dataclasses import dataclass, field
+from math import inf
+from operator import attrgetter
 from typing import Protocol
 
 import structlog
@@ -38,13 +40,14 @@ import structlog
 from registry.catalog.commands import Opinion, ProbeOpinion, Suspect, Suspicion
 from registry.catalog.machine import Listener
 from registry.errors import RegistryError
+from registry.health.fair_queue import CENSUS_EACH_S, FairQueue, Places
 from registry.health.open_ports import OpenPorts, needs_port_probe, port_plan
 from registry.health.plan import CheckSettings, plans_of
 from registry.health.running_check import RunningCheck
 from registry.ports import Prober, ProbeResult
 from registry.replication.context import ReplicaContext
 from registry.replication.supervise import supervise
-from registry.replication.work_queue import WorkQueue
+from registry.replication.work_queue import WorkQueue, wait_for_event
 
 GATHER_S = 0.02
 # The suspicions or opinions in one command.
@@ -55,9 +58,12 @@ LEAST_OPEN = 256
 # The time for the way to the other replicas and back through the log. The probe's
 # time-out is added.
 ANSWER_S = 2.0
+# The questions of a round wait together for missing answers. So their timeouts must
+# differ by less than this.
+SIMILAR_TIMEOUT_S = 10.0
 
 # Questions that wait at another replica, for each one that it answers at once. Beyond
-# that the oldest are dropped: they would be answered too late.
+# that the heaviest user's oldest are dropped: they would be answered too late.
 WAITING_PER_OPEN = 4
 # A question that has waited longer would be answered too late.
 WORTH_S = 7.0
@@ -127,9 +133,8 @@ class SecondOpinion:
         self._own_max_open = max_open
         # By replica, from its last Opinion.
         self._max_open_of: dict[str, int] = {}
-        # Not a WorkQueue: each verdict makes room for a question, not the end of a
-        # task.
-        self._waiting: OrderedDict[RunningCheck, None] = OrderedDict()
+        self._places = Places(context.clock, LEAST_OPEN)
+        self._waiting = FairQueue(RunningCheck.service, self._places)
         self._open: dict[RunningCheck, Question] = {}
         self._wake = asyncio.Event()
         # By the time and items of a Suspect in flight.
@@ -163,13 +168,18 @@ class SecondOpinion:
         if not self._open and not self._waiting:
             self._max_open_of.clear()
         if checked not in self._open:
-            self._waiting[checked] = None
+            self._waiting.put(checked, self._clock.now_s())
             self._wake.set()
+
+    def asked_before(self, time_s: float) -> list[RunningCheck]:
+        """Return the checks whose questions wait for room since before a time."""
+        return self._waiting.older_than(time_s)
 
     def withdraw(self, checked: RunningCheck) -> None:
         """Drop the question: the check passed, is gone or was registered again."""
-        self._waiting.pop(checked, None)
+        self._waiting.discard(checked)
         if self._open.pop(checked, None) is not None:
+            self._places.give_back(checked)
             self._wake.set()
 
     def suspected(self, position: int, command: Suspect) -> None:
@@ -205,23 +215,33 @@ class SecondOpinion:
         """Ask until cancelled."""
         async with asyncio.TaskGroup() as group:
             while True:
-                await self._wake.wait()
+                await wait_for_event(
+                    self._wake, CENSUS_EACH_S if self._waiting else inf
+                )
                 if len(self._waiting) < MAX_ITEMS:
                     await asyncio.sleep(GATHER_S)
                 self._wake.clear()
-                while questions := self._take():
-                    group.create_task(self._ask(questions))
+                while rounds := self._take():
+                    for questions in rounds:
+                        group.create_task(self._ask(questions))
+                if self._waiting.regroup():
+                    self._wake.set()
+                    await asyncio.sleep(0)
 
-    def _take(self) -> list[Question]:
+    def _take(self) -> list[list[Question]]:
         me = self._context.view().node_id
-        count = min(MAX_ITEMS, self._max_open() - len(self._open), len(self._waiting))
-        questions = []
-        for _ in range(count):
-            checked, _ = self._waiting.popitem(last=False)
+        self._places.limit(self._max_open())
+        rounds: dict[float, list[Question]] = {}
+        for _ in range(MAX_ITEMS):
+            if (first := self._waiting.first()) is None:
+                break
+            self._waiting.discard(checked := first[0])
+            self._places.take(checked, checked.service())
             own = (me,) if checked.fails_here else ()
             self._open[checked] = question = Question(checked, own)
-            questions.append(question)
-        return questions
+            similar = checked.plan.timeout_s // SIMILAR_TIMEOUT_S
+            rounds.setdefault(similar, []).append(question)
+        return list(rounds.values())
 
     async def _ask(self, questions: list[Question]) -> None:
         view, others = self._context.view(), self._others()
@@ -294,6 +314,7 @@ class SecondOpinion:
         if self._open.get(question.checked) is not question:
             return False
         del self._open[question.checked]
+        self._places.give_back(question.checked)
         if self._waiting:
             self._wake.set()
         return True
@@ -303,7 +324,7 @@ class SecondOpinion:
 _AskedId = tuple[int, Suspicion]
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class _Asked:
     """A question of the leader, as another replica got it."""
 
@@ -311,6 +332,7 @@ class _Asked:
     position: int
     leader: str
     at_s: float
+    service: str
 
 
 class OpinionGiver(Listener):
@@ -333,9 +355,16 @@ class OpinionGiver(Listener):
         self._settings = settings
         self._lane = context.pacer.lane("opinions")
         self._max_open = self._fitting = max(LEAST_OPEN, max_probes)
-        queue = WorkQueue[_AskedId, _Asked]
-        self._of_checks = queue(capacity=WAITING_PER_OPEN * self._max_open)
-        self._of_ports = queue(capacity=WAITING_PER_OPEN * LEAST_OPEN)
+        # The leader's count is not enough: the probes of a question that was withdrawn,
+        # or asked by a former leader, go on.
+        self._places = Places(context.clock, self._max_open)
+        self._of_checks: FairQueue[_Asked] = FairQueue(
+            attrgetter("service"), self._places
+        )
+        self._wake = asyncio.Event()
+        self._of_ports = WorkQueue[_AskedId, _Asked](
+            capacity=WAITING_PER_OPEN * LEAST_OPEN
+        )
         # The opinions to send, each with the position of its Suspect.
         self._opinions: WorkQueue[_AskedId, tuple[int, ProbeOpinion]] = WorkQueue()
         context.listen(self)
@@ -352,11 +381,17 @@ class OpinionGiver(Listener):
             return
         now_s = self._clock.now_s()
         for item in command.items:
-            asked = _Asked(item, position, command.replica, now_s)
             registration = self._context.catalog.registration(item.service_id)
-            is_port = registration is not None and needs_port_probe(registration)
-            queue = self._of_ports if is_port else self._of_checks
-            queue.put((position, item), asked)
+            if registration is None:
+                continue
+            asked = _Asked(item, position, command.replica, now_s, registration.name)
+            if needs_port_probe(registration):
+                self._of_ports.put((position, item), asked)
+                continue
+            self._of_checks.put(asked, now_s)
+            if len(self._of_checks) > WAITING_PER_OPEN * self._max_open:
+                self._of_checks.shed()
+            self._wake.set()
 
     async def run(self) -> None:
         """Answer until cancelled."""
@@ -369,7 +404,22 @@ class OpinionGiver(Listener):
             )
             group.create_task(sending)
             group.create_task(self._of_ports.run(self._probe, in_flight=LEAST_OPEN))
-            await self._of_checks.run(self._probe, in_flight=self._max_open)
+            while True:
+                if first := self._of_checks.first():
+                    self._begin(first[0], group)
+                elif not self._of_checks.regroup():
+                    within_s = CENSUS_EACH_S if self._of_checks else inf
+                    await wait_for_event(self._wake, within_s)
+                await self._lane.pause()
+
+    def _begin(self, asked: _Asked, group: asyncio.TaskGroup) -> None:
+        def end(_: object) -> None:
+            self._places.give_back(asked)
+            self._wake.set()
+
+        self._of_checks.discard(asked)
+        self._places.take(asked, asked.service)
+        group.create_task(self._probe(asked)).add_done_callback(end)
 
     async def _probe(self, asked: _Asked) -> None:
         await self._lane.pause()

@@ -56,9 +56,10 @@ def prober_of(
 def max_probes() -> int:
     """Return how many probes may run at once: a leader's checks, or opinions.
 
-    They get three quarters of the files for checks. The rest is for copies' ports,
-    second tries and name servers. Kept connections give way to probes. Workers raise
-    no limit, since the leader probes by itself if they fail.
+    They get three quarters of the files for checks. The rest is for the reserve on
+    top of this number, copies' ports, second tries and name servers. Kept connections
+    give way to probes. Workers raise no limit, since the leader probes by itself if
+    they fail.
     """
     return min(MAX_AT_ONCE, max(1, for_checks(read_limit()[0]) * 3 // 4))
 

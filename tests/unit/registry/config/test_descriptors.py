@@ -4,6 +4,7 @@ import resource
 
 import pytest
 
+from registry.budgets.fair_share import with_reserve
 from registry.health.scheduler import MAX_AT_ONCE
 from registry.health.second_opinion import LEAST_OPEN
 from registry.http.connections.open_files import (
@@ -64,3 +65,10 @@ def test_all_checks_at_once_find_descriptors() -> None:
     of_ports = MAX_AT_ONCE // NEW_SHARE + MAX_AT_ONCE // SILENT_SHARE + LEAST_OPEN
 
     assert for_checks(20_000) >= MAX_AT_ONCE + of_ports
+
+
+def test_reserve_of_checks_finds_descriptors() -> None:
+    # A leader probes the copies of silent syncs; a follower gives opinions about them.
+    of_ports = MAX_AT_ONCE // NEW_SHARE + max(MAX_AT_ONCE // SILENT_SHARE, LEAST_OPEN)
+
+    assert for_checks(20_000) >= with_reserve(MAX_AT_ONCE) + of_ports

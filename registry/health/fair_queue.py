@@ -1,0 +1,188 @@
+"""Applies ``budgets.fair_share`` to the probes and questions that run at once.
+
+The catalog does not store who has registered an instance, so a user here is a family of
+service names (`quotas/census.py`). While all places are taken, a census of their
+holders is made once a second. It gives at most ``MAX_LARGE`` + 2 users:
+
+1. each of the largest families;
+2. all other families together;
+3. all services that held no place at the census. So a second leak of ever new names
+   cannot take the whole reserve before the next census finds its family.
+"""
+
+from collections import Counter, OrderedDict
+from collections.abc import Callable, Hashable
+from heapq import nlargest
+from math import inf
+from operator import attrgetter
+from typing import Generic, TypeVar
+
+from registry.budgets.fair_share import is_refused
+from registry.ports import Clock
+from registry.quotas.census import Census, Family
+
+CENSUS_EACH_S = 1.0
+MAX_LARGE = 16
+# The keys that one call of ``regroup`` moves.
+MAX_MOVED = 256
+# No service has these names.
+_SMALL, _NEW = " small", " new"
+
+K = TypeVar("K", bound=Hashable)
+
+
+class Places:
+    """One limit, and the services that hold its places."""
+
+    def __init__(self, clock: Clock, limit: int) -> None:
+        self._clock = clock
+        self._limit = self._former_limit = limit
+        self._services: dict[Hashable, str] = {}
+        # The places that were taken before the limit was last lowered.
+        self._earlier: set[Hashable] = set()
+        self._census: Census | None = None
+        self._counted_s = -inf
+        self._large: set[str] = set()
+        self._held: Counter[str] = Counter()
+
+    def __len__(self) -> int:
+        return len(self._services)
+
+    def limit(self, limit: int) -> None:
+        """Change the limit. The reserve stays on top of the places that are taken."""
+        if limit < self._limit:
+            self._former_limit = self._present_limit()
+            self._earlier = set(self._services)
+        self._limit = limit
+
+    def take(self, place: Hashable, service: str) -> None:
+        """Count a place until ``give_back``."""
+        self._services[place] = service
+        if self._census is not None:
+            self._held[self.user_of(service)] += 1
+
+    def give_back(self, place: Hashable) -> None:
+        """Free a place."""
+        service = self._services.pop(place)
+        self._earlier.discard(place)
+        if self._census is not None:
+            self._held[self.user_of(service)] -= 1
+
+    def admits(self, service: str) -> bool:
+        """True if a service may take another place."""
+        used = len(self._services)
+        if used < self._limit and self._census is None:
+            return True
+        self._count()
+        own, heaviest = self._held[self.user_of(service)], self._held.values()
+        return not is_refused(
+            own, max(heaviest, default=0), used, self._present_limit()
+        )
+
+    def user_of(self, service: str) -> str:
+        """Return the user as which a service counts until the next census."""
+        family = None if self._census is None else self._census.family_of(service)
+        return _NEW if family is None else self._user_of_family(family)
+
+    def largest(self) -> Family:
+        """Return the family that holds the most places now."""
+        census = Census(Counter(self._services.values()).items())
+        return max(census, key=attrgetter("weight"), default=Family("", 0.0))
+
+    def _user_of_family(self, family: Family) -> str:
+        return family.pattern if family.pattern in self._large else _SMALL
+
+    def _present_limit(self) -> int:
+        return max(self._limit, min(self._former_limit, len(self._earlier)))
+
+    def _count(self) -> None:
+        if (now_s := self._clock.now_s()) < self._counted_s + CENSUS_EACH_S:
+            return
+        self._census = None
+        self._held.clear()
+        if len(self._services) < self._limit:
+            return
+        self._counted_s = now_s
+        self._census = Census(Counter(self._services.values()).items())
+        largest = nlargest(MAX_LARGE, self._census, key=attrgetter("weight"))
+        self._large = {family.pattern for family in largest}
+        for family in self._census:
+            self._held[self._user_of_family(family)] += round(family.weight)
+
+
+class FairQueue(Generic[K]):
+    """Keys that wait for a place in each of ``limits``, in one queue for each user.
+
+    When ``first`` finds no key, the caller must ``regroup``. While keys wait, it must
+    try again within ``CENSUS_EACH_S``.
+    """
+
+    def __init__(self, service_of: Callable[[K], str], *limits: Places) -> None:
+        self._service_of = service_of
+        self._limits = limits
+        # Since when each key has waited. No queue is empty.
+        self._queues: dict[tuple[str, ...], OrderedDict[K, float]] = {}
+        self._users: dict[K, tuple[str, ...]] = {}
+
+    def __len__(self) -> int:
+        return len(self._users)
+
+    def put(self, key: K, since_s: float) -> None:
+        """Add a key, unless it is waiting."""
+        if key not in self._users:
+            user = self._users[key] = self._user_of(key)
+            if user not in self._queues:
+                self._queues[user] = OrderedDict()
+            self._queues[user][key] = since_s
+
+    def discard(self, key: K) -> None:
+        """Remove a key if it is waiting."""
+        if (user := self._users.pop(key, None)) is not None:
+            del self._queues[user][key]
+            if not self._queues[user]:
+                del self._queues[user]
+
+    def shed(self) -> None:
+        """Remove the oldest key of the user that has the most."""
+        self.discard(next(iter(max(self._queues.values(), key=len))))
+
+    def first(self) -> tuple[K, float] | None:
+        """Return the oldest key that may begin, and since when it has waited."""
+        found = None
+        for queue in self._queues.values():
+            key, since_s = next(iter(queue.items()))
+            if found is None or since_s < found[1]:
+                service = self._service_of(key)
+                for places in self._limits:
+                    if not places.admits(service):
+                        break
+                else:
+                    found = key, since_s
+        return found
+
+    def regroup(self) -> bool:
+        """Move some keys that a census has given to another user; False if none."""
+        moved = 0
+        for user, queue in list(self._queues.items()):
+            while queue and moved < MAX_MOVED:
+                key, since_s = next(iter(queue.items()))
+                if self._user_of(key) == user:
+                    break
+                self.discard(key)
+                self.put(key, since_s)
+                moved += 1
+        return moved > 0
+
+    @property
+    def since_s(self) -> float:
+        """Since when the oldest key has waited; infinite if none waits."""
+        return min([next(iter(q.values())) for q in self._queues.values()], default=inf)
+
+    def older_than(self, time_s: float) -> list[K]:
+        """Return the keys that have waited since before a time."""
+        queues = self._queues.values()
+        return [key for q in queues for key, since_s in q.items() if since_s < time_s]
+
+    def _user_of(self, key: K) -> tuple[str, ...]:
+        service = self._service_of(key)
+        return tuple([places.user_of(service) for places in self._limits])
