@@ -68,8 +68,8 @@ class StateMachine(Protocol):
         """Replace the state by that of ``chunks``, with a yield per millisecond of
         work.
 
-        Readers see the former state until the last step. Raises ValueError for an
-        invalid chunk, which stops the replica.
+        Readers see the former state until the last step, which may be long if memory
+        is short. Raises ValueError for an invalid chunk, which stops the replica.
         """
 
 

@@ -19,6 +19,8 @@ from registry.traffic.meter import TrafficMeter
 # The reserve must take what a busy replica adds in this time.
 LOOK_EACH_S = 0.2
 TRIM_EACH_S = 10.0
+# A snapshot's state grows beside the old one up to this share of the limit.
+BOTH_STATES_SHARE = 0.85
 
 # glibc keeps freed memory, and Python cannot use that for its small objects. This
 # function returns it to the kernel. Other C libraries do so by themselves.
@@ -34,6 +36,17 @@ def resident_bytes() -> int | None:
     except OSError:
         return None
     return pages * os.sysconf("SC_PAGE_SIZE")
+
+
+def lacks_room_for_snapshot(limit_bytes: int) -> bool:
+    """True if a snapshot's state must not grow further beside the old state."""
+    used_bytes = resident_bytes() or 0
+    if lacks_room := used_bytes > BOTH_STATES_SHARE * limit_bytes:
+        log.warning(
+            "Memory cannot hold two states; pausing until the snapshot is installed",
+            resident_mib=used_bytes >> 20,
+        )
+    return lacks_room
 
 
 class MemoryKeeper:

@@ -8,6 +8,7 @@ import os
 import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from random import SystemRandom
 from typing import NoReturn
@@ -40,6 +41,7 @@ from registry.catalog.commands import SCHEMA, SEVEN_REPLICAS
 from registry.config.settings import ClusterSettings, Config
 from registry.names.addresses import canonical_host, is_loopback
 from registry.node import memory
+from registry.node.memory_keeper import lacks_room_for_snapshot
 from registry.replication.state_machine import ReplicatedCatalog, may_be_large
 from registry.telemetry import logs
 from registry.telemetry.counters import SyncTimes
@@ -148,6 +150,7 @@ class Replication:
         self.machine.keys.room_pct = memory.room_for_keys_pct(limit_bytes)
         self.memory_limit_bytes = limit_bytes
         self.memory_bytes = memory.planned_bytes(limit_bytes)
+        self.machine.lacks_room = partial(lacks_room_for_snapshot, limit_bytes)
         self._surroundings = surroundings
         self.replica = Replica(
             ClusterConfig(

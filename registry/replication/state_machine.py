@@ -3,6 +3,7 @@
 A command goes to one of the three by its type. A snapshot has them in this order.
 """
 
+import sys
 from collections.abc import Callable, Iterable, Iterator
 from itertools import chain
 
@@ -16,6 +17,7 @@ from registry.keys.state import snapshot as keys_snapshot
 from registry.keys.state.commands import TYPE_OFFSET, TYPE_PREFIX
 from registry.keys.state.limits import KEY_LIMITS, KeyLimits
 from registry.keys.state.machine import KeysMachine
+from registry.keys.state.store import Store
 from registry.locks.state.commands import TYPE_PREFIX as LOCKS_PREFIX
 from registry.locks.state.machine import LocksMachine, check_elections
 
@@ -38,6 +40,8 @@ class ReplicatedCatalog(CatalogMachine):
         self.keys_left_out = 0
         # It frees memory in steps before a snapshot is restored.
         self.make_room: Callable[[], Iterable[None]] = tuple
+        # Returns True once a snapshot's state can no longer grow beside ours.
+        self.lacks_room: Callable[[], bool] = bool
 
     @property
     def records(self) -> int:
@@ -87,25 +91,47 @@ class ReplicatedCatalog(CatalogMachine):
         )
 
     def restore(self, chunks: Iterator[bytes]) -> Iterator[None]:
-        """Replace all states. They are swapped in together, at the last step."""
+        """Replace all states. They are swapped in together, at the last step.
+
+        If the memory cannot hold both, the old state goes first, and the rest is one
+        long step. That blocks the event loop, so no reader sees the gap.
+        """
         yield from self.make_room()
         of_catalog = catalog_snapshot.Reader(self._state.limits)
         of_keys = keys_snapshot.Reader(self.keys.store.limits, self.keys.store)
         of_locks = keys_snapshot.Reader(self.locks.store.limits)
-        take = of_catalog.take
-        for chunk in chunks:
-            if keys_snapshot.is_first(chunk):
-                take = of_keys.take
-            elif keys_snapshot.is_first_of_locks(chunk):
-                take = of_locks.take
-            take(chunk)
-            yield
+
+        def read() -> Iterator[None]:
+            take = of_catalog.take
+            for chunk in chunks:
+                if keys_snapshot.is_first(chunk):
+                    take = of_keys.take
+                elif keys_snapshot.is_first_of_locks(chunk):
+                    take = of_locks.take
+                take(chunk)
+                yield
+
+        for _ in (steps := read()):
+            if self.catalog.index and self.lacks_room():
+                of_keys.forget_former()
+                self._finish_in_place(steps)
+            else:
+                yield
         state, keys, locks = of_catalog.finish(), of_keys.finish(), of_locks.finish()
         check_elections(locks, state)
         self.keys_left_out = of_keys.keys_left_out
         self._adopt(state)
         self.keys.adopt(keys)
         self.locks.adopt(locks)
+
+    def _finish_in_place(self, steps: Iterator[None]) -> None:
+        self._state.discard(sys.maxsize)
+        self.keys.store = Store(self.keys.store.limits)
+        try:
+            for _ in chain(self.make_room(), steps):
+                pass
+        except OSError as error:  # The caller must not serve reads and try again.
+            raise ValueError(f"the snapshot could not be read: {error}") from error
 
     def free_replaced(self) -> Iterator[None]:
         """Free the states that snapshots have replaced, without waiting for entries."""

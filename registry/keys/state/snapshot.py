@@ -191,6 +191,10 @@ class Reader:
         self._numbers = count()
         self._header: _Header | None = None
 
+    def forget_former(self) -> None:
+        """Reuse no more records, so that the former store can be freed."""
+        self._former = self._store
+
     @property
     def keys_left_out(self) -> int:
         """How many keys the snapshot lacks; see ``without_keys``."""
