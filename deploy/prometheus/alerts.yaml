@@ -608,6 +608,22 @@ groups:
           summary: Clients keep sending a token that was removed or has expired, so they get no updates
           try: Give these clients a valid token, or stop them.
           runbook: docs/operations/on-call.md#a-known-token-is-refused
+      - alert: RegistryLimitNearlyFull
+        # Keys, sessions and locks have their own alerts. The filler is no label, as its change would begin another alert.
+        expr: >-
+          max by (job, limit) (registry_limit_used{job="service-registry", limit!~"keys|key_bytes|sessions|locks"}
+            / (registry_limit_maximum{job="service-registry"} > 0)) >= 0.8
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: >-
+            The shared limit `{{ $labels.limit }}` is {{ humanizePercentage $value }} full
+            {{- with query (printf "topk(1, registry_limit_filler_ratio{job=%q, limit=%q})" $labels.job $labels.limit) -}}
+            ; the {{ . | first | label "kind" }} {{ or (. | first | label "filler") "that `registry doctor` names" }}: {{ . | first | value | humanizePercentage }} of that
+            {{- end }}
+          try: "`registry doctor` says whether this is a leak, and how to remove it. At 100 % the heaviest user is refused."
+          runbook: docs/operations/on-call.md#a-shared-limit-is-nearly-full
       - alert: RegistryKeysNearlyFull
         expr: >-
           max by (job, kind) (
@@ -619,7 +635,11 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "The key-value store has {{ humanizePercentage $value }} of the allowed {{ $labels.kind }}"
+          summary: >-
+            The key-value store has {{ humanizePercentage $value }} of the allowed {{ $labels.kind }}
+            {{- with query (printf "topk(1, registry_limit_filler_ratio{job=%q, limit=%q})" $labels.job (reReplaceAll "^bytes" "key_bytes" $labels.kind)) -}}
+            ; the {{ . | first | label "kind" }} {{ or (. | first | label "filler") "that `registry doctor` names" }}: {{ . | first | value | humanizePercentage }} of that
+            {{- end }}
           try: Delete keys and sessions that are unused; the console's page Keys shows the size of each folder, and all sessions.
           runbook: docs/operations/on-call.md#the-key-value-store-is-nearly-full
       - alert: RegistryKeysFull
@@ -650,7 +670,11 @@ groups:
         labels:
           severity: ticket
         annotations:
-          summary: "{{ humanizePercentage $value }} of the allowed locks are held or delayed"
+          summary: >-
+            {{ humanizePercentage $value }} of the allowed locks are held or delayed
+            {{- with query (printf "topk(1, registry_limit_filler_ratio{job=%q, limit=%q})" $labels.job "locks") -}}
+            ; the {{ . | first | label "kind" }} {{ or (. | first | label "filler") "that `registry doctor` names" }}: {{ . | first | value | humanizePercentage }} of that
+            {{- end }}
           try: "`registry locks` and the console's page Locks show the holders. Stop the program that holds too many; its locks expire within a minute."
           runbook: docs/operations/on-call.md#too-many-locks-are-held
       - alert: RegistryLocksFull

@@ -39,6 +39,7 @@ COMMANDS = {
     "member": "operate.member:member",
     "policy": "change.policy:policy",
     "proxy": "connect.proxy:proxy",
+    "purge": "change.purge:purge",
     "recover": "operate.snapshot:recover",
     "register": "change.registrations:register",
     "route": "look.route:route",
@@ -72,6 +73,7 @@ TASKS = {
     },
     "Change services": {
         "register, deregister": "Add or remove an instance.",
+        "purge": "Remove a leak of registrations, keys or sessions.",
         "drain, undrain": "Take an instance off the list, or put it back.",
         "machine": "List machines, or put one into maintenance.",
         "canary": "Compare the versions of a service, and release one.",

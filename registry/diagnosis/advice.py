@@ -126,6 +126,10 @@ _FEWER_KEYS = (
     " size of each folder, and all sessions. With little memory the limits are lower:"
     " docs/operations/sizing.md#keys"
 )
+_NO_LEAK = (
+    "remove what is unused, or see how to raise this limit:"
+    " docs/reference/limits.md#shared-limits"
+)
 _NETWORK = "can the registry's machines reach {address}?"
 
 ADVICE = {
@@ -257,6 +261,26 @@ ADVICE = {
     " replica of the former cluster runs",
     "locks_nearly_full": _FEWER_LOCKS,
     "locks_full": _FEWER_LOCKS,
+    # Shared limits, by what fills them.
+    "limit_nearly_full": _NO_LEAK,
+    "limit_full": _NO_LEAK,
+    "limit_outgrown": "this looks like growth, not like a leak. Give all replicas more"
+    " memory: docs/operations/sizing.md",
+    "leak": "if that is a leak, stop its client, and remove it with `{command}`, which"
+    " shows a preview and asks. Otherwise see docs/reference/limits.md#shared-limits",
+    "leak_of_locks": "stop the program that holds them; its locks expire within a"
+    " minute. An administrator can also break them with `{command}`",
+    "leak_of_syncs": "`registry sync list` shows them. Stop those that are obsolete,"
+    " and remove each with `registry sync remove NAME`",
+    "leak_of_checks": "repair or remove the instances whose checks hang, or give these"
+    " checks shorter timeouts and longer intervals",
+    "leak_at_replica": "restart that client, or fix it so that it closes what it opens."
+    " If it needs so many, spread it over the replicas, or give them more memory and"
+    " open files",
+    "leak_hidden": "run `registry doctor` with a token that may see them: it prints the"
+    " command that removes them",
+    "leak_unnamed": "find the client with `registry audit`, and stop it. No prefix"
+    " covers these names, so remove them in parts with `registry purge`",
     # One replica: its own complaints.
     "disk_failed": "replace the disk. Start the replica with an empty one only while"
     " the others have a leader",

@@ -129,6 +129,16 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_sync_problems": (GAUGE, "Files, containers, Services and copies that"
             " a sync cannot list", "sync"),
     },
+    "Shared limits": {
+        "registry_limit_used": (GAUGE, "Use of a shared limit, as a count or in bytes;"
+            " the reserve can take it beyond the maximum", "limit"),
+        "registry_limit_maximum": (GAUGE, "The use at which the heaviest user is"
+            " refused", "limit"),
+        "registry_limit_filler_ratio": (GAUGE, "From 80% of a limit on, the share of"
+            " the name or prefix that takes a quarter or more. `filler` has at most two"
+            " folders of a key's or session's name, and is empty with"
+            " `auth.open_metrics`", "limit kind filler"),
+    },
     "Keys and sessions": {
         "registry_keys": (GAUGE, "Keys in the store"),
         "registry_keys_limit": (GAUGE, "Maximum number of keys"),

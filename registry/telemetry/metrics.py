@@ -39,7 +39,9 @@ PEER_SILENT_S = 5.0
 MAX_EXCUSED_PANICS = 100
 
 Source = Callable[[], Mapping[str, float]]
-Families = Callable[[], Mapping[str, Mapping[str, float]]]
+Families = Callable[
+    [], Mapping[str, Mapping[str, float] | Mapping[tuple[str, ...], float]]
+]
 HistogramSource = Callable[[], Mapping[tuple[str, ...], Latencies]]
 # The value of the only label, or one for each.
 Labels = TypeVar("Labels", bound=str | tuple[str, ...])
@@ -67,7 +69,7 @@ class Metrics(Counters, Collector):
         self._sources += sources
 
     def register_families(self, families: Families) -> None:
-        """Add numbers by metric name and by the value of the only label."""
+        """Add numbers by metric name and by the values of its labels."""
         self._families.append(families)
 
     def register_histogram(self, name: str, histogram: HistogramSource) -> None:

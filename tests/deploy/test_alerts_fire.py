@@ -361,6 +361,13 @@ TROUBLES: dict[str, tuple[Series, set[str]]] = {
         },
         set(),
     ),
+    "a leak fills the memory": (
+        {
+            'registry_limit_used{limit="memory"}': _for_ever("80"),
+            'registry_limit_maximum{limit="memory"}': _for_ever("100"),
+        },
+        {"RegistryLimitNearlyFull"},
+    ),
     "many keys": ({"registry_keys": _for_ever("4e5")}, {"RegistryKeysNearlyFull"}),
     "large keys": (
         {"registry_keys_bytes": _for_ever("4e8")},
@@ -510,6 +517,59 @@ def test_only_a_lasting_difference_of_tokens_alerts(tmp_path: Path) -> None:
     }
     test = {"interval": "1m", "input_series": series, "promql_expr_test": [ever]}
     play([test], tmp_path, interval="1m", only="Tokens")
+
+
+@pytest.mark.slow
+def test_alerts_name_a_limit_and_its_filler_once(tmp_path: Path) -> None:
+    values = {"registry_keys_bytes{%s}": 90, "registry_keys_limit_bytes{%s}": 100}
+    for limit, used, filler in (
+        ("memory", 104, 'kind="services", filler="job-*"'),
+        ("watchers", 80, 'kind="address", filler=""'),
+        ("services", 85, ""),
+        ("drains", 79, ""),
+        ("key_bytes", 90, 'kind="keys", filler="tmp/*"'),
+    ):
+        values[f'registry_limit_used{{%s, limit="{limit}"}}'] = used
+        values[f'registry_limit_maximum{{%s, limit="{limit}"}}'] = 100
+        if filler:
+            values[f'registry_limit_filler_ratio{{%s, limit="{limit}", {filler}}}'] = 1
+    summaries = {
+        ("RegistryLimitNearlyFull", "limit"): {
+            "memory": "The shared limit `memory` is 104% full;"
+            " the services job-*: 100% of that",
+            "watchers": "The shared limit `watchers` is 80% full;"
+            " the address that `registry doctor` names: 100% of that",
+            "services": "The shared limit `services` is 85% full",
+        },
+        ("RegistryKeysNearlyFull", "kind"): {
+            "bytes": "The key-value store has 90% of the allowed bytes;"
+            " the keys tmp/*: 100% of that"
+        },
+    }
+    labels = {"job": "service-registry", "severity": "ticket"}
+    test = {
+        "interval": "1m",
+        "input_series": [
+            {"series": name % 'job="service-registry"', "values": f"{value}x10"}
+            for name, value in values.items()
+        ],
+        "alert_rule_test": [
+            {
+                "eval_time": "6m",
+                "alertname": name,
+                "exp_alerts": [
+                    {
+                        "exp_labels": labels | {label: value},
+                        "exp_annotations": alerts()[name]["annotations"]
+                        | {"summary": summary},
+                    }
+                    for value, summary in texts.items()
+                ],
+            }
+            for (name, label), texts in summaries.items()
+        ],
+    }
+    play([test], tmp_path, interval="1m", only="NearlyFull")
 
 
 def test_each_alert_is_tested() -> None:

@@ -18,12 +18,14 @@ from registry.protocols.native.endpoints.drains import DrainingApi
 from registry.protocols.native.endpoints.explain import ExplainApi
 from registry.protocols.native.endpoints.export import ExportApi
 from registry.protocols.native.endpoints.keys import KeysApi
+from registry.protocols.native.endpoints.limits import LimitsApi
 from registry.protocols.native.endpoints.locks import LocksApi
 from registry.protocols.native.endpoints.machines import MachinesApi
 from registry.protocols.native.endpoints.members import MembersApi
 from registry.protocols.native.endpoints.outages import OutagesApi
 from registry.protocols.native.endpoints.policies import PolicyApi
 from registry.protocols.native.endpoints.prometheus import PrometheusApi
+from registry.protocols.native.endpoints.purge import PurgeApi
 from registry.protocols.native.endpoints.report import ReportApi
 from registry.protocols.native.endpoints.route import RouteApi
 from registry.protocols.native.endpoints.services import ServicesApi
@@ -61,12 +63,14 @@ _GROUPS = (
     ExplainApi,
     ExportApi,
     KeysApi,
+    LimitsApi,
     LocksApi,
     MachinesApi,
     MembersApi,
     OutagesApi,
     PolicyApi,
     PrometheusApi,
+    PurgeApi,
     ReportApi,
     RouteApi,
     ServicesApi,

@@ -23,6 +23,7 @@ from registry.commands.diagnose.doctor import (
     clusters,
     condition,
     keys,
+    limits,
     locks,
     reachability,
     security,
@@ -57,6 +58,7 @@ NOTES = frozenset(
     {
         *CODES,
         *keys.CODES,
+        *limits.CODES,
         *locks.CODES,
         *syncs.CODES,
         syncs.LINK,
@@ -101,6 +103,7 @@ def doctor(context: click.Context, url: str, output: str, *, permitted: bool) ->
     - a host or zone that has most of the failures
     - Consul clients that keep making a mistake
     - clients whose token was removed, or has expired
+    - shared limits from 80 % on, and what fills them
     - sessions that can never expire
     - syncs that are stale or gone, and each link to another datacenter
 
@@ -119,7 +122,8 @@ def doctor(context: click.Context, url: str, output: str, *, permitted: bool) ->
         if not error.message.startswith(failures.Silence.OTHER):
             raise
         raise error.with_hint(ALL_SILENT) from None
-    findings = [*findings_of(state), *security.exposed_secrets(state, urls)]
+    findings = findings_of(state, limits.uses_of(state, urls))
+    findings += security.exposed_secrets(state, urls)
     findings += keys.endless_sessions(state, urls)
     findings += clients.client_troubles(state, urls)
     findings += syncs.sync_problems(state, urls)
@@ -164,7 +168,7 @@ def _lines(
     leader = f"{state.leader} leads" if state.leader else no_leader
     verdict = plain(_verdict(state, findings))
     of_clients = (*CODES, TOKEN_REFUSED, *syncs.CODES, *locks.CODES)
-    beyond = (*of_clients, keys.ENDLESS, "keys_nearly_full")
+    beyond = (*of_clients, keys.ENDLESS, *limits.CODES)
     first, last = list(report.notes()), list(services.notes)
     # Without a count, a note says already that the services' state is unknown.
     if report.unknown and services.count is not None:
@@ -210,9 +214,17 @@ def unchecked(state: ClusterState) -> list[str]:
     return [node_id for node_id in unanswered if node_id not in down]
 
 
-def findings_of(state: ClusterState) -> list[Finding]:
-    """Return all that is wrong, the worst first."""
-    return [finding for check in CHECKS for finding in check(state)]
+def findings_of(state: ClusterState, uses: limits.Uses | None = None) -> list[Finding]:
+    """Return all that is wrong: the worst first, but the limits last."""
+    of_limits = list(limits.filling(state, uses or {}))
+    # A finding about a replica's limit says more than that replica's own complaint.
+    said = {_subject(one) for one in of_limits}
+    found = (finding for check in CHECKS for finding in check(state))
+    return [one for one in found if _subject(one) not in said] + of_limits
+
+
+def _subject(finding: Finding) -> tuple[str, str]:
+    return finding.code, finding.text.partition(":")[0]
 
 
 CHECKS: tuple[Callable[[ClusterState], Iterator[Finding]], ...] = (
@@ -229,7 +241,6 @@ CHECKS: tuple[Callable[[ClusterState], Iterator[Finding]], ...] = (
     reachability.duplicates,
     condition.behind,
     condition.disks,
-    keys.full_store,
     locks.refused_locks,
     condition.clocks,
     condition.versions,

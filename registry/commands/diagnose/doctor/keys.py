@@ -1,4 +1,4 @@
-"""Keys that are open to all, a store that fills up, and sessions that never end."""
+"""Keys that are open to all, and sessions that never end."""
 
 import os
 import shlex
@@ -14,7 +14,6 @@ from registry.commands.asking.replicas import ask
 from registry.commands.diagnose.doctor.services import current_urls
 from registry.commands.failures import CommandFailed
 from registry.diagnosis.advice import ADVICE, finding
-from registry.keys.state.limits import MIB
 from registry.wire.cluster import KeyUsage
 from registry.wire.findings import Finding
 from registry.wire.keys import KeySession, Sessions
@@ -22,11 +21,8 @@ from registry.wording.enumerations import listed
 from registry.wording.phrases import ago
 
 ENDLESS = "endless_session"
-# These findings are notes. Only a store that refuses writes is a problem.
-CODES = (ENDLESS, "keys_nearly_full", "keys_without_tokens")
-# The shares of a limit at which the store is nearly full, as in the alert, and full.
-# Large values are refused before the limit is reached, so full is below 100 %.
-NEARLY_FULL, FULL = 0.8, 0.99
+# These findings are notes.
+CODES = (ENDLESS, "keys_without_tokens")
 MAX_SHOWN = 5
 
 
@@ -40,24 +36,6 @@ def open_keys(state: ClusterState) -> Iterator[Finding]:
             f"{listed(without)}: without tokens, every client that reaches the HTTP"
             " port may read and change all keys, and take their locks away",
         )
-
-
-def full_store(state: ClusterState) -> Iterator[Finding]:
-    """Report the limits that the store has nearly reached."""
-    if (usage := _usage(state)) is None:
-        return
-    for used, limit, unit, words in (
-        (usage.keys, usage.max_keys, 1, "keys"),
-        (usage.size_bytes, usage.max_size_bytes, MIB, "MiB"),
-        (usage.sessions, usage.max_sessions, 1, "sessions"),
-    ):
-        amount = f"it has {used // unit:,} of {limit // unit:,} {words}"
-        if used >= FULL * limit:
-            text = f"the key-value store is full, so writes may be refused: {amount}"
-            yield finding("keys_full", text)
-        elif used >= NEARLY_FULL * limit:
-            text = f"the key-value store is nearly full: {amount}"
-            yield finding("keys_nearly_full", text)
 
 
 def endless_sessions(state: ClusterState, named: Sequence[str]) -> Iterator[Finding]:

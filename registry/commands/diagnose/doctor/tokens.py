@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
+from registry.budgets.fair_share import WARNING_SHARE
 from registry.commands.asking.all_replicas import ClusterState
-from registry.commands.diagnose.doctor.keys import NEARLY_FULL
 from registry.diagnosis.advice import finding
 from registry.wire.cluster import TokenUsage
 from registry.wire.findings import Finding
@@ -27,7 +27,7 @@ def stored_tokens(state: ClusterState) -> Iterator[Finding]:
         which = f"First: {names}" if names else "Only an administrator sees their names"
         text = f"tokens in use that expire soon, or have expired: {usage.expiring:,}"
         yield finding("tokens_expire", f"{text}. {which}")
-    if usage.share_used >= NEARLY_FULL:
+    if usage.share_used >= WARNING_SHARE:
         text = f"the cluster's {usage.entries:,} tokens take {usage.share_used:.0%}"
         yield finding("tokens_nearly_full", f"{text} of the room for tokens")
 

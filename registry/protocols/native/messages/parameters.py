@@ -8,7 +8,7 @@ import re
 from collections.abc import Iterable
 from dataclasses import dataclass
 from functools import partial
-from typing import Any, cast
+from typing import Any, cast, get_args
 
 from multidict import MultiMapping
 
@@ -37,6 +37,7 @@ from registry.model import ServiceId, ServiceName
 from registry.names.remote_names import DATACENTER_PATTERN
 from registry.protocols.native.messages import report_rules
 from registry.routing.breakers.control import Action
+from registry.wire.leaks import PurgeKind
 
 Query = MultiMapping[str]
 
@@ -197,6 +198,7 @@ SYNC = InPath(
     ),
     "The name of the sync; `@DATACENTER` for a link",
 )
+PURGE_KIND: InPath[str] = InPath("kind", one_of(get_args(PurgeKind)), "What to remove")
 LOCK = InPath(
     "lock",
     Kind(_lock, pattern_schema(f"(?:{ELECTION_PREFIX})?{limits.NAME_PATTERN}")),
@@ -219,7 +221,7 @@ PATH = {
     p.name: p
     for p in (
         NAME, ID, HOST, MACHINE, SYNC, LOCK, CONTENDER, ACTION, NODE_ID, _INSTANCE,
-        _FILE, TOKEN,
+        _FILE, TOKEN, PURGE_KIND,
     )
 }  # fmt: skip
 PATH_OF_READS = PATH | {p.name: p for p in (ANY_NAME, ANY_ID)}

@@ -23,6 +23,7 @@ from registry.errors import (
     LockHeld,
     LockNotHeld,
     MembersUnknown,
+    MemoryFull,
     NoAvailableInstance,
     NoLeader,
     NotCaughtUp,
@@ -64,6 +65,7 @@ from registry.protocols.native.messages import (
     locks,
     options,
     orders,
+    purge,
     report_rules,
     route_options,
     syncs,
@@ -104,6 +106,7 @@ from registry.wire.instances import (
     Written,
 )
 from registry.wire.keys import Keys, Sessions
+from registry.wire.leaks import Limits, Purged, PurgePreview
 from registry.wire.locks import Lock, LockList
 from registry.wire.machines import (
     Failures,
@@ -185,6 +188,7 @@ _CANARY: Problems = (
     UnknownVersion,
     CanaryRefused,
     TooManyPolicies,
+    MemoryFull,
 )
 _OF_HOLDER: Problems = (*problems.WRITE, InvalidField, LockNotHeld)
 _PICK: Problems = (*problems.READ, UnknownService, NoAvailableInstance)
@@ -324,7 +328,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         "PUT /services/{service_name}/policy": Operation(
             "Set the policy of a service",
             POLICY,
-            (*_SET_POLICY, *problems.BODY, InvalidPolicy, TooManyPolicies),
+            (*_SET_POLICY, *problems.BODY, InvalidPolicy, TooManyPolicies, MemoryFull),
             policy_conditions.CONDITIONS,
             POLICY,
             example={"balancing": {"policy": "p2c"}},
@@ -354,7 +358,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         "POST /services/{service_name}/policy/undo": Operation(
             "Restore a policy from the history. It is safe to retry",
             PolicyChanges,
-            (*_SET_POLICY, *problems.BODY, TooManyPolicies),
+            (*_SET_POLICY, *problems.BODY, TooManyPolicies, MemoryFull),
             policy_conditions.CONDITIONS,
             orders.POLICY_UNDO_SCHEMA,
             example={"to": 0},
@@ -472,6 +476,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
                 LockDelayed,
                 NotListed,
                 TooManyLocks,
+                MemoryFull,
             ),
             takes=(locks.ADDRESS,),
             body=locks.TERMS_SCHEMA,
@@ -539,7 +544,13 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         "PUT /machines/{machine}/maintenance": Operation(
             "Unlist your services on a machine, including later instances",
             MachineWritten,
-            (*problems.WRITE, *problems.BODY, TooManyRegistrations, TooManyBytes),
+            (
+                *problems.WRITE,
+                *problems.BODY,
+                TooManyRegistrations,
+                TooManyBytes,
+                MemoryFull,
+            ),
             body=orders.MAINTENANCE_SCHEMA,
             is_body_needed=False,
             example={"reason": "new kernel"},
@@ -750,6 +761,23 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         "GET /refusals/tokens": Operation(
             "Removed or expired tokens that this replica has refused lately",
             RefusedTokens,
+        ),
+    },
+    "Shared limits": {
+        "GET /limits": Operation(
+            "How full each shared limit is at this replica, and what fills it", Limits
+        ),
+        "GET /purge/{kind}": Operation(
+            "What a purge of a name or prefix would remove",
+            PurgePreview,
+            (*problems.READ, InvalidField),
+            purge.SELECTION,
+        ),
+        "POST /purge/{kind}": Operation(
+            "Remove what a preview has shown, for about a second",
+            Purged,
+            (*problems.WRITE, InvalidField),
+            (*purge.SELECTION, purge.INDEX),
         ),
     },
     "Tokens": {

@@ -20,6 +20,7 @@ from registry.errors import (
     KeysMissing,
     LocalOnly,
     MalformedRequest,
+    MemoryFull,
     MethodNotAllowed,
     NotCaughtUp,
     NotFound,
@@ -96,6 +97,7 @@ REGISTER: Problems = (
     TooManyRegistrations,
     TooManyServices,
     TooManyBytes,
+    MemoryFull,
 )
 
 

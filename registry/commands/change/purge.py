@@ -1,0 +1,110 @@
+"""`registry purge`: remove what a client has leaked."""
+
+import sys
+from collections.abc import Iterator
+from typing import get_args
+
+import click
+
+from registry.client.asking.addresses import path_of
+from registry.commands.asking.answer import JsonAnswer
+from registry.commands.asking.replicas import ask_upgraded, parse_urls, target_options
+from registry.commands.failures import CommandFailed, WrongSetting
+from registry.commands.printing.output import note, print_result
+from registry.wire.leaks import Examples, Purged, PurgeKind, PurgePreview
+
+# A preview reads all things of a kind, while a busy replica serves others first.
+TIMEOUT_S = 60.0
+# By kind: what is removed, and what it means that such a thing is in use.
+WORDS = {
+    "services": ("registrations", "they send heartbeats, pass checks or are synced"),
+    "policies": ("policies", "their services have instances"),
+    "expectations": ("expectations", "their services have instances"),
+    "drains": ("drains", "their instances are registered"),
+    "keys": ("keys", "they are locked"),
+    "sessions": ("sessions", "they are renewed, or hold keys"),
+    "locks": ("locks", "they are renewed"),
+}  # fmt: skip
+
+
+@click.command()
+@click.argument("kind", type=click.Choice(get_args(PurgeKind)), metavar="KIND")
+@click.argument("pattern")
+@click.option(
+    "--numbered", is_flag=True, help="Only names with a digit after the prefix."
+)
+@click.option("--force", is_flag=True, help="Also remove what is in use.")
+@click.option("--dry-run", is_flag=True, help="Only show what would be removed.")
+@click.option("--yes", is_flag=True, help="Do not ask for confirmation.")
+@target_options
+def purge(
+    kind: str, pattern: str, url: str, output: str,
+    *, numbered: bool, force: bool, dry_run: bool, yes: bool,
+) -> None:  # fmt: skip
+    """Remove a leak, after a preview and a question.
+
+    KIND is services (their registrations), policies, expectations, drains, keys,
+    sessions or locks. PATTERN is a name, or a prefix and a star. What is in use stays,
+    such as a registration that sends heartbeats.
+
+    \b
+    Examples:
+      registry purge services 'job-*'
+      registry purge keys 'cache/tmp/*' --dry-run
+    """
+    if pattern == "*":
+        raise WrongSetting("the prefix is empty; is a shell variable unset?")
+    urls, noun = parse_urls(url), WORDS[kind][0]
+    query = {"match": pattern, "force": force or None, "numbered": numbered or None}
+
+    def ask(method: str, has: str, index: int | None = None) -> JsonAnswer:
+        path = path_of("purge", kind, **query, index=index)
+        return ask_upgraded(
+            urls, method, path, has=has, timeout_s=TIMEOUT_S, subject="purges"
+        )
+
+    answer = ask("GET", "selected")
+    found = answer.read(PurgePreview)
+    count, lines = found.selected.count, _preview(kind, pattern, found, force=force)
+    if dry_run or not count:
+        return print_result(output, answer.fields() | {"removed": 0}, *lines)
+    note(*lines)
+    if not yes:
+        if not sys.stdin.isatty():
+            raise WrongSetting("nothing was removed; to remove them, add --yes")
+        click.confirm(f"Remove these {noun}?", abort=True, err=True)
+    removed, done = 0, Purged(0, more=True)
+    try:
+        while done.more:
+            done = ask("POST", "removed", found.index).read(Purged)
+            removed += done.removed
+            if done.more and sys.stderr.isatty():
+                click.echo(f"{removed:,} of {count:,}\r", nl=False, err=True)
+    except (CommandFailed, KeyboardInterrupt) as cause:
+        error = cause if isinstance(cause, CommandFailed) else CommandFailed("stopped")
+        hint = f"done: at least {removed:,} of {count:,}"
+        raise error.with_hint(f"{hint}; a second run does the rest") from None
+    text = f"{noun} removed: {removed:,}"
+    return print_result(output, answer.fields() | {"removed": removed}, text)
+
+
+def _preview(
+    kind: str, pattern: str, found: PurgePreview, *, force: bool
+) -> Iterator[str]:
+    noun, why = WORDS[kind]
+    yield f"{noun} to remove for {pattern!r}: {_some(found.selected)}"
+    if found.services.count:
+        yield f"  services: {_some(found.services)}"
+        yield f"  services with callers: {_some(found.called)}"
+    if 0 < found.unnumbered.count < found.selected.count:
+        odd = _some(found.unnumbered)
+        yield f"  without a number after the prefix: {odd}; --numbered keeps them"
+    used = f"  in use: {_some(found.in_use)}"
+    fate = "THEY ARE REMOVED, TOO" if force else "They stay unless you add --force"
+    yield f"{used}; {why}. {fate}" if found.in_use.count else used
+
+
+def _some(group: Examples) -> str:
+    more = ", ..." * (group.count > len(group.examples))
+    names = f" ({', '.join(group.examples)}{more})" if group.examples else ""
+    return f"{group.count:,}{names}"

@@ -1,0 +1,123 @@
+"""Shared limits that fill up: what fills each, and how to remove that."""
+
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+
+from registry.budgets.fair_share import WARNING_SHARE
+from registry.commands.arguments.login_files import command_line
+from registry.commands.asking.all_replicas import ClusterState, ask_each
+from registry.commands.asking.replicas import authorization_for
+from registry.commands.failures import Unavailable
+from registry.diagnosis.advice import ADVICE
+from registry.diagnosis.replica_rules import BEHIND_ENTRIES, MIB
+from registry.wire.cluster import Cluster
+from registry.wire.findings import Finding
+from registry.wire.leaks import LEAK_SHARE, Limits
+from registry.wire.limits import LimitUse
+
+# These findings are notes. Only a limit that is reached is a problem.
+CODES = ("keys_nearly_full", "limit_nearly_full", "locks_nearly_full")
+# Large values are refused before the store's limit is reached.
+KEYS_FULL_SHARE = 0.99
+CONNECTIONS_LOW = "connections_low"
+
+# How the codes of findings begin, if not with "limit".
+_CODES = {"keys": "keys", "key_bytes": "keys", "sessions": "keys", "locks": "locks"}
+_IN_BYTES = ("memory", "key_bytes", "registration_bytes")
+# Each is also a kind of `registry purge`.
+_SETTINGS = ("drains", "expectations", "policies")
+# These count the replicated state. Any other limit belongs to one replica.
+_OF_CLUSTER = {*_CODES, *_IN_BYTES, *_SETTINGS, "registrations", "services", "syncs"}
+
+# By node id.
+Uses = Mapping[str, Sequence[LimitUse]]
+
+
+def uses_of(state: ClusterState, named: Sequence[str]) -> Uses:
+    """Ask each replica; ``named`` are the user's addresses. Older ones are missing."""
+    token = authorization_for([*named, *(one.url for one in state.replicas)])
+    found = {}
+    for node_id, answer in ask_each(state.answering, "/limits", token)[0].items():
+        with suppress(Unavailable):
+            found[node_id] = answer.read(Limits).limits
+    return found
+
+
+def filling(state: ClusterState, uses: Uses) -> Iterator[Finding]:
+    """Report each limit from 80 % on; one of the cluster only once."""
+    newest = max((status.index for status in state.statuses), default=0)
+    rows = [
+        (status, use)
+        for status in state.statuses
+        for use in uses.get(status.node_id) or _older_uses(status)
+        if use.used >= WARNING_SHARE * use.maximum > 0
+        and (use.limit not in _OF_CLUSTER or newest - status.index <= BEHIND_ENTRIES)
+    ]
+    rows.sort(key=lambda row: (not row[1].filler_kind, -row[1].used / row[1].maximum))
+    said = set()
+    for status, use in rows:
+        where = "" if use.limit in _OF_CLUSTER else f"{status.node_id}: "
+        if (where, use.limit) not in said:
+            said.add((where, use.limit))
+            yield _finding(where, use, status.degraded)
+
+
+def _older_uses(status: Cluster) -> Iterator[LimitUse]:
+    """Replicas before 0.6.0 report only these, in `GET /cluster`."""
+    if keys := status.key_store:
+        yield LimitUse("keys", keys.keys, keys.max_keys)
+        yield LimitUse("key_bytes", keys.size_bytes, keys.max_size_bytes)
+        yield LimitUse("sessions", keys.sessions, keys.max_sessions)
+    if locks := status.locks:
+        yield LimitUse("locks", locks.held + locks.delayed, locks.max_locks)
+
+
+def _finding(where: str, use: LimitUse, degraded: Sequence[str]) -> Finding:
+    group, name = _CODES.get(use.limit, "limit"), use.limit.replace("_", " ")
+    is_full = use.used >= use.maximum * (KEYS_FULL_SHARE if group == "keys" else 1)
+    code = f"{group}_full" if is_full else f"{group}_nearly_full"
+    if use.limit == "connections" and CONNECTIONS_LOW in degraded:
+        code = CONNECTIONS_LOW
+    amount = f"{use.used:,} of {use.maximum:,} {name}"
+    if use.limit in _IN_BYTES:
+        amount = f"{use.used // MIB:,} of {use.maximum // MIB:,} MiB"
+    state = "nearly reached"
+    if is_full:
+        fate = "has to wait" if use.limit == "checks" else "is refused"
+        state = f"reached, so its heaviest user {fate}"
+    subject = "the catalog's memory" if use.limit == "memory" else name
+    text = f"{where}the limit on {subject} is {state}: {amount}"
+    share = f"about {use.filler_share:.0%}"
+    if use.filler_share >= LEAK_SHARE:
+        return Finding(code, f"{text}. {_filler(use)}: {share}", _remedy(use))
+    if use.filler_kind:
+        text = f"{text}. No name or prefix takes more than {share}"
+    # Without a filler, this may be an older replica with a leak.
+    is_grown = use.limit in ("memory", "keys", "key_bytes") and use.filler_kind
+    return Finding(code, text, ADVICE["limit_outgrown" if is_grown else code])
+
+
+def _filler(use: LimitUse) -> str:
+    if not use.filler:
+        return f"The largest part goes to {use.filler_kind} that your token may not see"
+    if use.filler == "*":
+        return f"The largest part goes to {use.filler_kind} with random names"
+    return f"The largest part goes to the {use.filler_kind} {use.filler!r}"
+
+
+def _remedy(use: LimitUse) -> str:
+    if use.limit == "checks":
+        return ADVICE["leak_of_checks"]
+    if use.limit not in _OF_CLUSTER:
+        return ADVICE["leak_at_replica"]
+    if use.filler_kind == "syncs":
+        return ADVICE["leak_of_syncs"]
+    if use.filler in ("", "*"):
+        return ADVICE["leak_unnamed" if use.filler else "leak_hidden"]
+    kind = use.limit if use.limit in _SETTINGS else use.filler_kind
+    command = command_line("purge", kind, use.filler)
+    if use.filler.startswith("-"):
+        command = f"{command_line('purge', kind)} -- {shlex.quote(use.filler)}"
+    advice = ADVICE["leak_of_locks" if kind == "locks" else "leak"]
+    return advice.format(command=command)

@@ -1,0 +1,88 @@
+"""`/limits` and its metrics: how full each shared limit is, and what fills it."""
+
+from collections.abc import Mapping
+
+from aiohttp import web
+from msgspec.structs import replace
+
+from registry.http.access.grants import EVERY, Right
+from registry.http.answers import struct_response
+from registry.http.guard import may
+from registry.locks.state.limits import elected_service
+from registry.names.prefix_patterns import matches_tree, prefix_of
+from registry.protocols.frontend import Context
+from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native.endpoints.keys import readable_keys
+from registry.quotas.shared_limits import Limit
+from registry.wire.leaks import LEAK_SHARE, Limits
+from registry.wire.limits import LimitUse
+
+# How much of a filler a metric's label may show.
+MAX_LABEL_FOLDERS, MAX_LABEL_CHARS = 2, 100
+
+
+class LimitsApi(Endpoints):
+    """Shows the shared limits as this replica sees them, also without a leader."""
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        context.metrics.register_families(self._families)
+
+    @handles("GET /limits")
+    async def limits(self, request: web.Request) -> web.Response:
+        """The totals of keys and locks have the same readers as in `GET /cluster`."""
+        hidden: list[str] = []
+        if not may(request, Right.DISCOVER, EVERY):
+            hidden.append(Limit.LOCKS)
+            if not readable_keys(request):
+                hidden += (Limit.KEYS, Limit.KEY_BYTES, Limit.SESSIONS)
+        shown = [
+            use if _sees_filler(request, use) else replace(use, filler="")
+            for use in self._context.quotas.uses()
+            if use.limit not in hidden
+        ]
+        return struct_response(Limits(shown))
+
+    def _families(self) -> Mapping[str, Mapping[tuple[str, ...], float]]:
+        uses = self._context.quotas.uses()
+        return {
+            "registry_limit_used": {(use.limit,): use.used for use in uses},
+            "registry_limit_maximum": {(use.limit,): use.maximum for use in uses},
+            "registry_limit_filler_ratio": {
+                (use.limit, use.filler_kind, self._label(use)): use.filler_share
+                for use in uses
+                if use.filler_kind and use.filler_share >= LEAK_SHARE
+            },
+        }
+
+    def _label(self, use: LimitUse) -> str:
+        """Readers of metrics need no permission for keys, and perhaps no token."""
+        config, name = self._context.config, use.filler
+        is_public = config.auth.open_metrics and not self._context.gate.is_open
+        is_detail = use.filler_kind == "services" and config.metrics.open_details
+        if is_public and not is_detail:
+            return ""
+        if use.filler_kind in ("keys", "sessions"):
+            # Without its last character, not even a key that ends with `/` is whole.
+            folders = name[:-1].split("/")[:-1][:MAX_LABEL_FOLDERS]
+            name = "/".join((*folders, "*")) if folders else ""
+        return name if len(name) <= MAX_LABEL_CHARS else f"{name[:MAX_LABEL_CHARS]}*"
+
+
+def _sees_filler(request: web.Request, use: LimitUse) -> bool:
+    """A prefix needs the permission for all of its names."""
+    name, sees_all = use.filler, may(request, Right.DISCOVER, EVERY)
+    match use.filler_kind:
+        case "services":
+            return may(request, Right.DISCOVER, name)
+        case "keys" if (prefix := prefix_of(name)) is not None:
+            return matches_tree(readable_keys(request), prefix)
+        case "keys":
+            return may(request, Right.READ_KEYS, name)
+        case "sessions":
+            return bool(readable_keys(request))
+        case "locks" if service := elected_service(name):
+            return may(request, Right.DISCOVER, service)
+        case "locks":
+            return sees_all or may(request, Right.LOCK, name)
+    return sees_all

@@ -1,0 +1,266 @@
+"""`/purge/{kind}`: previews and removes what a client has leaked, by name or prefix.
+
+A purge proposes the commands of single removals, a few at a time, and waits for them
+before the next ones. So other clients' writes never queue behind more than one batch.
+It removes only what existed at the preview's index, so it ends while the leak goes on.
+"""
+
+import re
+from collections.abc import AsyncIterator, Iterator
+from typing import NamedTuple
+
+from aiohttp import web
+
+from registry.catalog.causes.cause_texts import UNDRAINED
+from registry.catalog.commands import Deregister, Dismiss, Expect, SetPolicy, Undrain
+from registry.catalog.records import POSITION_BITS, Lease
+from registry.discovery.reads import CONSISTENT
+from registry.http.access.gate import demand_tree
+from registry.http.access.grants import EVERY, Right
+from registry.http.answers import struct_response
+from registry.http.guard import judged_grant, may, permit
+from registry.http.reading.parse import SUBJECT
+from registry.keys.state.commands import DestroySession, Operation, Transact, Verb
+from registry.locks.state.commands import BreakLock
+from registry.model import ServiceName, Status
+from registry.names.addresses import host_port
+from registry.names.prefix_patterns import matches, prefix_of
+from registry.names.remote_names import is_remote
+from registry.protocols.frontend import Context
+from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native.endpoints.policy_conditions import author_of
+from registry.protocols.native.messages import purge as options
+from registry.replication.command_groups import MAX_IN_GROUP, CommandGroups
+from registry.replication.proposals import Proposable, with_schema
+from registry.service_states.standby import is_called
+from registry.service_states.verdict import verdict_of
+from registry.wire.leaks import Examples, Purged, PurgePreview
+from registry.wire.states import HealthState
+
+# A request begins no further batch after this time.
+ROUND_S = 1.0
+# A registration is in use for at least so long after a heartbeat.
+IN_USE_MS = 600_000
+MAX_EXAMPLES = 5
+
+_OF_SERVICES = ("services", "policies", "expectations", "drains")
+_GROUPS = ("selected", "in_use", "unnumbered", "services", "called")
+_NUMBERED = re.compile(r"[^-_./:@ ]*\d")
+
+
+class _Thing(NamedTuple):
+    # The pattern must match ``name``. People see ``label``.
+    name: str
+    label: str
+    position: int
+    is_in_use: bool
+    removal: Proposable
+    # How many records its removal changes.
+    cost: int = 1
+
+
+class PurgeApi(Endpoints):
+    """Both handlers need the permission that removing a single thing needs."""
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        self._lane = context.pacer.lane("purge")
+        self._groups = CommandGroups(context.proposals)
+
+    @handles("GET /purge/{kind}")
+    async def preview(self, request: web.Request) -> web.Response:
+        wanted, catalog = await self._wanted(request), self._context.catalog
+        index, now_ms = catalog.index, self._context.clock.wall_ms()
+        groups = {name: Examples(0, []) for name in _GROUPS}
+        services: set[str] = set()
+        is_of_services = wanted.kind in _OF_SERVICES
+        shows_names = not is_of_services or may(request, Right.DISCOVER, wanted.match)
+
+        def note(name: str, label: str) -> None:
+            group = groups[name]
+            group.count += 1
+            if group.count <= MAX_EXAMPLES and shows_names:
+                group.examples.append(label)
+
+        async for thing in self._matching(request, wanted, index):
+            if thing.is_in_use:
+                note("in_use", thing.label)
+                if not wanted.force:
+                    continue
+            note("selected", thing.label)
+            if not _is_numbered(thing.name, wanted):
+                note("unnumbered", thing.label)
+            if is_of_services and thing.name not in services:
+                services.add(thing.name)
+                note("services", thing.name)
+                if is_called(catalog, thing.name, now_ms):
+                    note("called", thing.name)
+        return struct_response(PurgePreview(index, **groups))
+
+    @handles("POST /purge/{kind}")
+    async def purge(self, request: web.Request) -> web.Response:
+        """This request is safe to retry."""
+        index, wanted = options.index(request), await self._wanted(request)
+        clock, removed, cost = self._context.clock, 0, 0
+        until_s = clock.now_s() + ROUND_S
+        batch: list[_Thing] = []
+        async for thing in self._matching(request, wanted, index):
+            if thing.is_in_use and not wanted.force:
+                continue
+            batch.append(thing)
+            if (cost := cost + thing.cost) >= MAX_IN_GROUP:
+                removed += await self._remove(batch)
+                batch, cost = [], 0
+                if removed and clock.now_s() >= until_s:
+                    return struct_response(Purged(removed, more=True))
+        return struct_response(Purged(removed + await self._remove(batch), more=False))
+
+    async def _wanted(self, request: web.Request) -> options.Wanted:
+        """Parse and permit a request, and wait for all acknowledged writes."""
+        wanted = options.wanted(request)
+        request[SUBJECT] = {"match": wanted.match}
+        match wanted.kind:
+            case "policies":
+                permit(request, Right.POLICY, wanted.match)
+            case "keys" if (prefix := prefix_of(wanted.match)) is not None:
+                demand_tree(judged_grant(request), Right.WRITE_KEYS, prefix)
+            case "keys":
+                permit(request, Right.WRITE_KEYS, wanted.match)
+            case "locks":
+                permit(request, Right.ADMIN, EVERY)
+            case "sessions":  # Each session is judged by itself.
+                grant = judged_grant(request)
+                if grant is not None and not grant.patterns(Right.WRITE_KEYS):
+                    permit(request, Right.WRITE_KEYS, EVERY)
+            case _:
+                permit(request, Right.REGISTER, wanted.match)
+        await self._context.reach(CONSISTENT)
+        return wanted
+
+    async def _matching(
+        self, request: web.Request, wanted: options.Wanted, index: int
+    ) -> AsyncIterator[_Thing]:
+        patterns, is_of_services = (wanted.match,), wanted.kind in _OF_SERVICES
+        async for some in self._lane.slices(self._things(request, wanted.kind)):
+            for thing in some:
+                if (
+                    thing is not None
+                    and matches(patterns, thing.name)
+                    and thing.position >> POSITION_BITS <= index
+                    and not (is_of_services and is_remote(thing.name))
+                    and (not wanted.numbered or _is_numbered(thing.name, wanted))
+                ):
+                    yield thing
+
+    def _things(self, request: web.Request, kind: str) -> Iterator[_Thing | None]:
+        """Yield all things of a kind; None for one that the client may not remove.
+
+        Each loop is over a copy, as the caller pauses.
+        """
+        context, catalog = self._context, self._context.catalog
+        at_ms, services = context.clock.wall_ms(), catalog.instances.services
+        removal: Proposable
+        if kind == "services":
+            for lease in list(catalog.instances.leases.values()):
+                r = lease.registration
+                removal = Deregister(service_id=r.service_id, name=r.name, at_ms=at_ms)
+                label = f"{r.name} at {host_port(r.host, r.port)}"
+                is_alive = self._is_alive(lease, at_ms)
+                yield _Thing(r.name, label, r.generation, is_alive, removal)
+        elif kind == "policies":
+            author = author_of(request)
+            for name, record in list(catalog.policies.entries.items()):
+                at = record.position
+                removal = SetPolicy(
+                    name=name, policy=None, expected=at, by=author, at_ms=at_ms
+                )
+                yield _Thing(name, name, at, name in services, removal)
+        elif kind == "expectations":
+            for name, one in list(catalog.expectations.by_operator.items()):
+                removal = Expect(name=name, instances=None, at_ms=at_ms)
+                yield _Thing(name, name, one.position, name in services, removal)
+        elif kind == "drains":
+            for key, drain in catalog.drains.all():
+                removal = Undrain(keys=(key,), cause=UNDRAINED, at_ms=at_ms)
+                label = f"{key[0]} at {host_port(*key[1:])}"
+                is_there = key in catalog.instances.slots
+                yield _Thing(key[0], label, drain.position, is_there, removal)
+        elif kind == "keys":
+            for pair in context.keys.store.all_pairs():
+                delete = Operation(Verb.DELETE_IF, pair.key, position=pair.modified_at)
+                removal, is_locked = (
+                    Transact(operations=(delete,)),
+                    bool(pair.session_id),
+                )
+                yield _Thing(pair.key, pair.key, pair.created_at, is_locked, removal)
+        elif kind == "sessions":
+            yield from self._sessions(request)
+        else:
+            for lock, held in list(context.locks.store.sessions.items()):
+                removal = BreakLock(name=lock, fence=held.created_at, at_ms=at_ms)
+                is_renewed = held.renewed_at > held.created_at
+                yield _Thing(lock, lock, held.created_at, is_renewed, removal)
+
+    def _sessions(self, request: web.Request) -> Iterator[_Thing | None]:
+        grant, store = judged_grant(request), self._context.keys.store
+        client = "" if grant is None or grant.is_admin else grant.name
+        writable = (EVERY,) if grant is None else grant.patterns(Right.WRITE_KEYS)
+        for one in list(store.sessions.values()):
+            held, name = store.held.get(one.id, ()), one.terms.name or one.terms.node
+            if one.may_be_used_by(client) or (
+                held and all(matches(writable, key) for key in held)
+            ):
+                end = DestroySession(
+                    session_id=one.id, client=client, writable=writable
+                )
+                is_used = bool(held) or one.renewed_at > one.created_at
+                label = f"{name} ({one.id})"
+                yield _Thing(name, label, one.created_at, is_used, end, 1 + len(held))
+            else:
+                yield None
+
+    def _is_alive(self, lease: Lease, now_ms: int) -> bool:
+        """True if it sends heartbeats, passes a check, or is the copy of a sync."""
+        r = lease.registration
+        is_renewed = lease.renewed_at > r.generation and not lease.expired
+        if r.copy or (is_renewed and lease.heartbeat_ms > now_ms - IN_USE_MS):
+            return True
+        if not r.has_any_check:
+            return False
+        instance = self._context.catalog.instance(r.service_id)
+        return instance is not None and instance.status is not Status.UNHEALTHY
+
+    async def _remove(self, batch: list[_Thing]) -> int:
+        """Also dismiss the services that are down because they are empty now."""
+        context, catalog = self._context, self._context.catalog
+        removed = await self._propose([thing.removal for thing in batch])
+        at_ms, dismissals = context.clock.wall_ms(), []
+        ended = {t.name for t in batch if isinstance(t.removal, Deregister)}
+        for name in map(ServiceName, ended):
+            if name not in catalog.instances.services:
+                verdict = verdict_of(catalog, context.versions, name, at_ms)
+                if verdict.health in (HealthState.DOWN, HealthState.DEGRADED):
+                    outage = catalog.outages.get(name)
+                    at = outage.position if outage else 0
+                    dismissals.append(Dismiss(name=name, expected=at, at_ms=at_ms))
+        await self._propose([*dismissals])
+        return removed
+
+    async def _propose(self, commands: list[Proposable]) -> int:
+        """Return how many have taken effect."""
+        deadline_s, done = self._context.deadline_s(), 0
+        added = [
+            self._groups.add(with_schema(c), lambda: False, deadline_s)
+            for c in commands
+        ]
+        for answer, place in added:
+            _, failed = await answer
+            done += place not in failed
+        return done
+
+
+def _is_numbered(name: str, wanted: options.Wanted) -> bool:
+    """True if the part after the prefix has a digit, as generated names do."""
+    if not wanted.match.endswith("*"):
+        return True
+    return _NUMBERED.match(name, len(wanted.match) - 1) is not None

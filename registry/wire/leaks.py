@@ -1,0 +1,50 @@
+"""The responses that show what fills the shared limits, and that remove it."""
+
+from typing import Literal
+
+from msgspec import Struct
+
+from registry.wire.limits import LimitUse
+from registry.wire.reading import Essential
+
+PurgeKind = Literal[
+    "services", "policies", "expectations", "drains", "keys", "sessions", "locks"
+]
+# A filler with a smaller share is no sign of a leak.
+LEAK_SHARE = 0.25
+
+
+class Limits(Struct):
+    """The limits at one replica. `filler` is empty if the reader may not see it."""
+
+    limits: Essential[list[LimitUse]]
+
+
+class Examples(Struct):
+    """A number of things, and the names of the first few."""
+
+    count: Essential[int]
+    examples: Essential[list[str]]
+
+
+class PurgePreview(Struct):
+    """A purge with this `index` would remove the `selected` things.
+
+    Those `in_use` match, too, but are selected only with `force`. `unnumbered` are the
+    selected ones without a digit after the prefix. `services` are those that lose
+    something, and `called` those of them that have had a caller lately.
+    """
+
+    index: Essential[int]
+    selected: Essential[Examples]
+    in_use: Essential[Examples]
+    unnumbered: Essential[Examples]
+    services: Essential[Examples]
+    called: Essential[Examples]
+
+
+class Purged(Struct):
+    """One round of a purge. If `more` is true, repeat the request."""
+
+    removed: Essential[int]
+    more: Essential[bool]
