@@ -17,7 +17,7 @@ from registry.http.answers import NODE_HEADER, Held, Reply, Stream, route_templa
 from registry.http.connections.connection import MAX_LINE_BYTES, judge_long_line
 from registry.http.connections.request_queue import Priority
 from registry.http.context import ServerContext
-from registry.http.guard import Guard, judged_grant
+from registry.http.guard import Guard, judged_grant, user_of
 from registry.http.mounts import Mount, Mounts, Route
 from registry.http.problems import MAX_BODY_BYTES, from_http, unexpected
 from registry.http.request import SENDER, Client, Request
@@ -73,7 +73,20 @@ def create_app(context: ServerContext, mounts: Mounts, guard: Guard) -> web.Appl
             app.router.add_route(route.method, route.path, handler)
     context.metrics.register_source(context.queues.counters, context.watchers.counters)
     context.lookups.add_watches(context.watchers.lookups)
+    context.watchers.claim = partial(claim_connection, context)
+    context.large_bodies.user_of = user_of
     return app
+
+
+def claim_connection(context: ServerContext, request: Request) -> str:
+    """Return the user of a request, and count its connection for that user.
+
+    Where tokens are used, a request without one does not show whose the connection is.
+    """
+    user = user_of(request)
+    if context.gate.is_open or judged_grant(request) is not None:
+        cast(Client, request.protocol).belong_to(user)
+    return user
 
 
 async def _answer(route: Route, request: web.Request) -> Any:
@@ -101,6 +114,7 @@ def outermost(context: ServerContext, mounts: Mounts) -> Middleware:
             response = await handler(request)
         except Exception as error:
             response = refused(context, mounts.owner(request), request, error)
+        claim_connection(context, request)
         response = completed(context, request, response)
         tag = request.headers.get(MEMBERS_HEADER)
         if text := tag and member_list.news_for(tag):

@@ -103,6 +103,9 @@ class Client(Protocol):
     def has_given_up(self, since_s: float) -> bool:
         """True if the client left after it had waited for a leader from ``since_s``."""
 
+    def belong_to(self, user: str) -> None:
+        """Count the connection for this user from now on."""
+
     def end_soon(self) -> None:
         """Close the connection after its next answer."""
 

@@ -4,7 +4,7 @@ import asyncio
 import os
 import socket
 import ssl
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from functools import partial
 from pathlib import Path
 from typing import cast
@@ -35,9 +35,11 @@ from registry.http.connections.turn_queue import Share, TurnQueue
 from registry.http.context import ServerContext
 from registry.http.fast.fast_path import FastPath
 from registry.http.fast.protocol import FastProtocol
+from registry.http.fillers import use_of
 from registry.http.guard import Guard
 from registry.http.mounts import Mount, Mounts
 from registry.http.watchers import WATCHERS_SHARE
+from registry.wire.limits import LimitUse
 
 BACKLOG = 1024
 # The kernel's buffer of a connection; Linux doubles it. The first read takes all of it,
@@ -105,6 +107,7 @@ class ApiServer:
             stuck_s=stuck_s,
             counters=context.metrics,
         )
+        context.quotas.add_source(self._uses)
         self._tls = tls
         if tls is not None:
             tls.sslobject_class = HalfClosingTls
@@ -253,7 +256,8 @@ class ApiServer:
             tls.in_turn = self._fast_path.end_in_turn
             return cast(asyncio.BufferedProtocol, tls)
 
-        return QueuedHandshake(self._handshakes, make_tls, within_s=HANDSHAKE_S)
+        held = self._connections.held
+        return QueuedHandshake(self._handshakes, make_tls, held, within_s=HANDSHAKE_S)
 
     async def _open_admin_socket(self, admit: Admit, at: Path) -> None:
         """Listen at the admin socket. If that fails, the replica runs without it."""
@@ -263,6 +267,25 @@ class ApiServer:
             )
         except OSError as error:
             log.warning("No admin socket", path=str(at), reason=_reason(error))
+
+    @property
+    def connections(self) -> int:
+        """How many connections are open."""
+        return len(self._connections)
+
+    def shed(self, fitting: int) -> Iterator[None]:
+        """Keep to the connections that fit into the memory; close the rest in steps."""
+        self._context.watchers.fitting = fitting
+        return self._connections.shed(fitting)
+
+    def _uses(self) -> Iterator[LimitUse]:
+        watchers, held = self._context.watchers, self._connections.held
+        row, user = ("connections", *self._connections.use), held.heaviest()
+        if 2 * watchers.held_by(user) > held.held_by(user):
+            yield watchers.filling(*row)
+        else:
+            yield use_of(*row, held, lambda one: ("address", one.remote))
+        yield watchers.use()
 
     def problems(self) -> tuple[str, ...]:
         """Return a code if clients hold nearly all connections."""

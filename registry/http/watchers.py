@@ -1,7 +1,8 @@
 """Clients that wait for changes: streams and blocking queries.
 
 Each holds a connection for minutes, so they get only a share of all connections. The
-others stay free for registrations, heartbeats and ordinary reads.
+others stay free for registrations, heartbeats and ordinary reads. At the limit, the
+heaviest user is refused first (``budgets.fair_share``).
 """
 
 import asyncio
@@ -11,12 +12,16 @@ from functools import partial
 from random import Random
 from typing import NamedTuple, TypeVar, cast
 
+import msgspec
 from aiohttp import web
 
+from registry.budgets.holdings import Holdings
 from registry.budgets.pacer import Lane
 from registry.callers.lookups import Seen
+from registry.catalog.outages.callers import EVERYTHING
 from registry.discovery.watch import LATE_WAIT_S
 from registry.errors import RegistryError, TooManyWatchers
+from registry.http.access.forwarded import named_address
 from registry.http.access.gate import Gate
 from registry.http.access.judged import judge_again
 from registry.http.answers import Held
@@ -27,10 +32,14 @@ from registry.http.connections.connection import (
 )
 from registry.http.connections.request_queue import wait_for_turn
 from registry.http.connections.turn_queue import TurnQueue
+from registry.http.fillers import Filler, use_of
 from registry.http.request import ASKED, Request, seen_in
+from registry.wire.limits import LimitUse
 
 # The share of a replica's connections that watchers may hold.
 WATCHERS_SHARE = 0.75
+# The same for the connections that fit into the memory.
+MEMORY_SHARE = 0.95
 # So many clients of a race learn of a change first, and the others so much later.
 FRONT_RUNNERS, HEAD_START_S = 2, 0.025
 # Changes of tokens are polled for, as another thread reads their file.
@@ -46,11 +55,17 @@ Wake = Callable[[], object]
 T = TypeVar("T")
 
 
+class _Watcher(msgspec.Struct, eq=False):
+    """Makes a request hashable."""
+
+    request: Request
+
+
 class _Parked(NamedTuple):
     """The requests that wait for one change, each with its timer."""
 
     change: asyncio.Future[None]
-    requests: dict[Wake, tuple[Request, asyncio.TimerHandle]]
+    requests: dict[Wake, tuple[_Watcher, asyncio.TimerHandle]]
 
 
 class Watchers:
@@ -65,9 +80,37 @@ class Watchers:
         self._admitted: dict[int, tuple[Request, Wake]] = {}
         self._is_closed = False
         self._random = Random(0)  # With a seed, simulations repeat exactly.
-        self.count = 0
+        self._held: Holdings[_Watcher] = Holdings()
+        # Returns the user of a request. The application sets it.
+        self.claim: Callable[[Request], str] = lambda _: ""
         # The server sets it, once it knows how many connections it may have.
         self.max_count = 750
+        # The connections that fit into the memory; None: not known.
+        self.fitting: int | None = None
+
+    @property
+    def count(self) -> int:
+        """How many clients wait."""
+        return self._held.used
+
+    @property
+    def _limit(self) -> int:
+        """Memory refuses only the heaviest user, whose connections then make room."""
+        if self.fitting is None:
+            return self.max_count
+        return min(self.max_count, max(self.count, int(MEMORY_SHARE * self.fitting)))
+
+    def use(self) -> LimitUse:
+        """Return how full the limit is, and what the heaviest user watches."""
+        return self.filling("watchers", self.count, self._limit)
+
+    def filling(self, limit: str, used: int, maximum: int) -> LimitUse:
+        """Like ``use``, for any limit that watchers fill."""
+        return use_of(limit, used, maximum, self._held, _watched)
+
+    def held_by(self, user: str) -> int:
+        """Return how many of the waiting clients are this user's."""
+        return self._held.held_by(user)
 
     @contextmanager
     def admitted(
@@ -78,13 +121,13 @@ class Watchers:
         ``listener`` hears of changes of its connection, and ``wake`` of its rights.
         """
         connection = cast(ApiProtocol, request.protocol)
-        self._admit()
+        watcher = self._admit(request)
         self._admitted[id(request)] = request, wake
         try:
             with connection.listened_by(listener, is_watching=True):
                 yield
         finally:
-            self.count -= 1
+            self._held.remove(watcher)
             del self._admitted[id(request)]
 
     def lookups(self) -> Iterator[Seen]:
@@ -99,7 +142,8 @@ class Watchers:
         for key, parked in list(self._parked.items()):
             for wake in list(parked.requests):
                 if self._parked.get(key) is parked and wake in parked.requests:
-                    yield parked.requests[wake][0], partial(self._wake, key, wake)
+                    request = parked.requests[wake][0].request
+                    yield request, partial(self._wake, key, wake)
 
     async def follow_tokens(self, gate: Gate, lane: Lane) -> None:
         """Wake the clients whose rights have changed, until cancelled."""
@@ -138,7 +182,7 @@ class Watchers:
 
         Return a function that ends the wait without that call.
         """
-        self._admit()
+        watcher = self._admit(request)
         key, now_s = held.key, self._loop.time()
         if (parked := self._parked.get(key)) is None:
             parked = self._parked[key] = _Parked(held.change(), {})
@@ -150,7 +194,7 @@ class Watchers:
             until_s = min(until_s, now_s + LATE_WAIT_S)
         request[_UNTIL_S] = until_s
         timer = self._loop.call_at(until_s, self._time_out, key, wake)
-        parked.requests[wake] = (request, timer)
+        parked.requests[wake] = (watcher, timer)
         return partial(self._remove, key, wake)
 
     async def sit_out(self, request: web.Request, held: Held) -> None:
@@ -172,12 +216,15 @@ class Watchers:
             for wake in list(parked.requests):
                 self._time_out(key, wake)
 
-    def _admit(self) -> None:
-        if self.count >= self.max_count:
+    def _admit(self, request: Request) -> _Watcher:
+        user, watcher = self.claim(request), _Watcher(request)
+        if why := self._held.refusal(user, self._limit):
             raise TooManyWatchers(
-                f"{self.max_count} clients watch this replica; watch another one"
+                f"{self.count} streams and blocking queries fill this replica, and"
+                f" {why}; close unused ones, or watch another replica"
             )
-        self.count += 1
+        self._held.put(user, watcher)
+        return watcher
 
     def _start_race(self, key: Hashable, change: asyncio.Future[None]) -> None:
         """Give a few requests a head start, so that the crowd does not slow the winner.
@@ -197,13 +244,13 @@ class Watchers:
         parked = self._parked.get(key)
         if parked is not None and parked.change is change:
             del self._parked[key]
-            self.count -= len(parked.requests)
-            for wake, (_, timer) in parked.requests.items():
+            for wake, (watcher, timer) in parked.requests.items():
+                self._held.remove(watcher)
                 timer.cancel()
                 wake()
 
     def _time_out(self, key: Hashable, wake: Wake) -> None:
-        self._parked[key].requests[wake][0][HAS_WAITED] = True
+        self._parked[key].requests[wake][0].request[HAS_WAITED] = True
         self._wake(key, wake)
 
     def _wake(self, key: Hashable, wake: Wake) -> None:
@@ -213,8 +260,9 @@ class Watchers:
     def _remove(self, key: Hashable, wake: Wake) -> None:
         parked = self._parked.get(key)
         if parked is not None and wake in parked.requests:
-            self.count -= 1
-            parked.requests.pop(wake)[1].cancel()
+            watcher, timer = parked.requests.pop(wake)
+            self._held.remove(watcher)
+            timer.cancel()
             if not parked.requests:
                 del self._parked[key]
                 parked.change.cancel()
@@ -222,3 +270,14 @@ class Watchers:
     def counters(self) -> dict[str, float]:
         """Return the numbers that a scrape shows."""
         return {"registry_watchers": self.count}
+
+
+def _watched(watcher: _Watcher) -> Filler:
+    request = watcher.request
+    if ASKED in request:
+        for (name, *_), _ in seen_in(*request[ASKED]):
+            if name != EVERYTHING:
+                return "services", name
+    if key := request.match_info.get("key"):
+        return "keys", key
+    return "address", named_address(request.headers) or request.remote or ""

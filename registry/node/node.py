@@ -57,6 +57,7 @@ from registry.node import (
 )
 from registry.node.certificate_expiry import RAFT
 from registry.node.check_memory import CheckMemory
+from registry.node.connection_memory import ConnectionMemory
 from registry.node.event_loop import LoopClock, new_event_loop
 from registry.node.issuer_fetch import fetch
 from registry.node.issuer_keys import IssuerKeys
@@ -438,8 +439,13 @@ class RegistryNode:
     async def _observe(self) -> None:
         """No answer depends on these tasks, so a defect in them stops no replica."""
         context = self._context
+        connections = ConnectionMemory(
+            self.replication.memory_limit_bytes,
+            has_tls=self.protection.certificates is not None,
+        )
         tasks = {
             "memory": self._memory.run,
+            "connections": partial(connections.run, context, self.api),
             "activity": context.activity.run,
             "callers": self._callers.run,
             "token use": self._token_use.run,

@@ -126,13 +126,17 @@ class ApiProtocol(web.RequestHandler):
         "_on_closed",
         "_open_transport",
         "_settings",
+        "belong_to",
         "has_input_ended",
         "listener",
         "pace",
     )
 
     def __init__(
-        self, settings: ConnectionSettings, on_closed: Callable[[], None]
+        self,
+        settings: ConnectionSettings,
+        on_closed: Callable[[], None],
+        belong_to: Callable[[str], None],
     ) -> None:
         super().__init__(
             settings.manager,
@@ -151,6 +155,7 @@ class ApiProtocol(web.RequestHandler):
         )
         self._settings = settings
         self._on_closed = on_closed
+        self.belong_to = belong_to
         # Kept until the connection has ended: aiohttp drops its transport when it
         # begins to close.
         self._open_transport: asyncio.Transport | None = None
@@ -183,7 +188,8 @@ class ApiProtocol(web.RequestHandler):
         super().connection_lost(exc)
         if self.listener is not None:
             self.listener.lost()
-        # The callback refers to this object, and a frozen cycle is never collected.
+        # The callbacks refer to this object, and a frozen cycle is never collected.
+        self.belong_to = lambda _: None
         on_closed, self._on_closed = self._on_closed, lambda: None
         on_closed()
 
@@ -240,11 +246,16 @@ class ApiProtocol(web.RequestHandler):
         """True if aiohttp has just answered, and will soon be idle."""
         return not (self._waiter or self._messages or self._request_in_progress)
 
+    @property
+    def answered_s(self) -> float:
+        """The time of the last answer."""
+        return self._next_keepalive_close_time - self.keepalive_timeout
+
     def leave(self) -> float:
         """End without closing the connection. Return the time of the last answer."""
         self.transport = self._open_transport = None
         super().connection_lost(None)
-        return self._next_keepalive_close_time - self.keepalive_timeout
+        return self.answered_s
 
     def drop_transport(self) -> bool:
         """Drop a lost transport, so that ``connection_lost`` can follow later.

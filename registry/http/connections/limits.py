@@ -1,15 +1,21 @@
-"""All open connections of a replica's HTTP port: their number, and their end."""
+"""All open connections of a replica's HTTP port: their number, and their end.
+
+A connection's user is known only after its first request, so the limit cannot refuse
+the heaviest user. Instead, a new connection replaces one of that user's connections.
+"""
 
 import asyncio
 import time
 from abc import abstractmethod
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
-from typing import cast
+from operator import attrgetter
+from typing import Protocol, cast
 from weakref import WeakSet
 
 import structlog
 
+from registry.budgets.holdings import Holdings
 from registry.http.connections import sockets
 from registry.http.connections.half_close import allow_half_close
 from registry.telemetry.counters import Counters
@@ -25,7 +31,12 @@ NEARLY_ALL = 0.9
 # replica.
 MAX_SPARE = 32
 SPARE_SHARE = 1 / 16
-# Many connections serve one request. Only those that last this long get a timer.
+# A user with so few connections never loses one to make room.
+FEW_CONNECTIONS = 8
+# So many connections are compared to find one that has long been idle.
+COMPARED = 32
+# Many connections serve one request. Only those that last this long get a timer, and
+# count for their user.
 YOUNG_S = 0.05
 REFUSALS_LOGGED_EVERY_S = 10.0
 # How often to look whether clients still keep connections, when the replica stops.
@@ -39,6 +50,22 @@ CLIENT_CLOSES_WITHIN_S = 1.0
 _log = structlog.stdlib.get_logger()
 
 
+class Closable(Protocol):
+    """A connection that can be closed to make room."""
+
+    # The client's address.
+    remote: str
+    # None until a request shows it.
+    user: str | None
+
+    @property
+    def idle_since_s(self) -> float:
+        """In the loop's time; infinite during a request."""
+
+    def cut_off(self) -> None:
+        """End it at once."""
+
+
 class Connection(asyncio.Protocol):
     """An open connection, as far as its limits and its end are concerned."""
 
@@ -47,7 +74,23 @@ class Connection(asyncio.Protocol):
     is_stopped = False
     # The socket has gone, but requests that arrived are still carried out.
     is_lost = False
+    remote = ""
+    # None until a request shows it. Meanwhile the connection counts for its address.
+    user: str | None = None
+    # Where it is counted; None while it is young, and after its end.
+    held: Holdings[Closable] | None = None
     _unsent_bytes = _acked_bytes = _stuck_checks = 0
+
+    def belong_to(self, user: str) -> None:
+        """Count for this user from now on."""
+        if user != self.user and self.held is not None:
+            self.held.put(user, self)
+        self.user = user
+
+    @property
+    @abstractmethod
+    def idle_since_s(self) -> float:
+        """See ``Closable``."""
 
     @property
     @abstractmethod
@@ -149,6 +192,9 @@ class Connections:
         self, *, max_connections: int, stuck_s: float, counters: Counters
     ) -> None:
         self._max_connections = max_connections
+        # How many fit into the memory; see ``shed``.
+        self._fitting = max_connections
+        self.held: Holdings[Closable] = Holdings()
         self._spare = min(MAX_SPARE, int(max_connections * SPARE_SHARE))
         self._stuck_s = stuck_s
         self._counters = counters
@@ -171,24 +217,36 @@ class Connections:
         return len(self._open)
 
     @property
+    def use(self) -> tuple[int, int]:
+        """How many there are and may be, by files or memory, whichever is fuller."""
+        by_files = len(self._open) + len(self._pending), self._max_connections
+        by_memory = len(self._open), self._fitting
+        return max(by_files, by_memory, key=lambda use: use[0] / use[1])
+
+    @property
     def are_nearly_used_up(self) -> bool:
-        """True if new connections will soon be refused."""
-        return (
-            len(self._open) + len(self._pending) >= NEARLY_ALL * self._max_connections
-        )
+        """True if connections will soon be closed or refused."""
+        used, maximum = self.use
+        return used >= NEARLY_ALL * maximum
 
     def admit(
         self, make: Callable[[], Connection]
     ) -> PendingConnection | RefusedConnection:
         """Return the protocol of a new connection.
 
-        Beyond the limit, a few connections are closed after their first answer, and all
-        others at once. Pending connections count, too, because many are accepted before
-        the first is ready.
+        At the limit it replaces one of the heaviest user. If all users are light, a few
+        connections are closed after their first answer, and all others at once. Pending
+        connections count, too, because many are accepted before the first is ready.
         """
         beyond = len(self._open) + len(self._pending) - self._max_connections
-        if beyond >= self._spare:
-            self._refuse()
+        # Closed connections count for some more turns. A crowd of handshakes has no
+        # user yet, and must not displace lighter users.
+        is_spare = beyond >= MAX_SPARE or (
+            beyond >= 0 and not self._close_one(len(self._pending) // 2)
+        )
+        if is_spare and beyond >= self._spare:
+            self._counters.observe_connection_refused()
+            self._warn("Connections refused: too many are open")
             return RefusedConnection()
 
         def ready(pending: PendingConnection) -> Connection | RefusedConnection:
@@ -196,7 +254,7 @@ class Connections:
             if self._is_stopping:  # Only connections that were open then are ended.
                 return RefusedConnection()
             connection = make()
-            if beyond >= 0:
+            if is_spare:
                 connection.end_soon()
             if self._are_ending:
                 connection.end_soon()
@@ -216,11 +274,40 @@ class Connections:
     def _time_young(self) -> None:
         young, self._young = self._young, []
         for connection in self._open.intersection(young):
+            connection.held = self.held
+            self.held.put(connection.user or connection.remote, connection)
             connection.close_when_idle()
+
+    def shed(self, fitting: int) -> Iterator[None]:
+        """Close the heaviest users' connections, in steps, until ``fitting`` remain."""
+        self._fitting = max(1, fitting)
+        for _ in range(len(self._open) - fitting):
+            if not self._close_one():
+                return
+            yield
+
+    def _close_one(self, light: int = 0) -> bool:
+        """Return False if no user holds more than ``light``, or than a few."""
+        self._time_young()
+        user = self.held.heaviest()
+        if self.held.held_by(user) <= max(light, FEW_CONNECTIONS):
+            return False
+        found = min(self.held.sample(user, COMPARED), key=attrgetter("idle_since_s"))
+        self.held.remove(found)
+        found.cut_off()
+        if found.user is None:
+            self._counters.observe_connection_refused()
+        else:
+            self._counters.observe_cut_off()
+        self._warn("Connections closed: too many are open")
+        return True
 
     def remove(self, connection: Connection) -> None:
         """Forget a connection that has ended."""
         self._open.discard(connection)
+        if connection.held is not None:
+            connection.held = None
+            self.held.remove(connection)
         if not self._open:
             self._none_open.set()
 
@@ -300,13 +387,13 @@ class Connections:
         for connection in list(self._open):
             connection.cut_off()
 
-    def _refuse(self) -> None:
-        self._counters.observe_connection_refused()
+    def _warn(self, text: str) -> None:
         now_s = time.monotonic()
         if now_s >= self._next_log_s:
             self._next_log_s = now_s + REFUSALS_LOGGED_EVERY_S
             _log.warning(
-                "Connections refused: too many are open",
-                most=self._max_connections,
-                hint="find clients that do not close theirs, or allow more open files",
+                text,
+                most=self.use[1],
+                hint="the client with the most loses its connections first, and"
+                " `registry doctor` says what it does; or allow more files and memory",
             )

@@ -13,6 +13,8 @@ import asyncio
 from collections.abc import Callable
 from typing import cast
 
+from registry.budgets.holdings import Holdings
+from registry.http.connections.limits import Closable
 from registry.http.connections.turn_queue import TurnQueue
 
 # After so many bytes reading pauses: a ClientHello is much smaller.
@@ -25,16 +27,20 @@ MakeTls = Callable[[asyncio.Transport], asyncio.BufferedProtocol]
 class QueuedHandshake(asyncio.Protocol):
     """A connection before its handshake.
 
-    It ends if its client sends nothing in time.
+    It ends if its client sends nothing in time. Until then it is ``Closable``.
     """
 
     def __init__(
         self,
         queue: TurnQueue,
         make_tls: MakeTls,
+        held: Holdings[Closable],
         *,
         within_s: float,
     ) -> None:
+        self._held = held
+        self.remote, self.idle_since_s = "", 0.0
+        self.user: str | None = None
         self._queue = queue
         self._make_tls: MakeTls | None = make_tls
         self._within_s = within_s
@@ -48,6 +54,14 @@ class QueuedHandshake(asyncio.Protocol):
         self._transport = cast(asyncio.Transport, transport)
         loop = asyncio.get_running_loop()
         self._timer = loop.call_later(self._within_s, self._transport.abort)
+        peer = transport.get_extra_info("peername")
+        self.remote, self.idle_since_s = peer[0] if peer else "", loop.time()
+        self._held.put(self.remote, self)
+
+    def cut_off(self) -> None:
+        """See ``Closable``."""
+        if self._transport is not None:
+            self._transport.abort()
 
     def data_received(self, data: bytes) -> None:
         """Enter the queue with the first bytes.
@@ -62,6 +76,7 @@ class QueuedHandshake(asyncio.Protocol):
                 self._transport.pause_reading()
             return
         self._timer.cancel()
+        self._held.remove(self)
         if self._queue.enter():
             self._begin()
             return
@@ -70,6 +85,7 @@ class QueuedHandshake(asyncio.Protocol):
 
     def connection_lost(self, exc: BaseException | None) -> None:
         """Leave the queue."""
+        self._held.remove(self)
         if self._timer is not None:
             self._timer.cancel()
         if self._waiter is not None:

@@ -19,6 +19,7 @@ from time import perf_counter, time
 import msgspec
 
 from registry.budgets.cache import Cache
+from registry.http.access.gate import LOCAL
 from registry.http.access.grants import Grant, RateLimit
 from registry.http.answers import (
     Barrier,
@@ -94,6 +95,7 @@ class _Read(msgspec.Struct, gc=False, eq=False):
     noted: set[str]
     barrier: Barrier | None = None
     entry_ids: tuple[str, ...] = ()
+    token_name: str = ""
 
 
 class CachedAnswers:
@@ -163,8 +165,17 @@ class CachedAnswers:
                 answer, route, grant.rate_limit, grant.expires_s, is_timed, asked, set()
             )
             read.entry_ids = grant.entry_ids
+            read.token_name = "" if grant is LOCAL else grant.name
         read.barrier = source.barrier
         self._reads.put(key, read, sum(map(len, key)))
+
+    def user(self, sent: Sent, identity: str, address: str) -> str:
+        """Like ``guard.user_of``, for a read that was just answered here."""
+        target, variant, reads = sent.target, sent.head.variant, self._reads
+        read = reads.get((target, variant, identity)) or reads.get(
+            (target, variant, identity + _AFTER_BARRIER)
+        )
+        return (read and read.token_name) or sent.head.origin or address
 
     def barrier_of(self, sent: Sent, identity: str) -> Barrier | None:
         """Return what a GET must wait for, if it was answered with a barrier before."""

@@ -23,7 +23,7 @@ from typing import Protocol
 
 from registry.discovery.members import MemberList
 from registry.http.answers import AWAITED, Held, Reply, Stream
-from registry.http.app import COUNTED_STATUS, completed, refused
+from registry.http.app import COUNTED_STATUS, claim_connection, completed, refused
 from registry.http.connections.request_queue import Priority
 from registry.http.connections.turn_queue import Share, TurnQueue
 from registry.http.context import ServerContext
@@ -68,6 +68,8 @@ class Answered(Client, Protocol):
 
     # What the connection proves of its client.
     identity: str
+    # None until a request has shown it.
+    user: str | None
     # Gives up the request.
     abandon: Callable[[], None] | None
     is_watching: bool
@@ -175,6 +177,9 @@ class FastPath:
             identity, now_s = connection.identity, self._loop.time()
             data = self.cached.answer_after(sent, identity, connection.remote, now_s)
         if data:
+            if connection.user is None:
+                user = self.cached.user(sent, connection.identity, connection.remote)
+                connection.belong_to(user)
             sent.route.latencies.observe(perf_counter() - began_s)
             self._unsent.append((connection, sent, data))
             return
@@ -211,6 +216,8 @@ class FastPath:
         except Exception as error:
             answer = refused(context, fast.mount, request, error)
         try:
+            if connection.user is None and not sent.head.closes:
+                claim_connection(context, request)
             if type(answer) is not Reply or NOTED in request:
                 answer = Reply.of(completed(context, request, answer))
             is_timed = sent.query is NO_QUERY or "index" not in sent.query

@@ -117,6 +117,7 @@ class FastProtocol(Connection):
         # When the input ended, if the cluster had no leader then.
         self._left_without_leader_s = -inf
         self.identity = ""
+        self.user = None
         self.abandon: Callable[[], None] | None = None
         self.is_watching = False
         self.has_input_ended = False
@@ -126,7 +127,7 @@ class FastProtocol(Connection):
         self.transport = cast(asyncio.Transport, transport)
         # Read the address now, because a lost connection has no peer.
         peer = transport.get_extra_info("peername")
-        self.remote: str = peer[0] if isinstance(peer, tuple) else ""
+        self.remote = peer[0] if isinstance(peer, tuple) else ""
         if self._fast.gate.tokens is not None:
             self.identity = repr((self.caller.is_by_socket, self.caller.names))
 
@@ -169,6 +170,8 @@ class FastProtocol(Connection):
                 if sent.head.closes:
                     self.answer(sent, answer)
                     return
+                if self.user is None:
+                    self.belong_to(fast.cached.user(sent, self.identity, self.remote))
                 self._queue.room -= 1 + len(answer) // SENT_BYTES
                 self._answered_s = now_s
                 self.transport.write(answer)
@@ -296,7 +299,7 @@ class FastProtocol(Connection):
 
     def _pass_on(self, data: bytes) -> None:
         if self._aiohttp is None or self._borders is None:
-            self._aiohttp = ApiProtocol(self._settings, self._forget)
+            self._aiohttp = ApiProtocol(self._settings, self._forget, self.belong_to)
             self._aiohttp.connection_made(self.transport)
             self._aiohttp.pace = self.pace
             self._borders = Borders()
@@ -338,6 +341,13 @@ class FastProtocol(Connection):
     @property
     def is_answering(self) -> bool:
         return self.abandon is not None
+
+    @property
+    def idle_since_s(self) -> float:
+        aiohttp = self._aiohttp
+        if self._is_busy or self._begun or (aiohttp and not aiohttp.is_idle):
+            return inf
+        return max(self._opened_s, aiohttp.answered_s if aiohttp else self._answered_s)
 
     @property
     def is_kept(self) -> bool:

@@ -6,9 +6,11 @@ away by aiohttp, which lets its client read the answer.
 """
 
 import asyncio
+from collections.abc import Callable
 
 from aiohttp import web
 
+from registry.budgets.holdings import Holdings
 from registry.errors import BodyTooLarge, Overloaded
 from registry.http.problems import MAX_BODY_BYTES
 
@@ -19,7 +21,15 @@ class LargeBodies:
     """Bodies of the ordinary size do not count, and are never refused here."""
 
     def __init__(self) -> None:
-        self.held_bytes = 0
+        # By the task of their request.
+        self._held: Holdings[object] = Holdings()
+        # The application sets it.
+        self.user_of: Callable[[web.Request], str] = lambda _: ""
+
+    @property
+    def held_bytes(self) -> int:
+        """The size of the bodies that count now."""
+        return self._held.used
 
     async def read(self, request: web.Request, max_bytes: int, too_large: str) -> bytes:
         """Read a body. Raises BodyTooLarge with the text given, or Overloaded.
@@ -30,25 +40,22 @@ class LargeBodies:
         if announced_bytes > max_bytes:
             raise BodyTooLarge(too_large)
         if announced_bytes > MAX_BODY_BYTES:
-            self._admit(announced_bytes)
+            self._admit(request, announced_bytes)
         body = bytearray()
         while chunk := await request.content.readany():
             size_bytes = len(body) + len(chunk)
             if size_bytes > max_bytes:
                 raise BodyTooLarge(too_large)
             if not announced_bytes and len(body) <= MAX_BODY_BYTES < size_bytes:
-                self._admit(max_bytes)
+                self._admit(request, max_bytes)
             body += chunk
         return bytes(body)
 
-    def _admit(self, size_bytes: int) -> None:
-        if self.held_bytes + size_bytes > MAX_HELD_BYTES:
-            raise Overloaded("too many large values are on their way already")
-
-        def release(_task: object) -> None:
-            self.held_bytes -= size_bytes
-
+    def _admit(self, request: web.Request, size_bytes: int) -> None:
+        user = self.user_of(request)
+        if why := self._held.refusal(user, MAX_HELD_BYTES - size_bytes + 1):
+            raise Overloaded(f"too many large values are on their way already; {why}")
         task = asyncio.current_task()  # aiohttp starts one for each request.
         assert task is not None
-        task.add_done_callback(release)
-        self.held_bytes += size_bytes
+        task.add_done_callback(self._held.remove)
+        self._held.put(user, task, size_bytes)

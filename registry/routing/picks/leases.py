@@ -13,6 +13,7 @@ from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from registry.budgets.holdings import Holdings
 from registry.catalog.commands import Key
 from registry.errors import Overloaded
 from registry.model import Instance
@@ -71,6 +72,7 @@ class PickLeases:
         self._max_leases = max_leases
         self._number = 0
         self._in_flight: dict[str, PickLease] = {}
+        self._held: Holdings[str] = Holdings()
         self._ends: list[tuple[float, str]] = []
         self._loads: dict[str, dict[str, int]] = {}
         self._ended: OrderedDict[str, None] = OrderedDict()
@@ -105,12 +107,13 @@ class PickLeases:
         lease_s: float,
         now_s: float,
         is_ahead: bool = False,
+        user: str = "",
     ) -> PickLease:
         """Count a call from now on. Raises Overloaded: nothing was begun."""
-        if len(self._in_flight) >= self._max_leases:
+        if why := self._held.refusal(user, self._max_leases):
             raise Overloaded(
                 f"{self._max_leases} picked calls are under way through this replica"
-                " already; report how calls ended, or pick without a lease"
+                f" already, and {why}; report how calls ended, or pick without a lease"
             )
         self._number += 1
         pick = f"{self._prefix}{key[0].replace('.', ',')}.{self._number}"
@@ -119,6 +122,7 @@ class PickLeases:
             pick, key, service_id, epoch, is_permit, now_s, ends_s, is_ahead
         )
         self._in_flight[pick] = lease
+        self._held.put(user, pick)
         loads, address = self._loads.setdefault(key[0], {}), _address(key)
         loads[address] = loads.get(address, 0) + 1
         is_next = not self._ends or ends_s < self._ends[0][0]
@@ -194,6 +198,7 @@ class PickLeases:
 
     def _release(self, lease: PickLease) -> None:
         del self._in_flight[lease.pick]
+        self._held.remove(lease.pick)
         name, address = lease.key[0], _address(lease.key)
         loads = self._loads[name]
         if loads[address] > 1:

@@ -90,14 +90,14 @@ class Picker:
         self._chooser = Chooser(context.random, is_skipped)
         leases.released = self.pools.released
 
-    def pick(self, wanted: PickRequest) -> Picked:
-        """Pick an instance.
+    def pick(self, wanted: PickRequest, user: str = "") -> Picked:
+        """Pick an instance. A lease counts for ``user``.
 
         Raises UnknownService, NoAvailableInstance, InvalidField (the policy needs a
         key), or Overloaded (too many leases).
         """
         choice = self._choose(wanted)
-        picked = self._picked(choice, wanted)
+        picked = self._picked(choice, wanted, user)
         self._observer.observe_pick(picked.service, picked.policy)
         if picked.is_panic:
             self._observer.observe_panic()
@@ -302,12 +302,12 @@ class Picker:
                 addresses.update(map(address_of, keys))
         return frozenset(addresses)
 
-    def _picked(self, choice: Choice, wanted: PickRequest) -> Picked:
+    def _picked(self, choice: Choice, wanted: PickRequest, user: str) -> Picked:
         service, instance = choice.service, choice.instance
         lease = choice.lease if type(choice) is _Trial else None
         if wanted.lease_ms and lease is None:
             lease_s, now_s = wanted.lease_ms / 1_000, self._clock.now_s()
-            lease = self._lease(instance, lease_s, now_s)
+            lease = self._lease(instance, lease_s, now_s, user=user)
         if lease is not None and wanted.key:
             lease.key_hash = key_hash_of(wanted.key)
         if lease is not None and wanted.exclude:
@@ -351,12 +351,14 @@ class Picker:
         *,
         is_permit: bool = False,
         is_ahead: bool = False,
+        user: str = "",
     ) -> PickLease:
         return self._leases.begin(
             key_of(instance.registration),
             instance.registration.service_id,
             epoch_of(instance),
             is_permit=is_permit,
+            user=user,
             lease_s=lease_s,
             now_s=now_s,
             is_ahead=is_ahead,

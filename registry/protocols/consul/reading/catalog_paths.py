@@ -18,6 +18,7 @@ from registry.http.access.grants import Right
 from registry.http.access.rules import KNOWN, Rule
 from registry.http.answers import JSON_TYPE, Answer, Held, Reply, Source, body_of
 from registry.http.connections.request_queue import Priority
+from registry.http.guard import user_of
 from registry.http.mounts import Route
 from registry.http.request import Request
 from registry.http.watchers import HAS_WAITED
@@ -131,7 +132,7 @@ class CatalogPaths:
         known = await self._confirmed(request, blocking.index)
         if query.is_remote:  # Only a replica that has caught up knows the links.
             self._require_link(request)
-        with self._cache.using(query) as live:
+        with self._cache.using(query, user_of(request)) as live:
             answer = await self._cache.answer(live)
             way, is_miss = (
                 WATCH if blocking.index else READ,

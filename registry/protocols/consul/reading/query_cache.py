@@ -5,12 +5,13 @@ and rendered later, by a paced task.
 """
 
 import asyncio
-from collections import OrderedDict
+from collections import Counter, OrderedDict
 from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass
 
 from registry.budgets.cache import Cache
+from registry.budgets.holdings import Holdings, refusal
 from registry.budgets.pacer import Pacer
 from registry.catalog.commands import InstanceKey
 from registry.catalog.machine import Listener
@@ -49,7 +50,7 @@ _ALL: _Scope = ("", "")
 
 @dataclass(frozen=True, slots=True)
 class Bounds:
-    """Unused queries make room. If that is not enough, new queries fail."""
+    """Unused queries make room. Then the heaviest user's new queries fail first."""
 
     queries: int = 20_000
     # The queries for one name, one node or all services. They get the same changes.
@@ -128,6 +129,9 @@ class QueryCache(Listener):
         self._queries = Cache(
             self._bounds.size_bytes, on_drop=self._dropped, extra_bytes=QUERY_BYTES
         )
+        # A query counts for the user that asked first.
+        self._held: Holdings[Query] = Holdings()
+        self._held_bytes: Holdings[Query] = Holdings()
         # The queries with work to do. They take turns.
         self._busy: OrderedDict[LiveQuery, None] = OrderedDict()
         self._worker: asyncio.Task[None] | None = None
@@ -135,9 +139,9 @@ class QueryCache(Listener):
     def __len__(self) -> int:
         return len(self._queries)
 
-    def using(self, query: Query) -> AbstractContextManager[LiveQuery]:
+    def using(self, query: Query, user: str = "") -> AbstractContextManager[LiveQuery]:
         """Keep a query alive while the block lasts. Raises Overloaded."""
-        live = self._queries.get(query) or self._add(query)
+        live = self._queries.get(query) or self._add(query, user)
         return self._queries.using(live.query, self._clock.now_s)
 
     async def answer(self, live: LiveQuery) -> QueryResult:
@@ -311,15 +315,19 @@ class QueryCache(Listener):
             live.note(index, own)
         self._schedule(live)
 
-    def _add(self, query: Query) -> LiveQuery:
+    def _add(self, query: Query, user: str) -> LiveQuery:
         bounds, scope = self._bounds, _scope_of(query)
         if len(others := self._scopes.get(scope, {})) >= bounds.of_scope:
-            unused = (other for other in others if not self._queries.is_in_use(other))
-            self._make_room(unused, f"{bounds.of_scope} different queries like this")
+            self._drop_one(one for one in others if not self._queries.is_in_use(one))
+        if len(others) >= bounds.of_scope:
+            held = Counter(map(self._held.user_of, others))
+            most = max(held.values(), default=0)
+            if why := refusal(held[user], most, len(others), bounds.of_scope):
+                raise _too_many(f"{bounds.of_scope} different queries like this", why)
         if len(self) >= bounds.queries:
-            self._make_room(
-                self._queries.unused(), f"{bounds.queries} different queries"
-            )
+            self._drop_one(self._queries.unused())
+        if why := self._held.refusal(user, bounds.queries):
+            raise _too_many(f"{bounds.queries} different queries", why)
         live = LiveQuery(
             query,
             self.covered.of(query),
@@ -328,22 +336,23 @@ class QueryCache(Listener):
             self._last_change,
         )
         self._scopes.setdefault(scope, {})[query] = live
+        self._held.put(user, query)
         if query.only_node and query.only_node not in self._nodes:
             self._follow_node(query.only_node)
         self._queries.put(query, live, 0)
         return live
 
-    def _make_room(self, unused: Iterable[Query], what: str) -> None:
-        query = next(iter(unused), None)
-        if query is None:
-            raise Overloaded(f"this replica follows {what}; ask another replica")
-        self._queries.drop(query)
+    def _drop_one(self, unused: Iterable[Query]) -> None:
+        if (query := next(iter(unused), None)) is not None:
+            self._queries.drop(query)
 
     def _dropped(self, query: Query, live: LiveQuery) -> None:
         live.drop()
         self._busy.pop(live, None)
         scope = _scope_of(query)
         del self._scopes[scope][query]
+        self._held.remove(query)
+        self._held_bytes.remove(query)
         if not self._scopes[scope]:
             del self._scopes[scope]
             self._nodes.discard(query.only_node)
@@ -387,7 +396,10 @@ class QueryCache(Listener):
             self._fail(live, defect)
             return False
         self._queries.resize(live.query, live.size_bytes)
-        is_full = self._queries.size > self._bounds.size_bytes
+        user = self._held.user_of(live.query)
+        if live.size_bytes != before and not live.is_dropped:
+            self._held_bytes.put(user, live.query, live.size_bytes)
+        is_full = bool(self._held_bytes.refusal(user, self._bounds.size_bytes + 1))
         if is_new and not self._queries.has_room_for(live.size_bytes):
             is_full = True
         if is_full and live.size_bytes > max(before, SMALL_BYTES):
@@ -397,6 +409,10 @@ class QueryCache(Listener):
 
 def _scope_of(query: Query) -> _Scope:
     return query.stored_name.lower(), query.only_node
+
+
+def _too_many(what: str, why: str) -> Overloaded:
+    return Overloaded(f"this replica follows {what}, and {why}; ask another replica")
 
 
 def _too_large() -> Overloaded:

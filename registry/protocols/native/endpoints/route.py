@@ -29,7 +29,7 @@ from registry.http.answers import (
     struct_response,
 )
 from registry.http.callers import client_of, note
-from registry.http.guard import permit
+from registry.http.guard import permit, user_of
 from registry.http.problems import problem_document, problem_response
 from registry.http.request import Request
 from registry.http.warnings import warn
@@ -144,7 +144,8 @@ class RouteApi(Endpoints):
         """After a failover, the caller is noted for both services, and misses none."""
         name, way = wanted.name, PICK
         try:
-            picked = self._context.picker.pick(wanted)
+            user = user_of(request) if wanted.lease_ms else ""
+            picked = self._context.picker.pick(wanted, user)
             if picked.failover_from:
                 note(self._context.lookups, request, FOUND + PICK, name)
                 name = picked.service

@@ -26,7 +26,7 @@ from registry.protocols.xds.grpc.log_entries import (
     logged_s,
 )
 from registry.protocols.xds.grpc.log_sums import LogSums
-from registry.protocols.xds.grpc.stream import Access, Call, Shared, Wire
+from registry.protocols.xds.grpc.stream import Access, Call, Claim, Shared, Wire
 from registry.protocols.xds.grpc.streams import OpenStreams
 from registry.protocols.xds.subsets import service_in
 from registry.protocols.xds.tls import tls_host
@@ -58,7 +58,7 @@ class AccessLogs(OpenStreams["LogStream"]):
         self._warned: set[tuple[str, str]] = set()
 
     def _new(self, call: Call, wire: Wire) -> "LogStream":
-        return LogStream(self._shared, self, call, wire)
+        return LogStream(self._shared, self, call, wire, self._claim)
 
     def drop(self, count: int, reason: str, caller: str, **details: str) -> None:
         """Count entries that are dropped, and tell the operator the first time."""
@@ -96,9 +96,10 @@ class EnvoyClock:
 
 class LogStream:
     def __init__(
-        self, shared: Shared, logs: AccessLogs, call: Call, wire: Wire
+        self, shared: Shared, logs: AccessLogs, call: Call, wire: Wire, claim: Claim
     ) -> None:
         self._shared = shared
+        self._claim = claim
         self._logs = logs
         self._call = call
         self._wire = wire
@@ -132,6 +133,7 @@ class LogStream:
         if self._access is None:
             node = parsed.identifier.node
             self._access = await Access.admitted(shared, self._call, node)
+            self._claim(self, self._access.user)
             self._said = said_name(node.cluster or node.id)
         self.check(shared.context.clock.now_s())
         if not (entries := parsed.http_logs.log_entry):

@@ -3,7 +3,7 @@
 import asyncio
 import re
 from collections import Counter
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from collections.abc import Set as AbstractSet
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -18,6 +18,7 @@ from envoy.service.discovery.v3.discovery_pb2 import (
 )
 from google.protobuf.message import DecodeError
 
+from registry.budgets.holdings import Holdings
 from registry.callers.lookups import WATCH, Seen, said_name
 from registry.catalog.outages.callers import EVERYTHING
 from registry.errors import (
@@ -33,6 +34,7 @@ from registry.errors import (
 )
 from registry.http.access.gate import LOCAL
 from registry.http.access.grants import EVERY, Grant, Right
+from registry.http.fillers import Filler
 from registry.http.request import Caller
 from registry.protocols.frontend import Context
 from registry.protocols.xds import resources
@@ -68,6 +70,9 @@ _NOTED_AT_ONCE = 100
 # A stream is admitted again so often, so that its token counts as in use.
 ADMIT_EVERY_S = 600.0
 CUT_OFF = "this replica has lost its leader; ask another one"
+
+# Counts a stream for a user. Raises TooManyWatchers.
+Claim = Callable[[Any, str], None]
 
 log = structlog.get_logger()
 
@@ -133,7 +138,7 @@ class Shared:
         self.lane = cache.lane
         self.encoder = Encoder(self.lane)
         self.responses: Counter[ResourceType] = Counter()
-        self.names = 0
+        self.names: Holdings[Stream] = Holdings()
         self.unknown_types: set[str] = set()
         self._listed: dict[
             tuple[ResourceType, Listing], tuple[Sequence[str], frozenset[str]]
@@ -194,6 +199,11 @@ class Access:
     def token_name(self) -> str:
         return "" if self._grant is None or self._grant is LOCAL else self._grant.name
 
+    @property
+    def user(self) -> str:
+        """Whom the shared limits count the stream for."""
+        return self.token_name or self._caller.address
+
     def admit(self) -> bool:
         """Return True if the rights have changed. Raises like ``Gate.admit``."""
         self._tokens, former = self._gate.tokens, self._grant
@@ -246,8 +256,9 @@ def _is_set(node: Any, key: str) -> bool:
 class Stream:
     """Only ``run`` waits. The other methods leave a note for it."""
 
-    def __init__(self, shared: Shared, call: Call, wire: Wire) -> None:
+    def __init__(self, shared: Shared, call: Call, wire: Wire, claim: Claim) -> None:
         self._shared = shared
+        self._claim = claim
         self._call = call
         self._wire = wire
         self._conversation: Conversation[Encoded] = Conversation(is_delta=call.is_delta)
@@ -307,6 +318,12 @@ class Stream:
             if name == EVERYTHING or access.allows(name):
                 yield (name, WATCH, said, access.token_name), self._call.caller.address
 
+    def filler(self) -> Filler:
+        """Return one service that the client follows, or else its address."""
+        name = next(self._called(), EVERYTHING)
+        address = self._call.caller.address
+        return ("address", address) if name == EVERYTHING else ("services", name)
+
     def _called(self) -> Iterator[str]:
         subscriptions = dict(self._conversation.subscriptions)
         clusters = subscriptions.get(ResourceType.CLUSTER)
@@ -364,7 +381,7 @@ class Stream:
                 await self._renew_lease()
                 await self._respond()
         finally:
-            self._shared.names -= self._names
+            self._shared.names.remove(self)
             if not reading.cancel() and not reading.cancelled():
                 reading.exception()  # Otherwise asyncio would log it.
 
@@ -463,6 +480,7 @@ class Stream:
     async def _greet(self, node: Any) -> None:
         """Only the first request need say who the client is."""
         self._access = await Access.admitted(self._shared, self._call, node)
+        self._claim(self, self._access.user)
         self._client = Client.of(node.user_agent_name)
         if only := node.metadata.fields.get(SERVICES_KEY):
             self._bound(len(only.list_value.values))
@@ -592,9 +610,12 @@ class Stream:
     def _count_names(self) -> None:
         shared, names = self._shared, len(self._conversation)
         added, self._names = names - self._names, names
-        shared.names += added
-        if added > 0 and shared.names > shared.bounds.names_in_all:
+        if not added or self._access is None:
+            return
+        user, limit = self._access.user, shared.bounds.names_in_all
+        shared.names.put(user, self, names)
+        if added > 0 and (why := shared.names.refusal(user, limit + 1)):
             raise TooManyWatchers(
-                f"the streams of this replica follow {shared.bounds.names_in_all}"
-                " resources already; ask another one"
+                f"the streams of this replica follow {limit} resources already, and"
+                f" {why}; ask another replica"
             )

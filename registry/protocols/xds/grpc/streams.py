@@ -5,6 +5,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
 from typing import Generic, Protocol, TypeVar
 
+from registry.budgets.holdings import Holdings
 from registry.callers.lookups import Seen
 from registry.errors import (
     BodyTimeout,
@@ -13,7 +14,9 @@ from registry.errors import (
     Stopping,
     TooManyWatchers,
 )
+from registry.http.fillers import use_of
 from registry.protocols.xds.grpc.stream import Call, Shared, Stream, Wire
+from registry.wire.limits import LimitUse
 
 # The pause between two rounds through all streams. Changes meanwhile go out together.
 PAUSE_S = 0.02
@@ -37,6 +40,8 @@ class OpenStreams(ABC, Generic[S]):
         self._max_streams = max_streams
         self._shared = shared
         self._open: dict[S, asyncio.Task[None]] = {}
+        # A stream counts for its address until its first message shows a token.
+        self._held: Holdings[S] = Holdings()
         # Why a stream was ended from outside.
         self._reasons: dict[S, RegistryError] = {}
         self._is_stopping = False
@@ -56,21 +61,28 @@ class OpenStreams(ABC, Generic[S]):
             raise Stopping(_STOPPING)
         if not shared.context.view().caught_up:
             raise NotCaughtUp("this replica has not caught up; ask another one")
-        if len(self._open) >= (limit := self._max_streams):
-            raise TooManyWatchers(
-                f"this replica has {limit} streams; ask another replica"
-            )
         stream = self._new(call, wire)
+        self._claim(stream, call.caller.address)
         self._open[stream] = task = asyncio.create_task(stream.run())
         try:
             await asyncio.wait([task])
         finally:
             task.cancel()
             del self._open[stream]
+            self._held.remove(stream)
             reason = self._reasons.pop(stream, None)
         if reason is not None and task.cancelled():
             raise reason
         task.result()
+
+    def _claim(self, stream: S, user: str) -> None:
+        self._held.remove(stream)
+        if why := self._held.refusal(user, self._max_streams):
+            raise TooManyWatchers(
+                f"this replica has {self._max_streams} streams, and {why}; ask another"
+                " replica"
+            )
+        self._held.put(user, stream)
 
     def stop(self) -> None:
         """End all streams and take no new ones, so that the clients go elsewhere."""
@@ -110,13 +122,21 @@ class Streams(OpenStreams[Stream]):
         self._changes: set[str] | None = set()
         self._has_changes = asyncio.Event()
         shared.context.lookups.add_watches(self._lookups)
+        shared.context.quotas.add_source(self._uses)
+
+    def _uses(self) -> Iterator[LimitUse]:
+        for name, held, limit in (
+            ("xds_streams", self._held, self._max_streams),
+            ("xds_resources", self._shared.names, self._shared.bounds.names_in_all),
+        ):
+            yield use_of(name, held.used, limit, held, Stream.filler)
 
     def _lookups(self) -> Iterator[Seen]:
         for stream in list(self._open):
             yield from stream.lookups()
 
     def _new(self, call: Call, wire: Wire) -> Stream:
-        return Stream(self._shared, call, wire)
+        return Stream(self._shared, call, wire, self._claim)
 
     def changed(self, services: set[str] | None) -> None:
         """Note the services whose resources may have changed; None: all."""

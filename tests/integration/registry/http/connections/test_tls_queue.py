@@ -11,6 +11,7 @@ import uvloop
 
 from bench.fakes.clock import LoopClock
 from bench.launchers.certificates import Authority
+from registry.budgets.holdings import Holdings
 from registry.http.access.certificates import Certificates
 from registry.http.connections.tls_queue import QueuedHandshake
 from registry.http.connections.turn_queue import Share, TurnQueue
@@ -37,7 +38,9 @@ def test_disconnected_clients_leave_the_tls_queue(run: Run) -> None:
         queue = TurnQueue(NEVER, LoopClock(), lambda: None)
         assert queue.enter()
         server = await asyncio.get_running_loop().create_server(
-            lambda: QueuedHandshake(queue, _nobody, within_s=60.0), LOOPBACK, 0
+            lambda: QueuedHandshake(queue, _nobody, Holdings(), within_s=60.0),
+            LOOPBACK,
+            0,
         )
         port = server.sockets[0].getsockname()[1]
         clients = [await asyncio.open_connection(LOOPBACK, port) for _ in range(CROWD)]

@@ -3,6 +3,7 @@
 import asyncio
 
 from bench.fakes.clock import FakeClock
+from registry.budgets.holdings import Holdings
 from registry.http.connections.tls_queue import MAX_HELLO_BYTES, QueuedHandshake
 from registry.http.connections.turn_queue import Share, TurnQueue
 from tests.support.fakes.recording_wire import Wire
@@ -54,7 +55,11 @@ class Port:
     def connect(self) -> SwitchingWire:
         """Let a client connect."""
         wire = SwitchingWire()
-        wire.connect(QueuedHandshake(self._queue, self._make_tls, within_s=PATIENCE_S))
+        wire.connect(
+            QueuedHandshake(
+                self._queue, self._make_tls, Holdings(), within_s=PATIENCE_S
+            )
+        )
         return wire
 
 
