@@ -9,18 +9,12 @@ client with a leak cannot use it up either. A user that holds nothing is refused
 A user is a token's name, a ServiceAccount, or an address without tokens.
 """
 
-RESERVE_PCT = 10
+from registry.catalog.limits import RESERVE_PCT, with_reserve
+
+__all__ = ["RESERVE_PCT", "WARNING_SHARE", "is_refused", "with_reserve"]
+
 # From this share of a limit on, the doctor and an alert name what fills it.
 WARNING_SHARE = 0.8
-
-
-def with_reserve(limit: int) -> int:
-    """Return what all users together can hold.
-
-    >>> with_reserve(20_000), with_reserve(4)
-    (22000, 5)
-    """
-    return limit + -(-limit * RESERVE_PCT // 100)
 
 
 def is_refused(own: float, heaviest: float, used: float, limit: int) -> bool:

@@ -59,7 +59,8 @@ BRINGS = {
     " tokens in the cluster, and the last use of each token",
     14: "policies with `timeout_ms`, `explicit`, `breaker.compare` or the strategy"
     " `adaptive`; given-up calls count in the traffic and the state of a service;"
-    " `registry apply` knows whether a file's shares of versions have changed",
+    " `registry apply` knows whether a file's shares of versions have changed;"
+    " a reserve for light users at each shared limit",
 }
 # The schemas that commands and stored records need. What the catalog does once a schema
 # is agreed stands in ``rules``.
@@ -150,6 +151,8 @@ class Register(
     # It changes only a part of the registration, so the bars stay, whatever the rights
     # of this token. There are no bars before schema 12.
     keeps_bars: bool = False
+    # Ignored before schema 14: it may exceed a limit by the reserve for light users.
+    uses_reserve: bool = False
 
 
 class Deregister(Command, frozen=True, gc=False, tag="deregister", kw_only=True):
@@ -315,6 +318,8 @@ class Drain(Command, frozen=True, gc=False, tag="drain", kw_only=True):
     at_ms: int
     # 0: until undrained.
     limit_seconds: float = 0.0
+    # As in ``Register``.
+    uses_reserve: bool = False
 
 
 class Undrain(Command, frozen=True, gc=False, tag="undrain", kw_only=True):
@@ -423,6 +428,8 @@ class SetPolicy(Command, frozen=True, gc=False, tag="set_policy", kw_only=True):
     is_automatic: bool = False
     release: Release | None = None
     restores: int | None = None
+    # As in ``Register``.
+    uses_reserve: bool = False
 
 
 class NoteApplied(Command, frozen=True, gc=False, tag="note_applied", kw_only=True):
@@ -545,6 +552,8 @@ class ReportSync(Command, frozen=True, gc=False, tag="report_sync", kw_only=True
     # The position of the report that it replaces; 0: there is none.
     expected: int
     at_ms: int
+    # As in ``Register``.
+    uses_reserve: bool = False
 
 
 class EndCopies(Command, frozen=True, gc=False, tag="end_copies", kw_only=True):
@@ -662,6 +671,8 @@ class Expect(Command, frozen=True, gc=False, tag="expect", kw_only=True):
     at_ms: int
     # Schema 13: the number that it replaces. None: there must be no declaration.
     was: int | msgspec.UnsetType | None = msgspec.UNSET
+    # As in ``Register``.
+    uses_reserve: bool = False
 
 
 class Lapse(Command, frozen=True, gc=False, tag="lapse", kw_only=True):

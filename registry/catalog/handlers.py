@@ -140,7 +140,7 @@ def register(
         replaced = known if known and known.registration.copy else waiting
     elif known is not None and state.would_wait(known, command):
         replaced = None
-    full = _full_for(state, command.name, size_bytes, replaced)
+    full = _full_for(state, command.name, size_bytes, replaced, command.uses_reserve)
     if full is not None:
         return Outcome(full)
     when = When(position, command.at_ms)
@@ -285,10 +285,14 @@ def _keeps(status: Status, asserted: Status) -> bool:
 
 
 def _full_for(
-    state: State, name: ServiceName, size_bytes: int, former: Lease | None
+    state: State,
+    name: ServiceName,
+    size_bytes: int,
+    former: Lease | None,
+    uses_reserve: bool,
 ) -> Code | None:
     """Return the limit that a registration would exceed; ``former`` is replaced."""
-    limits = state.limits
+    limits = state.limits_for(uses_reserve)
     count = len(state.leases) + len(state.copies.waiting)
     # Links must leave room for our own services. A copy that is there may always
     # follow its source, which may have found it unhealthy.
@@ -615,7 +619,7 @@ def _revive(state: State, service_id: ServiceId, when: When) -> Code:
         return Code.UNKNOWN_SERVICE_ID
     if state.rules.guarded_names and state.claims.would_compete(former.registration):
         return Code.UNKNOWN_SERVICE_ID  # Only a Register tells the rights of its token.
-    full = _full_for(state, former.registration.name, former.size_bytes, kept)
+    full = _full_for(state, former.registration.name, former.size_bytes, kept, True)
     if full is not None:
         return full
     registration = replace(former.registration, generation=when.position)
@@ -765,16 +769,17 @@ def drain(state: State, position: int, command: Drain) -> Outcome:
     """Drain each instance; a drain that is there already is replaced."""
     when = When(position, command.at_ms)
     record = DrainRecord(command.reason, command.at_ms, position, command.limit_seconds)
-    codes = tuple([_drain(state, k, record, when) for k in command.keys])
+    most = state.limits_for(command.uses_reserve).drains
+    codes = tuple([_drain(state, k, record, when, most) for k in command.keys])
     return Outcome(Code.OK, 0, codes)
 
 
-def _drain(state: State, key: Key, record: DrainRecord, when: When) -> Code:
+def _drain(state: State, key: Key, record: DrainRecord, when: When, most: int) -> Code:
     key = _stored(state, key)
     is_drained = key in state.drains.entries
     if not is_drained and (key not in state.slots or is_remote(key[0])):
         return Code.UNKNOWN_SERVICE_ID
-    if not is_drained and len(state.drains.entries) >= state.limits.drains:
+    if not is_drained and len(state.drains.entries) >= most:
         return Code.TOO_MANY_DRAINS
     state.drains.entries[key] = record
     state.drains.entries.move_to_end(key)
@@ -1004,7 +1009,8 @@ def set_policy(state: State, position: int, command: SetPolicy) -> Outcome:
         del state.policies.entries[name]
         generation, after, cause = 0, POLICY_DEFAULT, cause_texts.POLICY_REMOVED
     else:
-        if former is None and len(state.policies.entries) >= state.limits.policies:
+        most = state.limits_for(command.uses_reserve).policies
+        if former is None and len(state.policies.entries) >= most:
             return Outcome(Code.TOO_MANY_POLICIES)
         state.policies.entries[name] = PolicyRecord(policy, position, command.at_ms)
         generation, after = position, POLICY_SET

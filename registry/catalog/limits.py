@@ -11,7 +11,7 @@ Patterns are for ``re.fullmatch``. Lengths are in characters, unless the name sa
 bytes.
 """
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 MAX_NAME_LENGTH = 255
 # No slash and no leading dot, as a name is one segment of a path.
@@ -156,6 +156,17 @@ MAX_REMOTE_HISTORY = 20_000
 # Events that are not in a shipped log yet: those of some seconds, while there is a
 # leader.
 MAX_EVENTS = 20_000
+# Light users may exceed a shared limit by so much; see ``budgets.fair_share``.
+RESERVE_PCT = 10
+
+
+def with_reserve(limit: int, uses_reserve: bool = True) -> int:
+    """Return what all users together can hold.
+
+    >>> with_reserve(20_000), with_reserve(4), with_reserve(4, False)
+    (22000, 5, 4)
+    """
+    return limit + -(-limit * RESERVE_PCT // 100) if uses_reserve else limit
 
 
 @dataclass(frozen=True, slots=True)
@@ -198,5 +209,12 @@ class Limits:
     tokens: int = MAX_TOKENS
     token_bytes: int = MAX_TOKEN_BYTES
 
+    def with_reserves(self) -> "Limits":
+        """Return the limits for a light user."""
+        return replace(self, **{n: with_reserve(getattr(self, n)) for n in _SHARED})
 
+
+_SHARED = (
+    "registrations", "services", "bytes", "drains", "policies", "expectations", "syncs"
+)  # fmt: skip
 LIMITS = Limits()

@@ -123,6 +123,8 @@ class SchemaRules:
         self.exports_schemes: Final = schema >= 14
         # The default route that `registry apply` has last accepted is recorded.
         self.applied_routes: Final = schema >= 14
+        # A command that ``uses_reserve``, and a revival, may exceed a limit on counts.
+        self.reserves: Final = schema >= 14
 
 
 rules_of = lru_cache(maxsize=64)(SchemaRules)

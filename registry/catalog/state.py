@@ -72,6 +72,7 @@ class State(Stores):
     def __init__(self, limits: Limits) -> None:
         super().__init__(limits)
         self.limits = limits
+        self._with_reserves = limits.with_reserves()
         # The log index up to which everything is applied.
         self.index = 0
         self.changes = Changes()
@@ -81,6 +82,11 @@ class State(Stores):
         # The stores that can affect a new instance, and their ``concerns_while``.
         self.concerned = [s for s in self.stores() if s.concerns_while is not None]
         self.concerned_while = [store.concerns_while for store in self.concerned]
+
+    def limits_for(self, uses_reserve: bool) -> Limits:
+        """Return the limits on counts that hold for a command."""
+        has_reserve = uses_reserve and self.rules.reserves
+        return self._with_reserves if has_reserve else self.limits
 
     def place(
         self, lease: Lease, status: Status, cause: str, when: When,

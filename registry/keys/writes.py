@@ -9,6 +9,9 @@ import secrets
 from collections.abc import Callable, Sequence
 from uuid import UUID
 
+from msgspec.structs import replace
+
+from registry.catalog.limits import with_reserve
 from registry.catalog.outcomes import Code
 from registry.errors import (
     BodyTooLarge,
@@ -24,6 +27,7 @@ from registry.errors import (
 )
 from registry.keys.state.commands import (
     ON_TREES,
+    STORING,
     AnyKeyCommand,
     DestroySession,
     OpenSession,
@@ -36,6 +40,7 @@ from registry.keys.state.limits import KIB, MIB
 from registry.keys.state.machine import KeysListener, KeysMachine
 from registry.keys.state.records import Session, Terms
 from registry.keys.state.transactions import Report
+from registry.quotas.shared_limits import Limit, Thing, session
 from registry.replication.command_groups import CommandGroups
 from registry.replication.context import ReplicaContext
 from registry.replication.write_queue import WriteQueue
@@ -51,6 +56,11 @@ COMMAND_BYTES, TOUCHED_KEY_BYTES = 1 * KIB, 64
 # A tree that others fill as fast as it is deleted is given up after so many commands.
 MAX_DELETE_ROUNDS = 100
 
+_LIMITS = {
+    Code.TOO_MANY_KEYS: Limit.KEYS,
+    Code.TOO_MANY_KEY_BYTES: Limit.KEY_BYTES,
+    Code.TOO_MANY_SESSIONS: Limit.SESSIONS,
+}
 _LITTLE_MEMORY = "delete some, or give the replicas more memory"
 
 
@@ -79,15 +89,21 @@ class KeyWrites(KeysListener):
         if ticket in self._reports:
             self._reports[ticket] = report
 
-    async def write(self, operation: Operation, client: str, deadline_s: float) -> Code:
+    async def write(
+        self, operation: Operation, client: str, deadline_s: float, user: str = ""
+    ) -> Code:
         """Carry out one operation. Return OK, or the condition that it has missed."""
         command = Transact(
             operations=(operation,), client=client, room_pct=self._keys.room_pct
         )
-        return self.within_limits(await self._transact(command, deadline_s))
+        return self.within_limits(await self._store(command, deadline_s, user))
 
     async def transact(
-        self, operations: Sequence[Operation], client: str, deadline_s: float
+        self,
+        operations: Sequence[Operation],
+        client: str,
+        deadline_s: float,
+        user: str = "",
     ) -> Report:
         """Carry out all operations or none, and report on each."""
         ticket = secrets.token_bytes(12)
@@ -99,7 +115,7 @@ class KeyWrites(KeysListener):
         )
         self._reports[ticket] = None
         try:
-            code = await self._transact(command, deadline_s)
+            code = await self._store(command, deadline_s, user)
         finally:
             report = self._reports.pop(ticket)
         if report is not None and report.failures:
@@ -132,7 +148,7 @@ class KeyWrites(KeysListener):
         raise OutcomeUnknown(f"only a part of the tree is deleted: {why}")
 
     async def open_session(
-        self, terms: Terms, deadline_s: float, *, ends_with_node: bool
+        self, terms: Terms, deadline_s: float, *, ends_with_node: bool, user: str = ""
     ) -> str:
         """Begin a session, and return its id."""
         session_id = str(UUID(bytes=secrets.token_bytes(16)))
@@ -143,7 +159,16 @@ class KeyWrites(KeysListener):
             at_ms=at_ms,
             ends_with_node=ends_with_node,
         )
-        self.within_limits(await self._propose(command, deadline_s))
+        quotas, thing = self._context.quotas, session(terms)
+        with quotas.growing(user, thing, len(terms.name) + len(terms.node)):
+            code = await self._propose(command, deadline_s)
+            if code is Code.TOO_MANY_SESSIONS and quotas.may_use_reserve(
+                Limit.SESSIONS, user, thing
+            ):
+                command = replace(command, uses_reserve=True)
+                code = await self._propose(command, deadline_s)
+        self._raise_if_full(code, user)
+        self.within_limits(code)
         return session_id
 
     async def renew(
@@ -180,6 +205,45 @@ class KeyWrites(KeysListener):
         if code is not Code.OK and (error := _error(code, self._keys)):
             raise error
         return code
+
+    def _raise_if_full(self, code: Code, user: str) -> None:
+        if code in _LIMITS and (error := _error(code, self._keys)):
+            advice = self._context.quotas.advice(_LIMITS[code], user)
+            raise type(error)(error.detail + advice)
+
+    async def _store(self, command: Transact, deadline_s: float, user: str) -> Code:
+        """Carry out a client's operations, if the shared limits leave it the room."""
+        quotas = self._context.quotas
+        if quotas.is_tight() and (growth := self._growth(command))[1] > 0:
+            with quotas.growing(user, *growth):
+                code = await self._transact(command, deadline_s)
+        else:
+            code = await self._transact(command, deadline_s)
+        if (limit := _LIMITS.get(code)) is not None:
+            limits, (thing, more_bytes) = self._keys.store.limits, self._growth(command)
+            # Any user can fill the reserve for locks, so the light users' lies beyond.
+            amount, spare = (
+                (1, limits.reserve_keys)
+                if limit is Limit.KEYS
+                else (max(1, more_bytes), limits.reserve_bytes)
+            )
+            if quotas.may_use_reserve(limit, user, thing, amount, spare):
+                room_pct = with_reserve(command.room_pct) + limits.reserve_pct
+                command = replace(command, room_pct=room_pct)
+                code = await self._transact(command, deadline_s)
+            self._raise_if_full(code, user)
+        return code
+
+    def _growth(self, command: Transact) -> tuple[Thing, int]:
+        """Return the key that grows the most, and about how many bytes all add."""
+        more: dict[str, int] = {}
+        for operation in command.operations:
+            if operation.verb in STORING:
+                former = self._keys.store.pairs.get(key := operation.key)
+                had_bytes = len(former.value) if former else -len(key)
+                more[key] = len(operation.value) - had_bytes
+        largest = max(more, key=more.__getitem__, default="")
+        return Thing("keys", largest), sum(more.values())
 
     async def _transact(self, command: Transact, deadline_s: float) -> Code:
         touched = data_bytes = 0

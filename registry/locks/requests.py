@@ -9,9 +9,11 @@ Requests for locks wait in a queue. Renewals and releases do not, so they pass a
 
 import asyncio
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 from typing import Literal
+
+from msgspec.structs import replace
 
 from registry.catalog.causes.cause_kinds import is_unlisted
 from registry.catalog.instances.elections import claimant
@@ -37,6 +39,7 @@ from registry.locks.state.commands import BreakLock, ReleaseLock, RenewLock, Tak
 from registry.locks.state.limits import MAX_TTL_S, elected_service
 from registry.model import LockEnd, ServiceId
 from registry.names.addresses import host_port
+from registry.quotas.shared_limits import Limit, Thing
 from registry.replication.command_groups import CommandGroups
 from registry.replication.context import ReplicaContext
 from registry.replication.write_queue import WriteQueue
@@ -111,6 +114,7 @@ class Locks:
         deadline_s: float,
         is_abandoned: Callable[[], bool] = _never,
         permit: Callable[[], object] = _never,
+        user: str = "",
     ) -> Lock:
         """Take a lock, or renew it if the contender has it. It waits for no holder.
 
@@ -119,12 +123,12 @@ class Locks:
         ``address``, the id must be registered there, as two processes may share an id.
         ``permit`` raises if the contender has lost its right during a wait.
         """
-        name, clock = contender.lock, self._context.clock
+        name, clock, quotas = contender.lock, self._context.clock, self._context.quotas
         service = elected_service(name)
         ties = (Tie(ServiceId(service_id), listed_in=service),) if service else ()
         # True once this replica has all that was acknowledged before this request.
         is_current = False
-        has_waited = False
+        has_waited, thing = False, Thing("locks", name)
         while (left_s := deadline_s - clock.now_s()) > 0:
             permit()
             if (ahead := self._taking.get(name)) is not None:
@@ -140,13 +144,23 @@ class Locks:
                 rights=rights and rights_that_matter(rights, claimant(service)),
             )
             obstacle = self._obstacle(command, holder)
+            if obstacle is Code.TOO_MANY_SESSIONS and quotas.may_use_reserve(
+                Limit.LOCKS, user, thing
+            ):
+                command = replace(command, uses_reserve=True)
+                obstacle = self._obstacle(command, holder)
             if obstacle is None and not self._elsewhere(service_id, address):
                 instance = self._context.catalog.instance(service_id)
                 if instance and is_unlisted(instance) and not has_waited:
                     await asyncio.sleep(HEAD_START_S)
                     has_waited = True
                     continue
-                is_done = await self._propose_alone(command, deadline_s, is_abandoned)
+                # Elections and repeated requests go on, however full the memory is.
+                adds = not service and self._held_by(contender) is None
+                with quotas.growing(user, thing, len(name)) if adds else nullcontext():
+                    is_done = await self._propose_alone(
+                        command, deadline_s, is_abandoned
+                    )
                 held = self._held_by(contender)
                 is_done = is_done and not self._elsewhere(service_id, address)
                 if is_done and held and holder in ("", held.holder):
@@ -154,7 +168,7 @@ class Locks:
             elif is_current:
                 if obstacle is None:
                     raise NotListed(self._elsewhere(service_id, address))
-                raise self._refusal(obstacle, command)
+                raise self._refusal(obstacle, command, user)
             else:  # This replica may not know of a release yet.
                 await self._barriers.barrier(deadline_s)
             is_current = True
@@ -278,7 +292,7 @@ class Locks:
             " time, or never taken"
         )
 
-    def _refusal(self, code: Code, command: TakeLock) -> RegistryError:
+    def _refusal(self, code: Code, command: TakeLock, user: str) -> RegistryError:
         lock = self.describe(name := command.session_id)
         match code:
             case Code.KEY_LOCKED:
@@ -302,7 +316,8 @@ class Locks:
                     " its own, such as a UUID",
                     field="id",
                 )
-        return TooManyLocks(f"{self._locks.max_locks} locks are held: release some")
+        text = f"{self._locks.max_locks} locks are held: release some"
+        return TooManyLocks(text + self._context.quotas.advice(Limit.LOCKS, user))
 
     def _why_not_listed(self, tie: Tie) -> str:
         instance = self._context.catalog.instance(tie.service_id)

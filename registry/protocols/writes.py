@@ -20,7 +20,7 @@ from registry.errors import (
 )
 from registry.http.access.grants import EVERY, Right, home_of
 from registry.http.access.rules import Rule
-from registry.http.guard import caller_of, judged_grant, origin_of, permit
+from registry.http.guard import caller_of, judged_grant, origin_of, permit, user_of
 from registry.http.request import Request
 from registry.http.warnings import Warn, ignore
 from registry.machines.records import maintenance_warnings
@@ -52,6 +52,10 @@ class Rights:
         self.covers: Callable[[str], bool] = (
             _any_name if grant is None else partial(grant.allows, Right.REGISTER)
         )
+
+    def user(self) -> str:
+        """Return whom the shared limits count the request for."""
+        return user_of(self._request)
 
     def permit(self, *names: str) -> None:
         """Raise NotPermitted unless the client may register these services."""
@@ -184,6 +188,7 @@ class BaseWriter:
             deadline_s=self.deadline_s,
             may_replace=may_replace,
             rights=rights,
+            user=self.rights.user,
         )
         self.warn_about(self.catalog.registration(service_id))
 

@@ -3,8 +3,8 @@
 The catalog does not store who has written a registration or a key. So once a limit is
 reached, a replica estimates what each user holds:
 
-1. It holds the families of names (`census.py`) that it has lately tried to add to. A
-   client with a leak keeps trying. This also works for data of older versions.
+1. It holds the families of names (`census.py`) that it has lately added to, or tried
+   to. A client with a leak keeps trying. This also works for data of older versions.
 2. It holds its part of what the reserve has given out, counted as if the reserve were
    the whole limit. That stops a leak whose names have nothing in common.
 
@@ -15,62 +15,103 @@ any replica applies whatever the log has, and opens any snapshot.
 
 import math
 from collections import defaultdict
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from registry.budgets.cache import Cache
-from registry.budgets.fair_share import WARNING_SHARE, is_refused, with_reserve
+from registry.budgets.fair_share import (
+    RESERVE_PCT,
+    WARNING_SHARE,
+    is_refused,
+    with_reserve,
+)
 from registry.catalog.views import Catalog
 from registry.errors import MemoryFull
 from registry.keys.state.machine import KeysMachine
 from registry.locks.state.machine import LocksMachine
 from registry.ports import Clock
 from registry.quotas import memory_model
-from registry.quotas.census import Census, Family
+from registry.quotas.census import Census
 from registry.quotas.shared_limits import Limit, Measure, Thing, measures
 from registry.wire.limits import LimitUse
 
 CENSUS_EACH_S = 5.0
-# A user holds a family for so long after its last attempt to add to it.
-HOLDS_FOR_S = 60.0
-# For each limit. The users that asked longest ago are forgotten.
-MAX_USERS, MAX_FAMILIES_OF_USER = 1_000, 100
+# A user holds a family for so long after its last write to it.
+HOLDS_FOR_S = 300.0
+# The users and writes that are oldest are forgotten.
+MAX_USERS, MAX_WRITES_OF_USER = 1_000, 32
 # The heaviest user counts as holding at least this share of the limit. If no family is
 # large, the first user to touch the reserve would otherwise be the heaviest.
 LEAST_HEAVIEST_SHARE = 0.25
 _MAX_SHOWN_CHARS = 100
+_NOTHING = Thing("", ""), 0.0
+# Below this share of a limit, the commands on their way cannot fill the rest.
+TIGHT_SHARE = 0.7
+# A rough size of what such a command adds.
+RECORD_BYTES, PER_LOGGED_BYTE = 1_000, 4
+# Any user may fill this share of the reserve with what replaces something or returns.
+RETURNS_SHARE = 0.75
+_OF_FREQUENT_WRITES = (
+    Limit.MEMORY, Limit.REGISTRATIONS, Limit.SERVICES, Limit.REGISTRATION_BYTES,
+    Limit.KEYS, Limit.KEY_BYTES,
+)  # fmt: skip
+
+
+class _Writes:
+    """What each user has lately written, or tried to write."""
+
+    def __init__(self, clock: Clock) -> None:
+        self._clock = clock
+        self._by_user: Cache[str, dict[Thing, float]] = Cache(MAX_USERS, unit_bytes=0)
+
+    def note(self, user: str, thing: Thing) -> None:
+        things = self._by_user.get(user) or {}
+        self._by_user.put(user, things, 1)
+        things.pop(thing, None)
+        things[thing] = self._clock.now_s()
+        if len(things) > MAX_WRITES_OF_USER:
+            del things[next(iter(things))]
+
+    def of(self, user: str) -> list[Thing]:
+        since_s, things = self._clock.now_s() - HOLDS_FOR_S, self._by_user.get(user)
+        return [thing for thing, at_s in (things or {}).items() if at_s > since_s]
 
 
 @dataclass(slots=True)
 class _User:
-    # When it last tried to add to each family, by a member of that family.
-    asked_s: dict[Thing, float] = field(default_factory=dict)
+    """A user that has met a limit since the last census, or has some of its reserve."""
+
+    # Each family's weight, by its kind, pattern and owner.
+    families: dict[Thing, float] = field(default_factory=dict)
     from_reserve: float = 0.0
 
 
 class _Quota:
     """One limit, and what is known of its users."""
 
-    def __init__(self, measure: Measure, clock: Clock) -> None:
+    def __init__(self, measure: Measure, writes: _Writes, clock: Clock) -> None:
         self.measure = measure
+        self._writes = writes
         self._clock = clock
         self._counted_s = -math.inf
         self._censuses: dict[tuple[str, str], Census] = {}
-        self._users: Cache[str, _User] = Cache(MAX_USERS, unit_bytes=0)
-        self._largest: tuple[Thing, float] = (Thing("", ""), 0.0)
+        self._users: dict[str, _User] = {}
+        self._largest = _NOTHING
         self._heaviest = 0.0
 
-    def admits(self, user_name: str, thing: Thing, amount: int, used: int) -> bool:
+    def admits(self, name: str, thing: Thing, amount: int, used: int) -> bool:
         """True if a user may add ``amount`` although ``used`` is beyond the limit."""
         self._count()
-        user = self._users.get(user_name) or _User()
-        self._users.put(user_name, user, 1)
-        if family := self._family_of(thing):
-            known = (t for t in user.asked_s if self._family_of(t) is family)
-            member = next(known, thing)
-            if member in user.asked_s or len(user.asked_s) < MAX_FAMILIES_OF_USER:
-                user.asked_s[member] = self._clock.now_s()
-        own, maximum = self._held_by(user), self.measure.maximum()
+        user = self._users.pop(name, None) or _User()
+        user.families |= self._families(
+            [thing] if user.families else self._writes.of(name)
+        )
+        self._users[name] = user
+        if len(self._users) > MAX_USERS:
+            del self._users[next(iter(self._users))]
+        maximum = self.measure.maximum()
+        own = sum(user.families.values()) + user.from_reserve * 100 / RESERVE_PCT
         self._heaviest = max(self._heaviest, own, LEAST_HEAVIEST_SHARE * maximum)
         if is_refused(own, self._heaviest, max(used, maximum), maximum):
             return False
@@ -82,54 +123,44 @@ class _Quota:
         self._count()
         return self._largest
 
-    def largest_of(self, user_name: str) -> tuple[Thing, float] | None:
+    def largest_of(self, name: str) -> tuple[Thing, float]:
         """Like ``largest``, among the families that a user holds."""
-        user = self._users.get(user_name) or _User()
-        found = [
-            (thing._replace(name=family.pattern), family.weight)
-            for thing in user.asked_s
-            if (family := self._family_of(thing))
-        ]
-        return max(found, key=_weight_of, default=None)
+        families = self._users.get(name, _User()).families
+        return max(families.items(), key=_weight_of, default=_NOTHING)
 
-    def _family_of(self, thing: Thing) -> Family | None:
-        census = self._censuses.get((thing.kind, thing.owner))
-        return None if census is None else census.family_of(thing.name)
-
-    def _held_by(self, user: _User) -> float:
-        families = {id(f): f.weight for f in map(self._family_of, user.asked_s) if f}
-        maximum = self.measure.maximum()
-        scale = maximum / max(1, with_reserve(maximum) - maximum)
-        return sum(families.values()) + scale * user.from_reserve
+    def _families(self, things: Iterable[Thing]) -> dict[Thing, float]:
+        found = {}
+        for thing in things:
+            census = self._censuses.get((thing.kind, thing.owner))
+            if census and (family := census.family_of(thing.name)):
+                found[thing._replace(name=family.pattern)] = family.weight
+        return found
 
     def _count(self) -> None:
         if (now_s := self._clock.now_s()) < self._counted_s + CENSUS_EACH_S:
             return
         self._counted_s = now_s
-        names: dict[tuple[str, str], list[tuple[str, float]]] = defaultdict(list)
-        things: dict[tuple[str, str], Thing] = {}
+        names: dict[Thing, list[tuple[str, float]]] = defaultdict(list)
         for thing, weight in self.measure.sample():
-            names[thing.kind, thing.owner].append((thing.name, weight))
-            things[thing.kind, thing.owner] = thing
-        self._censuses = {key: Census(found) for key, found in names.items()}
-        families = [
-            (things[key]._replace(name=family.pattern), family.weight)
-            for key, census in self._censuses.items()
-            for family in census
-        ]
-        self._largest = max(families, key=_weight_of, default=(Thing("", ""), 0.0))
-        users = list(self._users.values())
+            names[Thing(thing.kind, "", thing.owner)].append((thing.name, weight))
+        self._censuses, self._largest = {}, _NOTHING
+        for sort, found in names.items():
+            census = self._censuses[sort.kind, sort.owner] = Census(found)
+            for family in census:
+                if family.weight > self._largest[1]:
+                    self._largest = sort._replace(name=family.pattern), family.weight
+        # A user with several families is the heaviest until it has asked again.
+        sums = [sum(user.families.values()) for user in self._users.values()]
+        used = self.measure.used()
+        self._heaviest = min(used, max([self._largest[1], *sums]))
         # Much of what was given out has been given back, as with short locks.
-        still_out = max(0, self.measure.used() - self.measure.maximum())
-        share = min(1.0, still_out / max(1.0, sum([u.from_reserve for u in users])))
-        for user in users:
-            user.from_reserve *= share
-            user.asked_s = {
-                thing: at_s
-                for thing, at_s in user.asked_s.items()
-                if now_s < at_s + HOLDS_FOR_S
-            }
-        self._heaviest = max([self._largest[1], *map(self._held_by, users)])
+        given = sum([user.from_reserve for user in self._users.values()])
+        share = min(1.0, max(0, used - self.measure.maximum()) / max(1.0, given))
+        self._users = {
+            name: _User(from_reserve=share * user.from_reserve)
+            for name, user in self._users.items()
+            if share * user.from_reserve
+        }
 
 
 def _weight_of(found: tuple[Thing, float]) -> float:
@@ -151,13 +182,17 @@ class Quotas:
         self._catalog = catalog
         self.quota_bytes = memory_model.quota_bytes(memory_bytes)
         found = measures(catalog, keys, locks, lambda: self.quota_bytes)
-        self._quotas = {name: _Quota(measure, clock) for name, measure in found.items()}
+        self._writes = writes = _Writes(clock)
+        # Records a write that needs no ``growing``.
+        self.note = writes.note
+        self._quotas = {name: _Quota(one, writes, clock) for name, one in found.items()}
         self._memory = self._quotas[Limit.MEMORY]
+        self._of_frequent = [found[limit] for limit in _OF_FREQUENT_WRITES]
         self._sources: list[Callable[[], Iterable[LimitUse]]] = []
-        # The estimate of ``state_bytes``, and the index that it is for.
-        self._state_bytes, self._index = 0, -1
+        # What ``is_tight`` has found at this index.
+        self._is_tight, self._index = False, -1
         # What the accepted commands will add that are not applied yet.
-        self.pending_bytes = 0
+        self._pending_bytes = 0
 
     def add_source(self, source: Callable[[], Iterable[LimitUse]]) -> None:
         """Let ``uses`` include limits of this replica, such as its connections."""
@@ -176,42 +211,56 @@ class Quotas:
             found.append(LimitUse(limit, used, maximum, thing.kind, thing.name, share))
         return found + [use for source in self._sources for use in source()]
 
-    def is_memory_full(self) -> bool:
-        """True if growth needs ``demand_memory``. It is cheap enough for each write."""
+    def is_tight(self) -> bool:
+        """False if a frequent kind of write may skip ``growing``, as all has room."""
         if self._index != self._catalog.index:
             self._index = self._catalog.index
-            self._state_bytes = self._memory.measure.used()
-        return self._state_bytes + self.pending_bytes >= self.quota_bytes
-
-    def demand_memory(self, user: str, thing: Thing | None, size_bytes: int) -> None:
-        """Raise MemoryFull unless a user may add so much.
-
-        ``thing`` is None for what replaces something or returns: that is refused last.
-        """
-        if not self.is_memory_full():
-            return
-        used = self._state_bytes + self.pending_bytes
-        if thing is None:
-            is_admitted = used < with_reserve(self.quota_bytes)
-        else:
-            is_admitted = self._memory.admits(user, thing, size_bytes, used)
-        if not is_admitted:
-            raise MemoryFull(
-                f"the catalog has reached the {self.quota_bytes >> 20} MiB that fit"
-                f" into a replica's memory{self.advice(Limit.MEMORY, user)}"
+            self._is_tight = any(
+                one.used() >= TIGHT_SHARE * one.maximum() for one in self._of_frequent
             )
+        return self._is_tight
+
+    @contextmanager
+    def growing(
+        self, user: str, thing: Thing, logged_bytes: int, *, is_return: bool = False
+    ) -> Iterator[None]:
+        """Propose in this block what adds so much to the state. Raises MemoryFull.
+
+        ``is_return``: it replaces something, or was there before.
+        """
+        self._writes.note(user, thing)
+        used, quota = (
+            self._memory.measure.used() + self._pending_bytes,
+            self.quota_bytes,
+        )
+        size_bytes = RECORD_BYTES + PER_LOGGED_BYTE * logged_bytes
+        for_all = quota + is_return * RETURNS_SHARE * (with_reserve(quota) - quota)
+        if used >= for_all and not self._memory.admits(user, thing, size_bytes, used):
+            raise MemoryFull(
+                f"the catalog has reached the {quota >> 20} MiB that fit into a"
+                f" replica's memory{self.advice(Limit.MEMORY, user)}"
+            )
+        self._pending_bytes += size_bytes
+        try:
+            yield
+        finally:
+            self._pending_bytes -= size_bytes
 
     def may_use_reserve(
-        self, limit: Limit, user: str, thing: Thing, amount: int = 1
+        self, limit: Limit, user: str, thing: Thing, amount: int = 1, spare: int = 0
     ) -> bool:
-        """True if a command that the state machine has refused may be repeated."""
+        """True if a command that the state machine has refused may be repeated.
+
+        ``spare``: so much beyond the limit lies before the reserve.
+        """
+        self._writes.note(user, thing)
         quota = self._quotas[limit]
-        return quota.admits(user, thing, amount, quota.measure.used())
+        return quota.admits(user, thing, amount, quota.measure.used() - spare)
 
     def advice(self, limit: Limit, user: str) -> str:
         """Return the end of a refusal. It names only what this user has added to."""
         quota = self._quotas[limit]
-        thing, weight = quota.largest_of(user) or (Thing("", ""), 0.0)
+        thing, weight = quota.largest_of(user)
         share = min(1.0, weight / max(1, quota.measure.used()))
         if share < 0.01:
             return ". `registry doctor` says what fills this limit"

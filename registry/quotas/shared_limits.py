@@ -155,8 +155,12 @@ def measures(
             lambda: locks.max_locks,
             lambda: _named("locks", (names := lock_names()), len(names)),
         ),
-        Limit.DRAINS: count_of(
-            "services", lambda: [key[0] for key in catalog.drains.entries], "drains"
+        Limit.DRAINS: Measure(
+            lambda: len(catalog.drains.entries),
+            lambda: catalog.limits.drains,
+            lambda: _named(
+                "services", (n := [k[0] for k in catalog.drains.entries]), len(n)
+            ),
         ),
         Limit.POLICIES: count_of(
             "services", lambda: catalog.policies.entries, "policies"

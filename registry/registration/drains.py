@@ -25,12 +25,12 @@ from registry.errors import (
     InternalRefusal,
     NotDrained,
     OutcomeUnknown,
-    TooManyDrains,
     UnknownServiceId,
 )
 from registry.model import Instance, Registration, ServiceId, Status
 from registry.names.addresses import canonical_host
 from registry.names.remote_names import datacenter_of
+from registry.quotas.shared_limits import Limit, service
 from registry.replication.context import ReplicaContext
 
 # The keys in one command: few enough to forward it, and to apply it without a pause.
@@ -63,6 +63,7 @@ class Drains:
 
     def __init__(self, context: ReplicaContext) -> None:
         self._proposals = context.proposals
+        self._propose_within = context.propose_within
         self._catalog = context.catalog
         self._clock = context.clock
         self._lane = context.pacer.lane("drains")
@@ -74,6 +75,7 @@ class Drains:
         *,
         deadline_s: float,
         name: str = "",
+        user: str = "",
     ) -> int:
         """Drain the instance of a registration; return the log index.
 
@@ -81,7 +83,7 @@ class Drains:
         is no such registration, and there was none lately.
         """
         command = self._drain((self._key(service_id, name),), request)
-        drained = await self._propose(command, deadline_s)
+        drained = await self._propose(command, deadline_s, user)
         if not drained.count:
             raise UnknownServiceId(f"the instance of {service_id} is gone")
         return drained.index
@@ -199,17 +201,23 @@ class Drains:
             count, index = count + done.count, max(index, done.index)
         return Drained(count, index)
 
-    async def _propose(self, command: Drain | Undrain, deadline_s: float) -> Drained:
+    async def _propose(
+        self, command: Drain | Undrain, deadline_s: float, user: str = ""
+    ) -> Drained:
         try:
-            proposed = await self._proposals.propose(command, deadline_s=deadline_s)
+            if isinstance(command, Drain):
+                thing = service(command.keys[0][0])
+                proposed = await self._propose_within(
+                    Limit.DRAINS, user, thing, command, deadline_s
+                )
+            else:
+                proposed = await self._proposals.propose(command, deadline_s=deadline_s)
         except OutcomeUnknown as error:
             raise OutcomeUnknown(
                 "no answer by the deadline: the command may yet take effect; "
                 "a retry is safe"
             ) from error
         items = proposed.outcome.items or (proposed.outcome.code,)
-        if Code.TOO_MANY_DRAINS in items:
-            raise TooManyDrains("no more instances can be drained; undrain some first")
         if Code.INTERNAL_REFUSAL in items:
             raise InternalRefusal("refused: internal_refusal")
         return Drained(items.count(Code.OK), proposed.index)

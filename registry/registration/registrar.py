@@ -9,7 +9,7 @@ import asyncio
 import os
 from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, field
 from math import inf
 
@@ -75,9 +75,10 @@ from registry.names.leader_tag import LEADER, without_leader_tag
 from registry.names.prefix_patterns import matches
 from registry.names.remote_names import is_remote
 from registry.ports import Clock
+from registry.quotas.shared_limits import Limit, service
 from registry.replication.command_groups import CommandGroups
 from registry.replication.context import ReplicaContext
-from registry.replication.proposals import TOOK_EFFECT, with_schema
+from registry.replication.proposals import TOOK_EFFECT, encode, with_schema
 from registry.replication.write_queue import WriteQueue
 
 # The kind of check of a registration that names a health endpoint only.
@@ -187,6 +188,11 @@ class SharedAddresses:
         )
 
 
+_LIMITS: dict[Code | None, Limit] = {
+    Code.TOO_MANY_REGISTRATIONS: Limit.REGISTRATIONS,
+    Code.TOO_MANY_SERVICES: Limit.SERVICES,
+    Code.TOO_MANY_BYTES: Limit.REGISTRATION_BYTES,
+}
 _REFUSALS: dict[Code, type[RegistryError]] = {
     Code.INTERNAL_REFUSAL: InternalRefusal,
     Code.UNKNOWN_SERVICE_ID: UnknownServiceId,
@@ -298,6 +304,7 @@ class Registrar:
         self.is_holding = renewer.is_holding
         self.has_leader = context.proposals.has_leader
         self._catalog = context.catalog
+        self._quotas = context.quotas
         self._clock = context.clock
         self._new_id = new_id
         self.settings = settings
@@ -319,13 +326,14 @@ class Registrar:
         may_replace: bool = True,
         rights: tuple[str, ...] | None = None,
         is_abandoned: Callable[[], bool] = lambda: False,
+        user: Callable[[], str] = str,
     ) -> tuple[ServiceId, int]:
         """Make or replace a registration. Returns its id as well as the index.
 
         ``may_replace``: whether it may end the registrations of other services at its
         address, if addresses are exclusive. If ``is_abandoned`` when it would be
         proposed, it is not made: ClientGone. ``rights``: the services that its token
-        may register; None: all.
+        may register; None: all. ``user()``: see ``budgets.fair_share``.
 
         Raises a leaf of NotReplicated, OutcomeUnknown (with the id to retry under),
         ServiceIdTaken, CatalogFull, AddressDenied, RegistrationChanged, or InvalidField
@@ -335,17 +343,62 @@ class Registrar:
             request = self._without_elected_tag(request)
         command = self._command(request, may_replace, rights)
         service_id = command.service_id
-        group, place = self._registrations.add(command, is_abandoned, deadline_s)
         try:
-            index, failed = await group
+            index = await self._within_quotas(
+                self._registrations, command, user, is_abandoned, deadline_s
+            )
         except OutcomeUnknown as error:
             is_named = request.service_id is not None
             raise _outcome_unknown(service_id, is_repeatable=is_named) from error
-        if place in failed:
-            raise _refusal(failed[place], service_id)
         if self._catalog.instances.addresses.shared:
             self._shared.warn_if_shared(command.host, command.port)
         return service_id, index
+
+    async def _within_quotas(
+        self,
+        groups: CommandGroups,
+        command: Register,
+        user: Callable[[], str],
+        is_abandoned: Callable[[], bool],
+        deadline_s: float,
+    ) -> int:
+        """Propose a registration, and again in a limit's reserve if its user may."""
+        quotas = self._quotas
+        while True:
+            if quotas.is_tight():
+                with self._growing(command, user()):
+                    group, place = groups.add(command, is_abandoned, deadline_s)
+                    index, failed = await group
+            else:
+                group, place = groups.add(command, is_abandoned, deadline_s)
+                index, failed = await group
+            if place not in failed:
+                return index
+            error = _refusal(failed[place], command.service_id)
+            if (limit := _LIMITS.get(failed[place])) is None or is_remote(command.name):
+                raise error
+            amount = len(encode(command)) if limit is Limit.REGISTRATION_BYTES else 1
+            if command.uses_reserve or not quotas.may_use_reserve(
+                limit, user(), service(command.name), amount
+            ):
+                raise type(error)(error.detail + quotas.advice(limit, user()))
+            command = msgspec.structs.replace(command, uses_reserve=True)
+
+    def _growing(self, command: Register, user: str) -> AbstractContextManager[None]:
+        catalog, name = self._catalog, command.name
+        size_bytes = (
+            len(encode(command)) + len(command.checks) * limits.MAX_OUTPUT_LENGTH
+        )
+        former = catalog.lease(command.service_id)
+        if former is not None and size_bytes <= former.size_bytes:
+            return nullcontext()
+        is_return = catalog.last_holder(command.service_id) is not None or (
+            not command.is_separate
+            and catalog.count_at((name, canonical_host(command.host), command.port)) > 0
+        )
+        return self._quotas.growing(
+            user, service(name), size_bytes, is_return=is_return
+        )
 
     def _without_elected_tag(self, request: RegistrationRequest) -> RegistrationRequest:
         """A leader that writes back what it has read must not store the tag."""
@@ -364,6 +417,7 @@ class Registrar:
         *,
         deadline_s: float,
         rights: tuple[str, ...] | None = None,
+        user: Callable[[], str] = str,
     ) -> bool:
         """Make or replace the copy of a sync; without a fence, only check it.
 
@@ -375,9 +429,13 @@ class Registrar:
         try:
             if fence is not None:
                 command = msgspec.structs.replace(command, fence=fence)
-                await self._propose(command, service_id, deadline_s)
+                await self._within_quotas(
+                    self._others, with_schema(command), user, lambda: False, deadline_s
+                )
             elif code := obstacle(self._catalog, command):
                 raise _refusal(code, service_id)
+        except OutcomeUnknown as error:
+            raise _outcome_unknown(service_id) from error
         except ServiceIdTaken:
             raise ServiceIdTaken(
                 f"the id {service_id} belongs to a registration that is not from this"

@@ -4,21 +4,54 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Protocol
 
+from msgspec.structs import replace
+
 from registry.budgets.pacer import Pacer
-from registry.catalog.commands import SCHEMA
+from registry.catalog.commands import SCHEMA, Drain, Expect, ReportSync, SetPolicy
+from registry.catalog.limits import MAX_SYNCS
 from registry.catalog.machine import Listener
-from registry.catalog.outcomes import Outcome
+from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.rules import SchemaRules, rules_of
 from registry.catalog.views import Catalog
+from registry.errors import (
+    TooManyDrains,
+    TooManyExpectations,
+    TooManyPolicies,
+    TooManySyncs,
+)
 from registry.keys.state.machine import KeysMachine
 from registry.locks.state.machine import LocksMachine
-from registry.ports import Clock, ClusterView, DutyObserver, RoutingObserver
+from registry.ports import Applied, Clock, ClusterView, DutyObserver, RoutingObserver
 from registry.quotas.quotas import Quotas
+from registry.quotas.shared_limits import Limit, Thing
 from registry.replication.proposals import Proposable, Proposals
 from registry.wire.versions import NONE_YET
 
 # The deadline of a command that no client waits for.
 DEADLINE_S = 5.0
+
+_FULL = {
+    Limit.DRAINS: (
+        Code.TOO_MANY_DRAINS,
+        TooManyDrains,
+        "no more instances can be drained; undrain some first",
+    ),
+    Limit.POLICIES: (
+        Code.TOO_MANY_POLICIES,
+        TooManyPolicies,
+        "no more services can have a policy of their own",
+    ),
+    Limit.EXPECTATIONS: (
+        Code.TOO_MANY_EXPECTATIONS,
+        TooManyExpectations,
+        "no more services can have an expectation: remove one that is obsolete",
+    ),
+    Limit.SYNCS: (
+        Code.TOO_MANY_SYNCS,
+        TooManySyncs,
+        f"there are {MAX_SYNCS} syncs already: `registry sync remove` makes room",
+    ),
+}
 
 
 class Observer(DutyObserver, RoutingObserver, Protocol):
@@ -46,6 +79,30 @@ class ReplicaContext:
         """Return the catalog's rules, or those that a new cluster will agree on."""
         rules = self.catalog.rules
         return rules if rules.schema > NONE_YET else rules_of(SCHEMA)
+
+    async def propose_within(
+        self,
+        limit: Limit,
+        user: str,
+        thing: Thing,
+        command: Drain | Expect | ReportSync | SetPolicy,
+        deadline_s: float,
+    ) -> Applied[Outcome]:
+        """Propose a client's command, and again in the reserve if its user may.
+
+        Raises like ``Proposals``, and at the limit.
+        """
+        code, error, text = _FULL[limit]
+        self.quotas.note(user, thing)
+        while True:
+            done = await self.proposals.propose(command, deadline_s=deadline_s)
+            if code not in (done.outcome.code, *done.outcome.items):
+                return done
+            if command.uses_reserve or not self.quotas.may_use_reserve(
+                limit, user, thing
+            ):
+                raise error(text + self.quotas.advice(limit, user))
+            command = replace(command, uses_reserve=True)
 
     async def propose(
         self, command: Proposable, within_s: float = DEADLINE_S

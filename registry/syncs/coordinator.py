@@ -36,7 +36,6 @@ from registry.errors import (
     NotPermitted,
     SyncHeld,
     SyncNameTaken,
-    TooManySyncs,
     UnknownSync,
 )
 from registry.model import ServiceId, ServiceName, Status
@@ -48,6 +47,7 @@ from registry.names.remote_names import (
     link_name,
     plain_name,
 )
+from registry.quotas.shared_limits import Limit, Thing
 from registry.replication.context import ReplicaContext
 from registry.wire.findings import Finding
 from registry.wire.syncs import SyncState
@@ -425,15 +425,14 @@ class SyncWriter:
 
     async def _store(self, report: SyncReport, expected: int) -> Outcome:
         at_ms = self._context.clock.wall_ms()
-        outcome = await self._propose(
-            ReportSync(name=self._name, report=report, expected=expected, at_ms=at_ms)
+        command = ReportSync(
+            name=self._name, report=report, expected=expected, at_ms=at_ms
         )
-        if outcome.code is Code.TOO_MANY_SYNCS:
-            raise TooManySyncs(
-                f"there are {limits.MAX_SYNCS} syncs already:"
-                " `registry sync remove` makes room"
-            )
-        return outcome
+        thing = Thing("syncs", self._name)
+        done = await self._context.propose_within(
+            Limit.SYNCS, self._client, thing, command, self._deadline_s
+        )
+        return done.outcome
 
     def _within_rights(
         self, record: SyncRecord | None, report: SyncReport

@@ -160,6 +160,7 @@ class RandomCommands:
             initial_status=self._pick(OWN_STATUSES[:3]),
             origin=self._pick(("", "10.0.0.7")),
             metadata=self._pick(METADATA),
+            uses_reserve=self._at_ms % 3 == 0,
         )
 
     def _register_separate(self) -> commands.Register:
@@ -276,7 +277,12 @@ class RandomCommands:
 
     def _drain(self) -> AnyCommand:
         if self._chance(0.35):
-            return commands.Drain(keys=(self._key(),), reason="repair", at_ms=0)
+            return commands.Drain(
+                keys=(self._key(),),
+                reason="repair",
+                at_ms=0,
+                uses_reserve=self._at_ms % 3 == 0,
+            )
         return commands.Undrain(keys=(self._key(),), cause="undrained", at_ms=0)
 
     def _breaker(self) -> AnyCommand:

@@ -31,10 +31,11 @@ def expect(state: State, position: int, command: Expect) -> Outcome:
     if command.was is not UNSET and present not in (command.was, command.instances):
         return Outcome(Code.EXPECTATION_CHANGED)
     may_have_been_empty = state.may_be_empty(name)
+    most = state.limits_for(command.uses_reserve).expectations
     if command.instances is None:
         if declared.pop(name, None) is None:
             return Outcome(Code.UNCHANGED)
-    elif name in declared or len(declared) < state.limits.expectations:
+    elif name in declared or len(declared) < most:
         declared[name] = Expectation(command.instances, True, position)
     else:
         return Outcome(Code.TOO_MANY_EXPECTATIONS)

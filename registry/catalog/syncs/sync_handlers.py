@@ -33,7 +33,7 @@ def report_sync(state: State, position: int, command: ReportSync) -> Outcome:
         is_expected = command.expected == (0 if former is None else former.position)
     if not is_expected:
         return Outcome(Code.STALE_GENERATION)
-    if former is None and len(records) >= state.limits.syncs:
+    if former is None and len(records) >= state.limits_for(command.uses_reserve).syncs:
         return Outcome(Code.TOO_MANY_SYNCS)
     if former is not None and former.is_held_by(report):
         term, step = former.term, former.step

@@ -85,6 +85,8 @@ class OpenSession(KeyCommand, frozen=True, gc=False, tag="keys.open", kw_only=Tr
     at_ms: int
     # True opens a ``NodeSession``. It is ignored before schema 13, and for locks.
     ends_with_node: bool = False
+    # As in ``Register``.
+    uses_reserve: bool = False
 
 
 class RenewSession(KeyCommand, frozen=True, gc=False, tag="keys.renew", kw_only=True):

@@ -37,6 +37,12 @@ class KeyLimits:
     reserve_bytes: int = 16 * MIB
     small_growth_bytes: int = 4 * KIB
 
+    @property
+    def reserve_pct(self) -> int:
+        """The reserve for locks as a share of the limits, rounded up."""
+        of_keys = -(-100 * self.reserve_keys // self.keys)
+        return max(of_keys, -(-100 * self.reserve_bytes // self.size_bytes))
+
     def in_room(self, room_pct: int) -> tuple[int, int]:
         """Return ``keys`` and ``size_bytes`` for a replica with room for this share."""
         return self.keys * room_pct // 100, self.size_bytes * room_pct // 100

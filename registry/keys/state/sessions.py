@@ -8,6 +8,7 @@ the leader has ended the lock-delay, so a former holder has time to notice its l
 
 from msgspec.structs import replace
 
+from registry.catalog.limits import with_reserve
 from registry.catalog.outcomes import Code
 from registry.catalog.rules import SchemaRules
 from registry.keys.state.commands import (
@@ -29,7 +30,8 @@ def open_session(
     session_id = command.session_id
     if session_id in store.sessions or session_id in store.delays:
         return Code.SESSION_ID_TAKEN
-    if len(store.sessions) + len(store.delays) >= store.limits.sessions:
+    most = with_reserve(store.limits.sessions, command.uses_reserve and rules.reserves)
+    if len(store.sessions) + len(store.delays) >= most:
         return Code.TOO_MANY_SESSIONS
     is_bound = command.ends_with_node and rules.sessions_end_with_machine
     kind = NodeSession if is_bound else Session

@@ -18,6 +18,7 @@ from msgspec.structs import replace
 
 from registry.catalog import outcomes
 from registry.catalog.instances import leads
+from registry.catalog.limits import with_reserve
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import POSITION_BITS, When
 from registry.catalog.state import State
@@ -78,7 +79,9 @@ class LocksMachine(KeysMachine):
             return Code.KEY_LOCKED
         if self.delay_of(name) is not None:
             return Code.LOCK_DELAYED
-        is_full = len(store.sessions) + len(store.delays) >= self.max_locks
+        uses_reserve = command.uses_reserve and self._catalog.rules.reserves
+        most = with_reserve(self.max_locks, uses_reserve)
+        is_full = len(store.sessions) + len(store.delays) >= most
         return Code.TOO_MANY_SESSIONS if is_full and not terms.ties else None
 
     def apply(self, position: int, encoded: bytes) -> bytes:

@@ -5,6 +5,7 @@ change can name the position that it expects, and is refused if the policy has c
 since.
 """
 
+from contextlib import nullcontext
 from dataclasses import dataclass
 
 from registry.catalog.commands import NoteApplied, SetPolicy
@@ -17,11 +18,12 @@ from registry.errors import (
     InvalidPolicy,
     OutcomeUnknown,
     PolicyChanged,
-    TooManyPolicies,
 )
 from registry.model import ServiceName
 from registry.names.remote_names import is_remote
+from registry.quotas.shared_limits import Limit, service
 from registry.replication.context import ReplicaContext
+from registry.replication.proposals import encode
 from registry.routing.policies.rules import read
 from registry.wire.versions import feature_is_off
 from registry.wording.enumerations import in_words
@@ -56,6 +58,8 @@ class Policies:
 
     def __init__(self, context: ReplicaContext) -> None:
         self._proposals = context.proposals
+        self._quotas = context.quotas
+        self._propose_within = context.propose_within
         self._catalog = context.catalog
         self._clock = context.clock
 
@@ -78,6 +82,7 @@ class Policies:
         by: str = "",
         release: Release | None = None,
         restores: int | None = None,
+        user: str = "",
     ) -> PolicyWritten:
         """Replace the expected policy of a service; None returns to the default.
 
@@ -107,8 +112,15 @@ class Policies:
             release=release,
             restores=restores,
         )
+        thing, is_known = service(name), self.get(name) is not None
+        growing = self._quotas.growing(
+            user, thing, len(encode(command)), is_return=is_known
+        )
         try:
-            proposed = await self._proposals.propose(command, deadline_s=deadline_s)
+            with growing if policy else nullcontext():
+                proposed = await self._propose_within(
+                    Limit.POLICIES, user, thing, command, deadline_s
+                )
         except OutcomeUnknown as error:
             raise OutcomeUnknown(
                 "no answer by the deadline: the policy may still change; read it again"
@@ -120,8 +132,6 @@ class Policies:
                 raise PolicyChanged(
                     f"the policy of {name} has changed since it was read"
                 )
-            case Code.TOO_MANY_POLICIES:
-                raise TooManyPolicies("no more services can have a policy of their own")
             case code:
                 raise InternalRefusal(f"refused: {code.name.lower()}")
         outcome = proposed.outcome

@@ -78,7 +78,7 @@ def _demand(holds: bool, what: str, *details: object) -> None:
 
 def _check_leases(state: State) -> None:
     count = len(_with_waiting(state))
-    _demand(count <= state.limits.registrations, "too many registrations")
+    _demand(count <= state.limits_for(True).registrations, "too many registrations")
     for service_id, lease in state.leases.items():
         registration = lease.registration
         _demand(registration.service_id == service_id, "lease under a wrong id", lease)
@@ -170,7 +170,7 @@ def _check_syncs(state: State) -> None:
         ):
             other = owner.registration
             _demand(other.name == r.name and not other.copy, "a copy lost its id", r)
-    _demand(len(syncs.records) <= state.limits.syncs, "too many syncs")
+    _demand(len(syncs.records) <= state.limits_for(True).syncs, "too many syncs")
     reserved, sums = state.reservations, dict[str, int]()
     for sync, service, owner, _ in reserved.items():
         sums[sync] = sums.get(sync, 0) + checksum_of(service, owner)
@@ -249,7 +249,7 @@ def _check_setbacks(state: State) -> None:
 def _check_expectations(state: State) -> None:
     own, left = state.expectations.by_operator, state.expectations.left
     _check_lapsing(state, left, state.limits.expectations)
-    _demand(len(own) <= state.limits.expectations, "too many expectations")
+    _demand(len(own) <= state.limits_for(True).expectations, "too many expectations")
     for name, expectation in own.items():
         _demand(expectation.is_by_operator, "an expectation of no operator", name)
         is_down = name in state.outages.down
@@ -419,7 +419,7 @@ def _check_services(state: State) -> None:
         state.instances.remote_names.all() == tuple(sorted(remote)),
         "remote names differ",
     )
-    _demand(len(state.services) <= state.limits.services, "too many services")
+    _demand(len(state.services) <= state.limits_for(True).services, "too many services")
 
 
 def _check_remote(state: State) -> None:
@@ -646,7 +646,7 @@ def _check_policy_history(state: State) -> None:
 
 
 def _check_breakers(state: State) -> None:
-    limit = state.limits.policies
+    limit = state.limits_for(True).policies
     _demand(len(state.policies.entries) <= limit, "too many policies")
     by_state: dict[BreakerState, int] = {}
     for key, breaker in state.breakers.items():
@@ -681,7 +681,9 @@ def _check_gone(state: State) -> None:
     _demand(is_kept, "maintenance of no tombstone")
     both = state.tombstones.gone.entries.keys() & state.tombstones.ended.entries.keys()
     _demand(not both, "expired and ended at once", both)
-    _demand(len(state.drains.entries) <= state.limits.drains, "too many drains")
+    _demand(
+        len(state.drains.entries) <= state.limits_for(True).drains, "too many drains"
+    )
     for key, drain in state.drains.entries.items():
         is_there = key in state.slots
         _demand(not (is_there and drain.left_at), "left, and is there", key, drain)

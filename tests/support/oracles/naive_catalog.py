@@ -176,7 +176,9 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
         is_beside = known and bool(known.registration.copy) != bool(command.copy)
         replaced = None if is_beside and self.schema >= 12 else known
         waiting_id = command.service_id if command.copy else ""
-        if refusal := refusal or self._full(command.name, size, replaced, waiting_id):
+        if refusal := refusal or self._full(
+            command.name, size, replaced, command.uses_reserve, waiting_id
+        ):
             return refusal
         cleared = self._cleared_by(known, gone)
         registration = self._registration_of(command)
@@ -535,7 +537,7 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
         if self.schema >= 12 and self._claims.would_compete(former.registration):
             return Code.UNKNOWN_SERVICE_ID
         size = entry.size if entry else gone.size_bytes
-        if full := self._full(former.registration.name, size, entry):
+        if full := self._full(former.registration.name, size, entry, True):
             return full
         self._revive(former, size)
         return Code.REVIVED
@@ -595,7 +597,8 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
         known = key in self._drains
         if not known and key not in self._addresses:
             return Code.UNKNOWN_SERVICE_ID
-        if not known and len(self._drains) == self._limits.drains:
+        most = self._most(self._limits.drains, command.uses_reserve)
+        if not known and len(self._drains) >= most:
             return Code.TOO_MANY_DRAINS
         position, at_ms = self._now.position, self._now.at_ms
         drain = Drained(command.reason, at_ms, position, command.limit_seconds)

@@ -63,7 +63,10 @@ class NaiveKeys:
         taken, at = [*self.sessions, *self.delays], self._position
         if command.session_id in taken:
             return Code.SESSION_ID_TAKEN
-        if len(taken) >= self.limits.sessions:
+        if (
+            len(taken)
+            >= self.limits.sessions * (11 if command.uses_reserve else 10) / 10
+        ):
             return Code.TOO_MANY_SESSIONS
         kind = NodeSession if command.ends_with_node else Session
         session = kind(command.session_id, command.terms, at, at, command.at_ms)

@@ -124,7 +124,9 @@ class NaiveRouting(NaiveState):
             if known is None:
                 return Code.UNCHANGED
             self._policies = [(n, p) for n, p in self._policies if n != name]
-        elif known is None and len(self._policies) == self._limits.policies:
+        elif known is None and len(self._policies) >= self._most(
+            self._limits.policies, command.uses_reserve
+        ):
             return Code.TOO_MANY_POLICIES
         else:
             new = PolicyRecord(command.policy, self._now.position, self._now.at_ms)

@@ -3,6 +3,7 @@
 See ``naive_catalog``, which owns the rules; here is how little there is to keep.
 """
 
+import math
 from abc import ABC, abstractmethod
 from collections.abc import Iterable
 
@@ -398,16 +399,33 @@ class NaiveState(ABC):
         healthy = [one for one in found if one.status is Status.HEALTHY]
         return max(healthy or found, key=lambda one: one.registration.generation)
 
+    def _most(self, limit: int, uses_reserve: bool) -> int:
+        return (
+            math.ceil(limit * 11 / 10) if uses_reserve and self.schema >= 14 else limit
+        )
+
     def _full(
-        self, name: str, size: int, replaced: Entry | None, replaced_waiting: str = ""
+        self,
+        name: str,
+        size: int,
+        replaced: Entry | None,
+        uses_reserve: bool,
+        replaced_waiting: str = "",
     ) -> Code:
         others = [entry for entry in self._entries if entry is not replaced]
         sizes = [entry.size for entry in others]
         sizes += [n for i, (_, n) in self.waiting.items() if i != replaced_waiting]
-        if len(sizes) >= self._limits.registrations:
+        if not (replaced or replaced_waiting) and len(sizes) >= self._most(
+            self._limits.registrations, uses_reserve
+        ):
             return Code.TOO_MANY_REGISTRATIONS
-        if name and len({name, *self.names()}) > self._limits.services:
+        if (
+            name
+            and len({name, *self.names()})
+            > self._most(self._limits.services, uses_reserve)
+            and name not in self.names()
+        ):
             return Code.TOO_MANY_SERVICES
-        if size + sum(sizes) > self._limits.bytes:
+        if size + sum(sizes) > self._most(self._limits.bytes, uses_reserve):
             return Code.TOO_MANY_BYTES
         return Code.OK

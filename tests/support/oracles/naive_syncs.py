@@ -111,7 +111,8 @@ class NaiveSyncs(NaiveState):
         is_latest = command.expected == (old.position if old else 0)
         if not is_latest and not (command.expected == -1 and is_same_client):
             return Outcome(Code.STALE_GENERATION)
-        if len({command.name, *self.syncs}) > self._limits.syncs:
+        most = self._most(self._limits.syncs, command.uses_reserve)
+        if command.name not in self.syncs and len(self.syncs) >= most:
             return Outcome(Code.TOO_MANY_SYNCS)
         position = self._now.position
         new = SyncRecord(report, position, command.at_ms, term=position)

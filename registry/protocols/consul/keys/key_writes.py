@@ -3,6 +3,7 @@
 from registry.catalog.outcomes import Code
 from registry.errors import InvalidField, SessionRefused
 from registry.http.answers import Answer
+from registry.http.guard import user_of
 from registry.http.request import Request
 from registry.keys.state.commands import Operation, Verb
 from registry.keys.state.limits import MAX_VALUE_BYTES
@@ -42,7 +43,9 @@ class KeyWritePaths:
         value = await options.secret_body(context, request, MAX_VALUE_BYTES, TOO_LARGE)
         operation = Operation(verb, key, value, flags, position, session_id)
         client = rights.client_name(request)
-        code = await self._writes.write(operation, client, context.deadline_s())
+        code = await self._writes.write(
+            operation, client, context.deadline_s(), user_of(request)
+        )
         if code is Code.UNKNOWN_SESSION:  # Patroni matches the first two words.
             raise SessionRefused(
                 f"invalid session {shown(session_id)}", field="acquire"

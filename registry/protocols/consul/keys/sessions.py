@@ -7,7 +7,7 @@ from msgspec.structs import replace
 from registry.errors import InvalidField, MethodNotAllowed, NotFound, UnknownSession
 from registry.http.access.grants import Right
 from registry.http.answers import JSON_TYPE, Answer, Reply, Stream, body_of
-from registry.http.guard import judged_grant
+from registry.http.guard import judged_grant, user_of
 from registry.http.reading.json_body import optional_object
 from registry.http.request import Request
 from registry.http.warnings import bounded, header_of
@@ -68,6 +68,7 @@ class SessionPaths:
             terms,
             context.deadline_s(),
             ends_with_node=ends_with_node(terms, context, is_own_node=bool(own_node)),
+            user=user_of(request),
         )
         # Only in a header: clients expect no further field in the body, and the readers
         # of `GET /why` need no right for keys.

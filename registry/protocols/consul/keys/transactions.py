@@ -7,6 +7,7 @@ from registry.catalog.outcomes import Code
 from registry.errors import BodyTooLarge, InvalidField, InvalidJson, NotPermitted
 from registry.http.access.judged import judge_again
 from registry.http.answers import Answer, Headers
+from registry.http.guard import user_of
 from registry.http.reading.json_body import parse_json
 from registry.http.request import Request
 from registry.keys.state.commands import ON_TREES, STORING, WRITING, Operation, Verb
@@ -95,7 +96,9 @@ class TransactionPath:
         headers: Headers = ()
         if any(operation.verb in WRITING for operation in operations):
             client, deadline_s = rights.client_name(request), context.deadline_s()
-            report = await context.key_writes.transact(operations, client, deadline_s)
+            report = await context.key_writes.transact(
+                operations, client, deadline_s, user_of(request)
+            )
         else:
             await self._queries.reach(request)
             if judge_again(request):

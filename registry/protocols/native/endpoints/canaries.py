@@ -14,7 +14,7 @@ from registry.discovery.reads import CONSISTENT
 from registry.errors import PolicyChanged, UnknownService
 from registry.http.access.grants import Right
 from registry.http.answers import INDEX_HEADER, fast_struct_response
-from registry.http.guard import permit, seen_by
+from registry.http.guard import permit, seen_by, user_of
 from registry.http.warnings import warn
 from registry.names.nearest import nearest_names
 from registry.protocols.native.endpoints import Endpoints, handles
@@ -94,6 +94,7 @@ class CanaryApi(Endpoints):
                     deadline_s=deadline_s,
                     by=author_of(request),
                     release=plan.release,
+                    user=user_of(request),
                 )
                 break
             except PolicyChanged:

@@ -12,7 +12,7 @@ from aiohttp import web
 from registry.discovery.reads import CONSISTENT, Consistency
 from registry.errors import IndexNotReached, NotCaughtUp, NotReplicated
 from registry.http.answers import INDEX_HEADER, Reply, struct_response
-from registry.http.guard import judged_service
+from registry.http.guard import judged_service, user_of
 from registry.http.warnings import warn
 from registry.locks.state.limits import ELECTION_PREFIX
 from registry.names.remote_names import only_its_link
@@ -37,7 +37,11 @@ class DrainingApi(Endpoints):
         deadline_s = await self._caught_up()
         lead = self._lead_of(service_id)
         index = await self._context.drains.drain(
-            service_id, wanted, deadline_s=deadline_s, name=judged_service(request)
+            service_id,
+            wanted,
+            deadline_s=deadline_s,
+            name=judged_service(request),
+            user=user_of(request),
         )
         if lead is not None:
             warn(

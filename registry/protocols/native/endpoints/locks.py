@@ -22,7 +22,7 @@ from registry.http.answers import (
     fast_struct_response,
     read_headers,
 )
-from registry.http.guard import judged_grant, may, permit, seen_by
+from registry.http.guard import judged_grant, may, permit, seen_by, user_of
 from registry.http.reading.parse import SUBJECT
 from registry.http.request import Client
 from registry.http.warnings import warn
@@ -71,6 +71,7 @@ class LocksApi(Endpoints):
             # Other contenders would wait a whole TTL for a client that has gone.
             is_abandoned=partial(connection.has_given_up, context.clock.now_s()),
             permit=partial(self._contender, request),
+            user=user_of(request),
         )
         if leader := context.catalog.instance(service_id):
             for text in barred_warnings(leader.registration):

@@ -36,7 +36,7 @@ from registry.http.answers import (
     json_response,
     read_headers,
 )
-from registry.http.guard import judged_grant, may, permit, seen_by
+from registry.http.guard import judged_grant, may, permit, seen_by, user_of
 from registry.http.reading.json_body import Fields, json_object
 from registry.http.warnings import warn
 from registry.model import ServiceName
@@ -140,6 +140,7 @@ class PolicyApi(Endpoints):
             expected=expected,
             deadline_s=deadline_s,
             by=author_of(request),
+            user=user_of(request),
         )
         self._warn_of_release(request, name, written)
         record = PolicyRecord(policy, written.position, written.at_ms)

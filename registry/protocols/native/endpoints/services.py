@@ -30,7 +30,13 @@ from registry.http.answers import (
     struct_response,
 )
 from registry.http.callers import note, sender_of
-from registry.http.guard import judged_grant, judged_service, permit, permit_found
+from registry.http.guard import (
+    judged_grant,
+    judged_service,
+    permit,
+    permit_found,
+    user_of,
+)
 from registry.http.reading.parse import SUBJECT
 from registry.http.request import Request
 from registry.http.warnings import warn
@@ -106,6 +112,7 @@ class ServicesApi(Endpoints):
             rights=rights,
             # Its client could never learn the id, and would register again.
             is_abandoned=partial(connection.has_given_up, context.clock.now_s()),
+            user=partial(user_of, request),
         )
         if rights is not None and context.catalog.claims.barred:
             for text in barred_warnings(context.catalog.registration(service_id)):

@@ -7,17 +7,18 @@ from msgspec.structs import replace
 
 from registry.catalog.commands import Expect
 from registry.catalog.outcomes import Code
-from registry.errors import ExpectationChanged, TooManyExpectations
+from registry.errors import ExpectationChanged
 from registry.http.answers import (
     INDEX_HEADER,
     fast_struct_response,
     read_headers,
 )
-from registry.http.guard import seen_by
+from registry.http.guard import seen_by, user_of
 from registry.http.warnings import warn
 from registry.model import ServiceName
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options, orders, parameters
+from registry.quotas.shared_limits import Limit, service
 from registry.service_states.answers import States
 from registry.service_states.expectations import expectations_of
 from registry.wire.states import Expectation
@@ -65,14 +66,16 @@ class StatesApi(Endpoints):
         command = Expect(name=name, instances=instances, at_ms=context.clock.wall_ms())
         if (was := options.WAS_EXPECTED.read(request.query)) is not None:
             command = replace(command, was=None if was == "none" else int(was))
-        done = await context.proposals.propose(command, deadline_s=context.deadline_s())
+        done = await context.propose_within(
+            Limit.EXPECTATIONS,
+            user_of(request),
+            service(name),
+            command,
+            context.deadline_s(),
+        )
         if done.outcome.code is Code.EXPECTATION_CHANGED:
             raise ExpectationChanged(
                 f"the expectation of {name} has changed since it was read"
-            )
-        if done.outcome.code is Code.TOO_MANY_EXPECTATIONS:
-            raise TooManyExpectations(
-                "no more services can have an expectation: remove one that is obsolete"
             )
         headers = {INDEX_HEADER: str(context.catalog.index)}
         return fast_struct_response(Expectation(name, instances), headers)

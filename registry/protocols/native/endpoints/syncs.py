@@ -201,7 +201,7 @@ class SyncsApi(Endpoints):
                     raise NotPermitted(why)
                 if is_remote(name):  # A link's copy cannot clash with our instances.
                     await context.registrar.register_copy(
-                        copy, fence, deadline_s=deadline_s
+                        copy, fence, deadline_s=deadline_s, user=rights.user
                     )
                     return replace(remark, warnings=warnings[:MAX_WARNINGS] or UNSET)
                 if is_written_back(copy):
@@ -215,6 +215,7 @@ class SyncsApi(Endpoints):
                     fence,
                     deadline_s=deadline_s,
                     rights=rights.if_narrow(),
+                    user=rights.user,
                 )
                 made = context.catalog.copies.get(item.service_id)
                 warnings += barred_warnings(made)

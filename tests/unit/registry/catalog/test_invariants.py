@@ -138,7 +138,7 @@ def breaker_without_epoch(state: State) -> None:
 @damage
 def too_many_policies(state: State) -> None:
     (record,) = state.policies.entries.values()
-    names = (ServiceName(f"s-{n}") for n in range(state.limits.policies))
+    names = (ServiceName(f"s-{n}") for n in range(state.limits_for(True).policies))
     state.policies.entries |= dict.fromkeys(names, record)
 
 

@@ -1,5 +1,7 @@
 """Renew: leases, `last_heartbeat`, and the revival of expired registrations."""
 
+import pytest
+
 from registry.catalog.commands import Renew
 from registry.catalog.instances.instances import MAX_UNSHOWN
 from registry.catalog.limits import Limits
@@ -129,18 +131,17 @@ def test_the_number_of_expired_registrations_is_limited() -> None:
     assert list(log.machine.state.tombstones.gone.entries) == ["c", "d"]
 
 
-def test_a_revival_respects_the_limits_on_counts() -> None:
-    log = CatalogDriver(Limits(registrations=1))
-    log.register("a")
-    log.expire("a")
-    log.register("b")
-    assert log.renew("a") == (Code.TOO_MANY_REGISTRATIONS,)
+@pytest.mark.parametrize(("schema", "revived"), [(13, 0), (14, 1)])
+@pytest.mark.parametrize("limit", ["registrations", "services"])
+def test_revivals_get_only_the_reserve_of_a_limit(limit, schema, revived) -> None:
+    log = CatalogDriver(Limits(**{limit: 1}), schema)
+    for name in ("a", "b"):
+        log.register(name, name=name)
+        log.expire(name)
+    log.register("c", name="c")
 
-    log = CatalogDriver(Limits(services=1))
-    log.register("a", name="web")
-    log.expire("a")
-    log.register("b", name="api")
-    assert log.renew("a") == (Code.TOO_MANY_SERVICES,)
+    refused = Code[f"TOO_MANY_{limit.upper()}"]
+    assert log.renew("a", "b") == (Code.REVIVED,) * revived + (refused,) * (2 - revived)
 
 
 def test_the_size_of_expired_registrations_is_limited() -> None:

@@ -58,6 +58,7 @@ def draw(random: Random, store: Store) -> AnyKeyCommand:
                 terms=terms,
                 at_ms=7,
                 ends_with_node=not terms.lasts_s,
+                uses_reserve=terms.deletes_keys,
             )
         case 2:
             return RenewSession(session_id=session_id, client=client)
