@@ -93,6 +93,14 @@ class EventLog(Store):
                 self.entries.popleft()
                 self.lost += 1
 
+    def add_all(self, what: str, added: list[tuple[ServiceName, Transition]]) -> None:
+        """Like ``add``, for events of our own services from the present command."""
+        first = 0
+        if self.fresh and self.fresh[-1].transition.position == added[0][1].position:
+            first = self.fresh[-1].number + 1
+        numbered = enumerate(added, first)
+        self._extend([CatalogEvent(what, n, name, t) for n, (name, t) in numbered])
+
     def note(
         self, what: str, registration: Registration, when: When, cause: str = ""
     ) -> None:
@@ -119,6 +127,9 @@ class EventLog(Store):
             )
             for name, t in added
         ]
+        self._extend(events)
+
+    def _extend(self, events: list[CatalogEvent]) -> None:
         self.fresh += events
         if self.shipped != NEVER_SHIPPED:
             self.entries += events

@@ -12,6 +12,8 @@ No value refers back: a slot holds ids, not leases. So there are no cycles, and 
 garbage collector can ignore all of it (``gc=False``).
 """
 
+from collections.abc import Iterable, Iterator
+
 from msgspec.structs import replace
 
 from registry.catalog import event_log
@@ -22,11 +24,12 @@ from registry.catalog.causes.cause_texts import (
     ELSEWHERE,
     GAVE_WAY,
     REGISTERED,
+    UNLISTED,
     by_source,
     drained,
     in_maintenance,
 )
-from registry.catalog.commands import Key
+from registry.catalog.commands import InstanceKey, Key
 from registry.catalog.event_log import DEREGISTERED, STATUS
 from registry.catalog.instances.machines import reach_of
 from registry.catalog.instances.named_checks import (
@@ -40,6 +43,7 @@ from registry.catalog.outages import following
 from registry.catalog.outages.declarations import contact_in
 from registry.catalog.policies.unlistings import Unlisting
 from registry.catalog.records import (
+    POSITION_BITS,
     Changes,
     Lease,
     SeparateSlot,
@@ -57,6 +61,7 @@ from registry.model import (
     ServiceId,
     ServiceName,
     Status,
+    Transition,
 )
 from registry.names.prefix_patterns import matches
 from registry.names.remote_names import is_remote
@@ -307,7 +312,7 @@ class State(Stores):
     def follow_release(self, name: ServiceName) -> None:
         """Derive a service's unlisting from its policy. ``relist`` shows the result."""
         if former := self.unlistings.entries.pop(name, None):
-            self.unlistings.due[name] = set(former.hidden)
+            self.unlistings.due[name] = dict.fromkeys(former.hidden)
         if (release := self.policies.release(name)) and release.unlisted:
             policy, service = self.policies.in_force(name), self.services.get(name)
             shown = service.every() if service else ()
@@ -316,14 +321,91 @@ class State(Stores):
 
     def relist(self, when: When | None) -> None:
         """Unlist and spare instances after a command; None: after a snapshot."""
-        for key in self.unlistings.settle():
+        keys = self.unlistings.settle()
+        if when is not None:
+            self._show_all(self._relisted(keys, when.at_ms), when)
+        else:
+            for slot in map(self.instances.slot, keys):
+                assert slot is not None
+                self.put_slot(slot)
+        self.unlistings.due.clear()
+
+    def _relisted(
+        self, keys: list[InstanceKey], at_ms: int
+    ) -> Iterator[tuple[Slot, Instance]]:
+        """Hide the listed ones of these healthy instances, and list the hidden ones."""
+        healthy, draining = Status.HEALTHY, Status.DRAINING
+        for key in keys:
             slot = self.instances.slot(key)
             assert slot is not None
-            if when is None:
-                self.put_slot(slot)
-            else:
-                self.show(replace(slot, since_ms=max(slot.since_ms, when.at_ms)), when)
-        self.unlistings.due.clear()
+            slot = replace(slot, since_ms=max(slot.since_ms, at_ms))
+            service = self.services[key[0]]
+            if service.crowds and slot.key in service.crowds:
+                yield slot, self._derived(slot)
+                continue
+            before = service.shown[slot.key]
+            own, cause, since_ms = before.registration, slot.cause, slot.since_ms
+            if own.checks:
+                results = self.results.entries[own.service_id]
+                _, cause, since_ms = shown_status(slot, own, results)
+            status, unlisting = healthy, self.unlistings.entries.get(key[0])
+            if before.status is healthy:
+                status, cause = draining, UNLISTED
+                self.unlistings.entries[key[0]].hidden[key] = own.version
+            elif unlisting is not None:
+                del unlisting.hidden[key]
+            yield slot, replace(before, status=status, cause=cause, since_ms=since_ms)
+
+    def _show_all(self, changes: Iterable[tuple[Slot, Instance]], when: When) -> None:
+        """Like ``show`` for each slot, which comes with what readers will see of it.
+
+        One command can drain or list thousands of instances. That takes a shorter way
+        while it has no effect on the outages of their service.
+        """
+        position, at_ms = when.position, when.at_ms
+        healthy, draining = Status.HEALTHY, Status.DRAINING
+        lines: list[tuple[ServiceName, Transition]] = []
+        # The last service whose outages were found to be settled.
+        settled = None
+        for slot, after in changes:
+            name, host, port = key = slot.key
+            service = self.services[name]
+            before = service.shown[key]
+            was, now = before.status, after.status
+            is_back = was is draining and now is healthy
+            is_same = was is now and before.cause == after.cause
+            is_plain = is_same or (
+                (is_back or (was is healthy and now is draining))
+                and service.healthy > service.cut_off + 1
+                and (service is settled or following.is_settled(self, service))
+            )
+            is_other = after.registration is not before.registration
+            if not is_plain or is_other or key in service.crowds:
+                self._note_statuses(lines)
+                self.show(slot, when)
+                settled = None
+                continue
+            if is_back and after.since_ms < at_ms and self.rules.since_follows_return:
+                slot = replace(slot, since_ms=at_ms)
+                after = self._derived(slot)
+            service.index = position >> POSITION_BITS
+            self.instances.represent(service, slot, after)
+            self.changes.announce(slot)
+            if is_same:
+                continue
+            settled, service_id = service, after.registration.service_id
+            line = Transition(
+                position, at_ms, service_id, host, port,
+                was._value_, now._value_, after.cause,
+            )  # fmt: skip
+            lines.append((name, line))
+        self._note_statuses(lines)
+
+    def _note_statuses(self, lines: list[tuple[ServiceName, Transition]]) -> None:
+        if lines:
+            self.history.own.add_all(lines)
+            self.events.add_all(STATUS, lines)
+            lines.clear()
 
     def show(
         self, slot: Slot, when: When, why: str = "", split_from: Instance | None = None
@@ -370,9 +452,14 @@ class State(Stores):
         self.changes.separate.append(slot.instance_key)
         records = [each for each in (before, after) if each is not None]
         names = {name for each in records for name in reach_of(each)}
-        for guest in self.instances.slots_on(names):
-            if any(matches(each.registration.tags, guest.key[0]) for each in records):
-                self.show(guest, when)
+        guests = self.instances.slots_on(names)
+        covered = {
+            name
+            for name in {guest.key[0] for guest in guests}
+            if any(matches(each.registration.tags, name) for each in records)
+        }
+        changes = ((g, self._derived(g)) for g in guests if g.key[0] in covered)
+        self._show_all(changes, when)
 
     def leave(
         self, registration: Registration, when: When, cause: str, alive_ms: int = 0

@@ -62,7 +62,6 @@ from registry.names.addresses import host_port
 from registry.ports import Prober, ProbeResult, ProbeTarget
 from registry.replication.context import ReplicaContext
 from registry.replication.supervise import supervise
-from registry.replication.work_queue import WorkQueue
 from registry.wire.cluster import PartlyReachable
 from registry.wire.limits import LimitUse
 
@@ -84,6 +83,8 @@ CROWDED_RETRY_S = 30.0
 LOOK_EACH_S = 1.0
 # The reported use of the limit is the lowest of so many counts, to hide short bursts.
 LASTING_LOOKS = 15
+# If a log entry changes more instances, they are looked at only later, in paced steps.
+MAX_SIFTED = 1_000
 
 log = structlog.get_logger()
 
@@ -215,7 +216,8 @@ class Leadership:
         self._lane = context.pacer.lane("health monitor")
         self._monitor = monitor
         self._checks: dict[InstanceKey, tuple[RunningCheck, ...]] = {}
-        self._changed: WorkQueue[InstanceKey, None] = WorkQueue()
+        self._changed: dict[InstanceKey, None] = {}
+        self._has_changed = asyncio.Event()
         # Checks that fail here, but pass at most other replicas.
         self.partly: dict[RunningCheck, PartlyReachable] = {}
         # Checks whose last probes failed for reasons of the registry itself, so that
@@ -244,11 +246,13 @@ class Leadership:
 
     def changed(self, keys: list[InstanceKey]) -> None:
         """Reconcile these instances with the catalog soon."""
-        # Most need nothing: they had no check, have none, and are healthy.
-        is_plain, checks = self._catalog.instances.is_healthy_unprobed, self._checks
-        for key in keys:
-            if key in checks or not is_plain(key):
-                self._changed.put(key, None)
+        if len(keys) <= MAX_SIFTED:
+            # Most need nothing: they had no check, have none, and are healthy.
+            is_plain, checks = self._catalog.instances.is_healthy_unprobed, self._checks
+            keys = [key for key in keys if key in checks or not is_plain(key)]
+        if keys:
+            self._changed.update(dict.fromkeys(keys))
+            self._has_changed.set()
 
     def check_soon(self, key: Key) -> None:
         """Probe an address at once, or let a probe in progress finish.
@@ -269,8 +273,10 @@ class Leadership:
             group.create_task(self._watch_room())
             await self._enter_all()
             while True:
-                await self._changed.wait()
-                async for key in self._lane.paced(self._changed.take()):
+                await self._has_changed.wait()
+                self._has_changed.clear()
+                changed, self._changed = self._changed, {}
+                async for key in self._lane.paced(changed):
                     self._reconcile(key)
 
     async def _watch_room(self) -> None:

@@ -30,7 +30,7 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from registry.catalog.policies.policy import Policy, ZoneUse, attribute_name
+from registry.catalog.policies.policy import Policy, Subset, ZoneUse, attribute_name
 from registry.catalog.policies.subsets import is_in
 from registry.catalog.records import ServiceView, is_forced_open
 from registry.model import Instance, Registration, Status
@@ -241,11 +241,12 @@ class Destination(Struct, eq=False):
         """Return the instances that suit a share, whatever their health."""
         instances = self.instances_for(share)
         # Both shortcuts only save time.
-        if share != UNNAMED and (version := self.split.subsets[share].version):
+        subset = None if share == UNNAMED else self.split.subsets[share]
+        if version := subset.version if subset else "":
             instances = tuple(
                 [i for i in instances if i.registration.version == version]
             )
-        is_plain = self.split is UNROUTED and self.filters.is_empty
+        is_plain = subset == Subset(version=version) and self.filters.is_empty
         takes_ours = is_plain and not self._requires_zone()
         return [
             i

@@ -114,11 +114,9 @@ class Instances(Store):
         keys = set(self._machines.guests.of(names))
         for name in names:
             for key in self.addresses.of_host(name):
-                keys.update(
-                    slot.instance_key
-                    for slot in self.slots_at(key)
-                    if not self.leases[slot.ids[-1]].registration.machine
-                )
+                for slot in self.slots_at(key):
+                    if not self.leases[slot.ids[-1]].registration.machine:
+                        keys.add(slot.instance_key)
         return [slot for slot in map(self.slot, sorted(keys)) if slot is not None]
 
     def get(self, key: InstanceKey) -> Instance | None:
@@ -270,10 +268,10 @@ class Instances(Store):
             crowd = service.crowds[key] = Crowd()
             crowd.put(representative, service.shown[key])
         if crowd is None:
-            former = self._represent(service, slot, instance)
+            former = self.represent(service, slot, instance)
         else:
             former = crowd.put(slot, instance)
-            self._represent(service, *crowd.representative())
+            self.represent(service, *crowd.representative())
         if former is None or former.registration is not instance.registration:
             self._machines.follow(former, instance)
         return former
@@ -286,7 +284,7 @@ class Instances(Store):
             shown = self._vacate(service, key)
         else:
             shown = crowd.pop(slot.instance_key)
-            self._represent(service, *crowd.representative())
+            self.represent(service, *crowd.representative())
             if len(crowd.members) == 1:
                 del service.crowds[key]
         self._machines.follow(shown, None)
@@ -308,7 +306,7 @@ class Instances(Store):
             recount(service, shown, None)
         return shown
 
-    def _represent(
+    def represent(
         self, service: Service, slot: Slot, shown: Instance
     ) -> Instance | None:
         """Make an instance the representative of its address; return the former one."""

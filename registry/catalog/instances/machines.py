@@ -16,7 +16,7 @@ lists whose ``machine``, or else whose host, is one of the record's names.
 """
 
 import hashlib
-from collections.abc import Iterable
+from collections.abc import Hashable, Iterable
 from functools import lru_cache
 
 from registry.catalog.causes import cause_texts
@@ -30,6 +30,8 @@ from registry.names.prefix_patterns import matches
 # No id of an instance has a slash.
 RECORD_PREFIX = "machine/"
 _DIGEST_CHARS = 24
+
+_Verdict = tuple[Status, str, int]
 
 
 def record_id(name: str, services: Iterable[str]) -> ServiceId:
@@ -111,6 +113,9 @@ class Machines(Store):
         # The instances that name their machine. The others are found by their host.
         self.guests = _KeysByName()
         self.concerns_while = self.blocking.entries
+        # The last verdict, with all that it depends on beside the records: a change of
+        # a record asks for it once for each instance on the machine.
+        self._last: tuple[Hashable, _Verdict | None] = None, None
 
     def concerns(self, key: Key, service_id: ServiceId, is_separate: bool) -> bool:
         return is_separate or host_value(key[1]) in self.blocking.entries
@@ -147,6 +152,7 @@ class Machines(Store):
         return former
 
     def _unlist(self, record: Instance | None) -> None:
+        self._last = None, None
         if record is not None:
             self.records.remove(record.registration)
             self.reaching.remove(record.registration)
@@ -163,14 +169,19 @@ class Machines(Store):
         """Return the records that apply to a registration's instance."""
         return self._covering(self.reaching, registration) if self.slots else []
 
-    def verdict(
-        self, registration: Registration, status: Status
-    ) -> tuple[Status, str, int] | None:
+    def verdict(self, registration: Registration, status: Status) -> _Verdict | None:
         """Return the status, cause and time that an instance gets from its machine.
 
         ``status`` is the instance's own. A maintenance outranks its failure, but a
         failure of the machine does not. None: the instance keeps its status.
         """
+        r = registration
+        case = r.machine or r.host, r.name, r.datacenter, status
+        if case != self._last[0]:
+            self._last = case, self._verdict(registration, status)
+        return self._last[1]
+
+    def _verdict(self, registration: Registration, status: Status) -> _Verdict | None:
         for record in sorted(
             self._covering(self.blocking, registration),
             key=lambda record: record.status is not Status.DRAINING,

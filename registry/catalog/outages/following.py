@@ -58,6 +58,23 @@ def follow_outage(
         outages.follow(service, line)
 
 
+def is_settled(state: Stores, service: Service) -> bool:
+    """True if ``follow_outage`` does nothing when an instance is drained or returns.
+
+    That holds only while the service lists another instance.
+    """
+    name, setbacks = service.name, state.setbacks
+    if MARK in name or not state.rules.service_states:
+        return False
+    losses, relapses = setbacks.losses.get(name), setbacks.relapses.get(name)
+    return not (
+        state.outages.has(name)
+        or setbacks.looks.get(name) is not None
+        or (losses is not None and losses.count and len(service.shown) > losses.level)
+        or (relapses is not None and relapses.is_held)
+    )
+
+
 def was_restarted(state: Stores, ended: Lease, cause: str) -> bool:
     """True if a program was killed, and listed again before anything showed that.
 

@@ -109,6 +109,10 @@ class Outages(Store):
         if len(records) > self._max_each:
             self.drop(next(iter(records)))
 
+    def has(self, name: ServiceName) -> bool:
+        """True if there is a record of any state."""
+        return name in self._all
+
     def drop(self, name: ServiceName) -> None:
         """Remove a record, if there is one."""
         if (former := self._all.pop(name, None)) is not None:

@@ -15,7 +15,7 @@ Only ``Release.unlisted`` is stored. Everything here is derived (I8).
 """
 
 from bisect import bisect_left, insort
-from collections.abc import Hashable, Iterable
+from collections.abc import Callable, Hashable, Iterable
 
 from msgspec.structs import replace
 
@@ -58,6 +58,8 @@ class Unlisting:
         self._requires_zone = policy.balancing.zone is ZoneUse.REQUIRE
         self._labels_of = labels_for(policy.routes)
         self._cached: dict[Hashable, list[str]] = {}
+        # The roles of the last instance, which the next one usually has, too.
+        self._last: tuple[Hashable, tuple[str, ...]] = None, ()
         # The usable instances of each role, sorted, and the reverse.
         self._members: dict[str, list[Rank]] = {}
         self._places: dict[InstanceKey, tuple[Rank, tuple[str, ...]]] = {}
@@ -67,14 +69,16 @@ class Unlisting:
         # The version of each instance that is off the lists.
         self.hidden: dict[InstanceKey, str] = {}
         for one in shown:
-            self._add(key := instance_key(one.registration), one)
-            if is_unlisted(one):
+            self._add(key := instance_key(one.registration), one, list.append)
+            if one.cause == UNLISTED and is_unlisted(one):
                 self.hidden[key] = one.registration.version
+        for members in self._members.values():
+            members.sort()
 
     def put(self, key: InstanceKey, instance: Instance) -> Instance:
         """Add or replace an instance; return what readers see of it."""
         self.drop(key)
-        self._add(key, instance)
+        self._add(key, instance, insort)
         if not self._hides(key):
             return instance
         self.hidden[key] = instance.registration.version
@@ -93,19 +97,22 @@ class Unlisting:
         if key not in self._places:
             return False
         (is_rolled_back, _, is_not_elected, _), roles = self._places[key]
-        is_spared = key in [self._spared.get(role, key) for role in roles]
-        return is_rolled_back and is_not_elected and not is_spared
+        for role in roles:
+            if self._spared.get(role, key) == key:
+                return False
+        return is_rolled_back and is_not_elected
 
     def sparing_roles(self) -> list[str]:
         """Return the roles that keep an instance of these versions listed."""
         return [role for role in self._members if self._spared.get(role, True)]
 
-    def settle(self, due: set[InstanceKey]) -> set[InstanceKey]:
+    def settle(self, due: dict[InstanceKey, None]) -> list[InstanceKey]:
         """Choose what each changed role spares; return the instances to update."""
-        keys: set[InstanceKey | None] = set(due)
+        # Unlike a set, it keeps the members' order, which makes sorting them cheap.
+        keys: dict[InstanceKey | None, None] = {}
         for role in self._changed:
             members, had_choice = self._members[role], role in self._spared
-            keys.add(self._spared.pop(role, None))
+            keys[self._spared.pop(role, None)] = None
             if not members:
                 del self._members[role]
                 continue
@@ -114,23 +121,33 @@ class Unlisting:
                 self._spared[role] = None
             elif not role.startswith((SERVICE, DEFAULT_ROUTE)):
                 self._spared[role] = first
-                keys.add(first)
+                keys[first] = None
             if had_choice != (role in self._spared):
-                keys.update(rank[-1] for rank in members)
+                keys |= {rank[-1]: None for rank in members}
         self._changed.clear()
-        return {key for key in keys if key and self._hides(key) != (key in self.hidden)}
+        keys |= due
+        return [key for key in keys if key and self._hides(key) != (key in self.hidden)]
 
-    def _add(self, key: InstanceKey, one: Instance) -> None:
+    def _add(
+        self,
+        key: InstanceKey,
+        one: Instance,
+        insert: Callable[[list[Rank], Rank], None],
+    ) -> None:
         is_rolled_back = one.registration.version in self.versions
-        is_off = is_forced_open(one) if is_rolled_back else one.is_cut_off
+        is_cut_off = one.breaker is not None and one.is_cut_off
+        is_off = is_forced_open(one) if is_rolled_back else is_cut_off
         if is_off or status_if_listed(one) is not Status.HEALTHY:
             return
-        rank = is_rolled_back, one.is_cut_off, not one.is_elected, key
-        roles = self._roles(one.registration)
+        rank = is_rolled_back, is_cut_off, not one.is_elected, key
+        own = one.registration
+        if (case := (self._labels_of(own), own.tags)) != self._last[0]:
+            self._last = case, self._roles(own)
+        roles = self._last[1]
         self._places[key] = rank, roles
         self._changed.update(roles)
         for role in roles:
-            insort(self._members.setdefault(role, []), rank)
+            insert(self._members.setdefault(role, []), rank)
 
     def _roles(self, one: Registration) -> tuple[str, ...]:
         if (labels := self._labels_of(one)) not in self._cached:
@@ -153,7 +170,7 @@ class Unlistings(Store):
     def __init__(self) -> None:
         self.entries: dict[ServiceName, Unlisting] = {}
         # The services that this command changed, each with what its former policy hid.
-        self.due: dict[ServiceName, set[InstanceKey]] = {}
+        self.due: dict[ServiceName, dict[InstanceKey, None]] = {}
         self.concerns_while = self.entries
 
     def concerns(self, key: Key, service_id: ServiceId, is_separate: bool) -> bool:
@@ -161,7 +178,7 @@ class Unlistings(Store):
 
     def changing(self, name: ServiceName) -> Unlisting:
         """Return the entry of a service, which is settled after the command."""
-        self.due.setdefault(name, set())
+        self.due.setdefault(name, {})
         return self.entries[name]
 
     def settle(self) -> list[InstanceKey]:
