@@ -8,7 +8,7 @@ kind, help and labels of each metric.
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from typing import TypeVar
+from typing import Any, TypeVar
 
 from prometheus_client import CollectorRegistry, ProcessCollector, generate_latest
 from prometheus_client.core import (
@@ -39,9 +39,8 @@ PEER_SILENT_S = 5.0
 MAX_EXCUSED_PANICS = 100
 
 Source = Callable[[], Mapping[str, float]]
-Families = Callable[
-    [], Mapping[str, Mapping[str, float] | Mapping[tuple[str, ...], float]]
-]
+# The keys of a family are ``Labels``.
+Families = Callable[[], Mapping[str, Mapping[Any, float]]]
 HistogramSource = Callable[[], Mapping[tuple[str, ...], Latencies]]
 # The value of the only label, or one for each.
 Labels = TypeVar("Labels", bound=str | tuple[str, ...])

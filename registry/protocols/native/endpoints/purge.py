@@ -261,6 +261,5 @@ class PurgeApi(Endpoints):
 
 def _is_numbered(name: str, wanted: options.Wanted) -> bool:
     """True if the part after the prefix has a digit, as generated names do."""
-    if not wanted.match.endswith("*"):
-        return True
-    return _NUMBERED.match(name, len(wanted.match) - 1) is not None
+    prefix = prefix_of(wanted.match)
+    return prefix is None or _NUMBERED.match(name, len(prefix)) is not None
