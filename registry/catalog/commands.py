@@ -8,6 +8,7 @@ how many instances count as lost; see ``setbacks``.
 """
 
 from collections.abc import Callable, Collection, Sequence
+from enum import StrEnum
 from functools import reduce
 from operator import or_
 from typing import Any, get_args
@@ -60,6 +61,7 @@ BRINGS = {
     14: "policies with `timeout_ms`, `explicit`, `breaker.compare` or the strategy"
     " `adaptive`; given-up calls count in the traffic and the state of a service;"
     " `registry apply` knows whether a file's shares of versions have changed;"
+    " records of the past end early when memory is short;"
     " a reserve for light users at each shared limit",
 }
 # The schemas that commands and stored records need. What the catalog does once a schema
@@ -89,6 +91,7 @@ TOKENS = 13
 GUARDED_EXPECTATIONS = 13
 SICK_INSTANCES = 14
 APPLIED_ROUTES = 14
+TRIMMING = 14
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
 
@@ -343,6 +346,30 @@ class Forget(Command, frozen=True, gc=False, tag="forget", kw_only=True):
 
     schema: int = OWN_CHECKS
     before: int
+    at_ms: int
+
+
+class Past(StrEnum):
+    """The kinds of records of the past. ``Trim`` stores these."""
+
+    GONE = "gone"
+    ENDED = "ended"
+    HISTORY = "history"
+    CLAIMS = "claims"
+    VACATED = "vacated"
+    OUTAGES = "outages"
+    SETBACKS = "setbacks"
+    CALLERS = "callers"
+    POLICIES = "policies"
+
+
+class Trim(Command, frozen=True, gc=False, tag="trim", kw_only=True):
+    """Remove some of the oldest records of one kind, as memory is short."""
+
+    schema: int = TRIMMING
+    records: Past
+    # So many stay in any case, which makes a repeated command harmless.
+    keep: int
     at_ms: int
 
 
@@ -847,6 +874,7 @@ AnyCommand = (
     | NoteTokenUse
     | MarkTokens
     | NoteApplied
+    | Trim
 )
 
 

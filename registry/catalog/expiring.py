@@ -72,6 +72,10 @@ class ExpiringMap(Generic[Record]):
         if (former := self.entries.pop(name, None)) is not None:
             del self._by_term[former.term][name]
 
+    def drop_oldest(self) -> None:
+        """Remove the oldest record of the term that has the most."""
+        self.drop(next(iter(max(self._by_term.values(), key=len))))
+
     def oldest(self, term: Retention) -> int:
         """Return the position that ``take_before`` looks at first; 0: none."""
         return next((record.position for record in self._by_term[term].values()), 0)

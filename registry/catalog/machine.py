@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
-from registry.catalog import handlers, outcomes
+from registry.catalog import handlers, outcomes, past
 from registry.catalog.commands import (
     AnyCommand,
     InstanceKey,
@@ -64,7 +64,7 @@ _HANDLERS: dict[type, Handler] = {
     for name, store in STORES.items()
     for command, handle in store.HANDLERS.items()
 }
-for _module in (handlers, sync_handlers, caller_handlers, state_handlers):
+for _module in (handlers, sync_handlers, caller_handlers, state_handlers, past):
     _HANDLERS |= _module.HANDLERS
 
 

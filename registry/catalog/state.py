@@ -111,7 +111,7 @@ class State(Stores):
         if slot is not None:
             ids = (*self._others(slot, service_id, when), service_id)
         self.leases[service_id] = lease
-        self.instances.bytes += lease.size_bytes
+        self.instances.weigh(lease, 1)
         self.claims.add(registration, self._claims_at(when))
         if former is not None:
             if self.would_wait(former, registration):
@@ -142,7 +142,7 @@ class State(Stores):
         # First, so that the service does not disappear when a registration moves.
         self.show(kind(key, ids, status, cause, since_ms), when)
         if former is not None:
-            self.instances.bytes -= former.size_bytes
+            self.instances.weigh(former, -1)
             if instance_key(former.registration) != own:
                 self._bring_back(former, when, ELSEWHERE)
                 self.leave(former.registration, when, ELSEWHERE)
@@ -191,7 +191,7 @@ class State(Stores):
 
     def _pop_lease(self, service_id: ServiceId, when: When) -> Lease:
         lease = self.leases.pop(service_id)
-        self.instances.bytes -= lease.size_bytes
+        self.instances.weigh(lease, -1)
         self.claims.remove(lease.registration, self._claims_at(when))
         if lease.registration.annotations:
             self.instances.substitutes.remove(lease.registration)

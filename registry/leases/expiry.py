@@ -43,6 +43,7 @@ from registry.leases.apply_times import ApplyTimes
 from registry.leases.clock import MAX_OWED_S, LeaseClock
 from registry.leases.deadlines import Deadlines
 from registry.leases.expiry_queue import ExpiryQueue
+from registry.leases.trimming import trim_past
 from registry.model import CheckState, Drain, ServiceId, Status
 from registry.names.remote_names import is_remote
 from registry.ports import DutyObserver
@@ -254,6 +255,7 @@ class LeaseExpiry(Listener):
                 self._enter_drain(key)
             async with asyncio.TaskGroup() as group:
                 group.create_task(self._forget_old())
+                group.create_task(trim_past(self._context))
                 group.create_task(self._end_syncs())
                 group.create_task(self._mass_expiry.run())
                 while True:

@@ -1,12 +1,18 @@
 """Estimates the memory of the replicated state, and how much of it a replica can hold.
 
-    | program, log, connections, caches | state, up to the quota | reserve | the past |
+    | program, log, connections, caches | quota: state, then the past | reserve |
 
 The process's size cannot serve here: it hardly shrinks after a leak is removed. The
 numbers are measured on a leader, and rounded up; see "Method" in
 docs/operations/sizing.md.
+
+Records of the past do not count in the quota, as no client can remove them. They may
+use what the state leaves of it, and ``leases.trimming`` ends them beyond that.
 """
 
+from registry.catalog import past
+from registry.catalog.commands import Past
+from registry.catalog.instances.footprint import parts_bytes
 from registry.catalog.records import Lease
 from registry.catalog.views import Catalog
 from registry.keys.state.records import Pair
@@ -15,6 +21,20 @@ from registry.keys.state.store import Store
 MIB = 1024 * 1024
 REGISTRATION_BYTES, SERVICE_BYTES = 1_400, 1_500
 KEY_BYTES, SESSION_BYTES, HELD_BYTES, POLICY_BYTES = 330, 900, 350, 1_500
+PAST_BYTES = {
+    Past.GONE: 750,
+    Past.ENDED: 750,
+    Past.HISTORY: 400,
+    Past.CLAIMS: 450,
+    Past.VACATED: 450,
+    Past.OUTAGES: 450,
+    Past.SETBACKS: 400,
+    Past.CALLERS: 700,
+    Past.POLICIES: 500,
+}
+HISTORY_OF_SERVICE_BYTES = 200
+# Beside a full state, the past keeps this share of the quota.
+LEAST_PAST_SHARE = 1 / 12
 
 
 def _allocated(size_bytes: int) -> int:
@@ -24,7 +44,7 @@ def _allocated(size_bytes: int) -> int:
 
 def registration_bytes(lease: Lease) -> int:
     """Return the memory of one registration."""
-    own_bytes = _allocated(lease.size_bytes)
+    own_bytes = _allocated(lease.size_bytes) + parts_bytes(lease.registration)
     return REGISTRATION_BYTES + own_bytes
 
 
@@ -40,6 +60,7 @@ def registrations_bytes(catalog: Catalog) -> int:
         REGISTRATION_BYTES * (len(instances.leases) + len(catalog.copies.waiting))
         + SERVICE_BYTES * len(instances.services)
         + _allocated(instances.bytes)
+        + instances.footprint.size_bytes
     )
 
 
@@ -71,3 +92,19 @@ def quota_bytes(limit_bytes: int) -> int:
     [8, 16, 85, 256, 597]
     """
     return max(limit_bytes // 8, (limit_bytes - 128 * MIB) * 2 // 3)
+
+
+def past_bytes(catalog: Catalog) -> dict[Past, int]:
+    """Return the memory of each kind of record of the past, in constant time."""
+    found = {k: size * past.count_of(catalog, k) for k, size in PAST_BYTES.items()}
+    tombstones = catalog.tombstones
+    for kind, kept in ((Past.GONE, tombstones.gone), (Past.ENDED, tombstones.ended)):
+        found[kind] += _allocated(kept.size_bytes) + kept.footprint.size_bytes
+    found[Past.HISTORY] += HISTORY_OF_SERVICE_BYTES * catalog.history.own.service_count
+    found[Past.POLICIES] += catalog.policies.history.bytes
+    return found
+
+
+def room_for_past_bytes(quota: int, used_bytes: int) -> int:
+    """Return what the past may take beside a state of ``used_bytes``."""
+    return max(quota - used_bytes, int(LEAST_PAST_SHARE * quota))

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import msgspec
 
-from registry.catalog import commands, outcomes
+from registry.catalog import commands, outcomes, past
 from registry.catalog.outcomes import Code
 from registry.catalog.policies.policy import (
     Balancing,
@@ -54,6 +54,8 @@ AFTER = (
     commands.NoteTraffic(items=(CALLS,), at_ms=AT_MS),
     commands.NoteVersions(versions=(VERSIONS,), instances=(), at_ms=AT_MS),
     *(commands.NoteApplied(name=n, route=r, at_ms=AT_MS) for n, r in APPLIED.items()),
+    *(commands.Trim(records=kind, keep=999, at_ms=AT_MS) for kind in commands.Past),
+    commands.Trim(records=commands.Past.HISTORY, keep=20, at_ms=AT_MS),
 )
 FINALIZED = FIRST_INDEX + len(BEFORE)
 EVERY = (*BEFORE, *AFTER)
@@ -109,6 +111,13 @@ def test_the_stored_policies_keep_their_meaning():
     found = {name: stored.in_force(name) for name in stored.names()}
     assert found == kept | {"early": EARLY} | POLICIES
     assert (former.applied, stored.applied) == ({}, APPLIED)
+
+
+def test_the_stored_past_is_trimmed():
+    former, stored = (_restored(path).catalog for path in (FORMER, SNAPSHOT))
+
+    assert past.count_of(former, commands.Past.HISTORY) > 20
+    assert past.count_of(stored, commands.Past.HISTORY) == 20
 
 
 if __name__ == "__main__":

@@ -8,6 +8,7 @@ import asyncio
 import os
 import ssl
 from contextlib import AsyncExitStack, asynccontextmanager
+from itertools import count, takewhile
 from urllib.parse import urlsplit
 
 import orjson
@@ -18,6 +19,10 @@ ANSWER_WITHIN_S = 60
 INSTANCES_OF_SERVICE = 5
 # With its key, 59,000 such values nearly fill the store of a replica of 512 MiB.
 VALUE_BYTES = 1_024
+
+
+class MemoryFull(AssertionError):
+    """A replica has refused a write with `memory_full`."""
 
 
 class Client:
@@ -43,6 +48,8 @@ class Client:
             size = int(await reader.readline(), 16)
             parts.append((await reader.readexactly(size + 2))[:-2])
         status, answer = int(top[9:12]), b"".join(parts)
+        if status == 507 and b"fit into a replica's memory" in answer:
+            raise MemoryFull(answer)
         assert status < 300 or status in statuses, (method, path, status, answer)
         return answer
 
@@ -84,6 +91,22 @@ def play(story, numbers, url, dns_port=None, clients=50):
         await asyncio.gather(*[one_client() for _ in range(clients)])
 
     asyncio.run(all_clients())
+
+
+def fill(story, url):
+    """Play a story until the memory is full. Return the numbers that were accepted."""
+    accepted, is_full = [], False
+
+    async def until_refused(client, n):
+        nonlocal is_full
+        try:
+            await story(client, n)
+            accepted.append(n)
+        except MemoryFull:
+            is_full = True
+
+    play(until_refused, takewhile(lambda _: not is_full, count()), url)
+    return accepted
 
 
 def host_of(n):
@@ -132,7 +155,52 @@ async def add_session(client, n):
     await client.ask("PUT", "/v1/session/create", {"Name": f"s-{n}", "TTL": "24h"})
 
 
+# -- what leaks
+
+
+async def _leak(client, n, name="leak", **fields):
+    await _register(
+        client, name, n, service_id=f"{n:036}", ttl_seconds=86_400, **fields
+    )
+
+
+async def leak_small(client, n):
+    await _leak(client, n)
+
+
+async def leak_service(client, n):
+    await _leak(client, n, f"job-{n}")
+
+
+async def leak_large(client, n):
+    await _leak(client, n, metadata={f"k{i}": os.urandom(480).hex() for i in range(8)})
+
+
+async def leak_many_values(client, n):
+    metadata = {f"k{n}-{i}": f"{n}-{i}" for i in range(44)}
+    await _leak(client, n, metadata=metadata, tags=[f"t{n}-{i}" for i in range(16)])
+
+
+async def leak_checked(client, n):
+    """An instance of Consul with two named checks, in a service of five."""
+    host = host_of(n)
+    checks = [{"TTL": "24h"}, {"HTTP": f"http://{host}:9/", "Interval": "300s"}]
+    name, meta = f"leak-{n // INSTANCES_OF_SERVICE}", {"pod": f"pod-{n}"}
+    service = {"ID": f"{n:036}", "Name": name, "Address": host, "Port": 9}
+    body = service | {"Tags": ["http", "v1"], "Meta": meta, "Checks": checks}
+    await client.ask("PUT", "/v1/agent/service/register", body)
+
+
+async def remove_leak(client, n):
+    await client.ask("DELETE", f"/deregister/{n:036}")
+
+
 # -- what comes and goes
+
+
+async def expiring_large_instance(client, n):
+    metadata = {f"k{i}": os.urandom(480).hex() for i in range(8)}
+    await _register(client, "silent", n, ttl_seconds=1, metadata=metadata)
 
 
 async def short_lived_service(client, n):

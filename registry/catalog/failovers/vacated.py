@@ -52,7 +52,11 @@ class VacatedAddresses(Store):
         self._load(key, (position, is_lost))
         self.entries.move_to_end(key)
         if len(self.entries) > self._max_count:
-            self.drop(next(iter(self.entries)))
+            self.drop_oldest()
+
+    def drop_oldest(self) -> None:
+        """Remove the oldest record. There must be one."""
+        self.drop(next(iter(self.entries)))
 
     def drop(self, key: Key) -> None:
         """Remove a record, if there is one."""

@@ -48,6 +48,11 @@ class History:
     def __len__(self) -> int:
         return len(self.entries)
 
+    @property
+    def service_count(self) -> int:
+        """How many services have a history."""
+        return len(self._by_service)
+
     def add(self, name: ServiceName, transition: Transition) -> None:
         """Add the newest transition, and drop the oldest one if there are too many."""
         self.add_all(((name, transition),))
@@ -66,11 +71,12 @@ class History:
                 if len(numbers) > max_of_service:
                     del entries[numbers.pop(0)]
             if len(entries) > max_in_all:
-                self._drop_oldest()
+                self.drop_oldest()
             number += 1
         self._next = number
 
-    def _drop_oldest(self) -> None:
+    def drop_oldest(self) -> None:
+        """Remove the oldest transition. There must be one."""
         entries = self.entries
         tries = MAX_TRIES
         while self._oldest not in entries:

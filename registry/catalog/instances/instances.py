@@ -16,6 +16,7 @@ from registry.catalog.indexes import (
     host_value,
     recount,
 )
+from registry.catalog.instances.footprint import Footprint
 from registry.catalog.instances.machines import Machines, names_of
 from registry.catalog.instances.named_checks import CheckResults
 from registry.catalog.records import (
@@ -61,6 +62,7 @@ class Instances(Store):
         self.healthy = 0
         # Sum of ``size_bytes`` of all leases, with those of waiting copies.
         self.bytes = 0
+        self.footprint = Footprint()
         # Our own services, and those that are failed over.
         self.names = SortedNames()
         # The services of other datacenters, their addresses, and the healthy ones.
@@ -81,6 +83,11 @@ class Instances(Store):
     def remote_counts(self) -> tuple[int, int]:
         """How many addresses the remote services have, and how many are healthy."""
         return self.remote_addresses, self.remote_healthy
+
+    def weigh(self, lease: Lease, change: int) -> None:
+        """Count the size of a lease that comes (1) or goes (-1)."""
+        self.bytes += change * lease.size_bytes
+        self.footprint.count(lease.registration, change)
 
     def slot(self, key: InstanceKey) -> Slot | None:
         """Return the slot of an instance, or of a machine's record."""
@@ -337,6 +344,7 @@ class Instances(Store):
             service.view = None
         self.addresses.discard(count)
         is_done = free(count, self.leases, self.names, self.remote_names)
+        is_done &= free(count, self.footprint)
         is_done &= free(count, self.substitutes.ids, *self.annotated.by_key.values())
         is_done &= not self.slots and free(count, self.services)
         return is_done and not self.addresses

@@ -237,7 +237,11 @@ class NameClaims(Store):
             if len(left_tags) > self._limits.left_tags_of_service:
                 self._end((name, next(iter(left_tags))))
             if len(self.left) > self._limits.left_claims:
-                self._end(next(iter(self.left)))
+                self.drop_oldest()
+
+    def drop_oldest(self) -> None:
+        """End the oldest claim without a registration. There must be one."""
+        self._end(next(iter(self.left)))
 
     def oldest(self) -> int:
         """Return the position of the oldest claim without a registration; 0: none."""
@@ -248,7 +252,7 @@ class NameClaims(Store):
         for _ in range(count):
             if not 0 < self.oldest() < position:
                 return
-            self._end(next(iter(self.left)))
+            self.drop_oldest()
 
     def _load_left(self, claim: Claim, position: int) -> None:
         """Add a snapshot's entry of ``left``, after all leases. Raises ValueError."""

@@ -179,6 +179,7 @@ def register_new(
                 break
             claims.add(registration, position if guards_names else 0)
         leases[service_id] = Lease(registration, position, at_ms, size_bytes)
+        instances.footprint.count(registration, 1)
         if is_separate:
             shown = _separate(state, key, registration, status)
             status = shown.status

@@ -23,6 +23,7 @@ from registry.catalog.commands import (
     SYNCS,
 )
 from registry.catalog.indexes import STANDS_FOR, Substitutes, stands_for
+from registry.catalog.instances.footprint import Footprint
 from registry.catalog.interning import intern, share
 from registry.catalog.limits import Limits
 from registry.catalog.records import POSITION_BITS, Lease, When
@@ -90,8 +91,8 @@ def _reviving_checks(gone: Gone) -> list[str]:
 class GoneList:
     """Tombstones, in the order in which the registrations ended.
 
-    Invariant: ``size_bytes``, ``substitutes`` and ``by_check`` are derived from
-    ``entries``, and each id in ``maintenance`` has an entry.
+    Invariant: ``size_bytes``, ``footprint``, ``substitutes`` and ``by_check`` are
+    derived from ``entries``, and each id in ``maintenance`` has an entry.
     """
 
     def __init__(self, *, max_count: int, max_bytes: int) -> None:
@@ -104,6 +105,7 @@ class GoneList:
         # The maintenances that go on if a registration comes back to its address.
         self.maintenance: dict[ServiceId, Drain] = {}
         self.size_bytes = 0
+        self.footprint = Footprint()
         self.substitutes = Substitutes()
         # Replaced registrations, under the ids of their reported checks.
         self.by_check: dict[str, dict[ServiceId, None]] = {}
@@ -121,6 +123,7 @@ class GoneList:
         """Add the newest tombstone regardless of the limits, as a snapshot needs it."""
         self.entries[gone.registration.service_id] = gone
         self.size_bytes += gone.size_bytes
+        self.footprint.count(gone.registration, 1)
         self.substitutes.add(gone.registration)
         for check_id in _reviving_checks(gone):
             self.by_check.setdefault(check_id, {})[gone.registration.service_id] = None
@@ -132,7 +135,11 @@ class GoneList:
         self.forget(gone.registration.service_id)
         self.add(gone)
         while len(self.entries) > self.max_count or self.size_bytes > self.max_bytes:
-            self.forget(next(iter(self.entries)))
+            self.drop_oldest()
+
+    def drop_oldest(self) -> None:
+        """Remove the oldest tombstone. There must be one."""
+        self.forget(next(iter(self.entries)))
 
     def forget(self, service_id: ServiceId) -> bool:
         """Remove a tombstone; return True if it was there."""
@@ -140,6 +147,7 @@ class GoneList:
         if gone is None:
             return False
         self.size_bytes -= gone.size_bytes
+        self.footprint.count(gone.registration, -1)
         self.maintenance.pop(service_id, None)
         self.substitutes.remove(gone.registration)
         for check_id in _reviving_checks(gone):
@@ -166,7 +174,7 @@ class GoneList:
         """Remove some tombstones from before a position; return how many."""
         count = 0
         while count < max_count and self.entries and self.oldest() < position:
-            self.forget(next(iter(self.entries)))
+            self.drop_oldest()
             count += 1
         return count
 
@@ -239,4 +247,6 @@ class Tombstones(Store):
             yield replace(section, schema_of=schema_of_registration)
 
     def discard(self, count: int) -> bool:
-        return free(count, self.gone.entries, self.gone.maintenance, self.ended.entries)
+        gone, ended = self.gone, self.ended
+        derived = (gone.maintenance, gone.footprint, ended.footprint)
+        return free(count, gone.entries, ended.entries, *derived)

@@ -122,6 +122,10 @@ class Outages(Store):
             if (lower := name.lower()) != name:
                 self._by_lower.remove(lower, name)
 
+    def drop_oldest(self) -> None:
+        """Remove the oldest record of the state that has the most."""
+        self.drop(next(iter(max(self._by_state.values(), key=len))))
+
     def follow(self, service: Service, line: Transition) -> None:
         """Update the record of a service after a transition of one of its instances."""
         former = self._all.get(service.name)

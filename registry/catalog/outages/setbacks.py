@@ -232,6 +232,13 @@ class Setbacks(Store):
             self.flaps,
         )
 
+    def __len__(self) -> int:
+        return sum(map(len, self.maps))
+
+    def drop_oldest(self) -> None:
+        """Remove the oldest record of the map that has the most."""
+        max(self.maps, key=len).drop_oldest()
+
     def follow_instance(
         self, service: Service, line: Transition, before: Instance, alive_ms: int,
         rules: SchemaRules, *, is_job: bool,

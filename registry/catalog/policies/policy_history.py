@@ -128,7 +128,11 @@ class PolicyHistory:
             kept = kept[by_people[-MAX_UNDONE] - 1 :]
         self.put(name, kept)
         while self.bytes > self.max_bytes:
-            self._drop_past(next(iter(self.past_bytes)))
+            self.drop_oldest()
+
+    def drop_oldest(self) -> None:
+        """Remove the past of the service that has not changed for the longest time."""
+        self._drop_past(next(iter(self.past_bytes)))
 
     def put(self, name: ServiceName, changes: tuple[PolicyChange, ...]) -> None:
         """Store all changes of the service that has changed last."""

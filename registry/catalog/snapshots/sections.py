@@ -55,7 +55,7 @@ def _load_lease(state: State, lease: Lease) -> None:
     if len(results) != len(registration.checks):
         raise ValueError("a snapshot holds a check without its result")
     state.leases[registration.service_id] = lease
-    state.instances.bytes += lease.size_bytes
+    state.instances.weigh(lease, 1)
     state.syncs.add(registration)
     state.claims.add(registration, 0)
     if registration.annotations:

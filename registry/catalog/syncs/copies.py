@@ -62,14 +62,14 @@ class Copies(Store):
         self.drop_waiting(registration.service_id, position)
         self.waiting[registration.service_id] = lease
         self._syncs.waiting.add(registration)
-        self._instances.bytes += lease.size_bytes
+        self._instances.weigh(lease, 1)
 
     def drop_waiting(self, service_id: ServiceId, position: int) -> None:
         """Remove the waiting copy with this id, if there is one."""
         if (lease := self.waiting.pop(service_id, None)) is not None:
             self._syncs.waiting.remove(lease.registration)
             self._claims.remove(lease.registration, position)
-            self._instances.bytes -= lease.size_bytes
+            self._instances.weigh(lease, -1)
 
     def returning(
         self, ended: Lease, when: When, cause: str

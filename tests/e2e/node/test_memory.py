@@ -7,6 +7,7 @@ measurements.
 import signal
 import sys
 from contextlib import ExitStack, contextmanager
+from functools import partial
 
 import pytest
 
@@ -23,8 +24,10 @@ from tests.support.machine.memory_limit import MOUNT, memory_limit, memory_mib
 pytestmark = pytest.mark.e2e
 
 LIMIT_MIB, WELL_WITHIN_MIB = 512, 450
-# This bound is for loads with so much replicated data that more memory is advised.
-TIGHT_MIB = 480
+# Beyond this, a replica reports `memory_low`.
+WARNING_MIB = 460
+# A full state must leave room for the reserve, and for 1,000 TLS connections.
+FULL_MIB = LIMIT_MIB - 26 - 60
 DNS = "SERVICE_REGISTRY_DNS_BIND"
 
 
@@ -135,13 +138,16 @@ def test_short_lived_services_fit_beside_a_full_store(replicas):
 
 @pytest.mark.soak
 def test_every_kind_of_name_reaches_a_plateau(replicas):
-    """This fills all replicated records of the past, which the budget cannot evict."""
+    """This fills all replicated records of the past, so the leader trims them."""
     with replicas() as (replica,):
         play(replica, churn.expiring_service, range(MAX_GONE))
-        assert_plateau(replica, churn.every_name, 40_000, max_mib=TIGHT_MIB)
+        remembered = partial(metric, replica.url, "registry_registrations_gone")
+        wait_until(lambda: remembered() == MAX_GONE, "all expiries", deadline_s=60)
+        assert_plateau(replica, churn.every_name, 40_000)
 
-        assert metric(replica.url, "registry_registrations_gone") == MAX_GONE
-        show(f"peak with a scrape: {memory_mib(replica.pid, 'VmHWM'):.0f} MiB")
+        show(f"remembered: {remembered():.0f}")
+        assert memory_mib(replica.pid, "VmHWM") <= WELL_WITHIN_MIB
+        assert not replica.logged("Memory is low")
 
 
 @pytest.mark.soak
@@ -171,7 +177,81 @@ def test_a_follower_that_served_reads_has_room_for_a_snapshot(replicas, sessions
         assert (
             metric(follower.url, "registry_raft_snapshots_installed_total") > installed
         )
-        assert max(peaks_mib) <= (TIGHT_MIB if sessions else WELL_WITHIN_MIB)
+        assert max(peaks_mib) <= (WARNING_MIB if sessions else WELL_WITHIN_MIB)
+
+
+def fill(replica, story):
+    accepted = churn.fill(story, replica.url)
+    peak_mib = memory_mib(replica.pid, "VmHWM")
+    show(f"{story.__name__}: {len(accepted)} accepted, peak {peak_mib:.0f} MiB")
+    return accepted
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize(
+    ("story", "at_least"),
+    [
+        (churn.leak_small, 160_000),
+        (churn.leak_service, 80_000),
+        (churn.leak_large, 22_000),
+        (churn.leak_many_values, 18_000),
+        (churn.leak_checked, 30_000),
+    ],
+)
+def test_a_full_replica_has_room_left_and_restarts(replicas, story, at_least):
+    with replicas() as cluster:
+        (replica,) = cluster
+        accepted = fill(replica, story)
+        assert len(accepted) >= at_least
+        assert memory_mib(replica.pid, "VmHWM") <= FULL_MIB
+
+        replica.kill()
+        replica.start()
+        cluster.wait_ready(deadline_s=120)
+        assert metric(replica.url, "registry_registrations") == len(accepted)
+        show(f"after a restart: {memory_mib(replica.pid, 'VmHWM'):.0f} MiB")
+        assert memory_mib(replica.pid, "VmHWM") <= FULL_MIB
+
+
+@pytest.mark.soak
+def test_a_full_follower_installs_a_snapshot_of_another_full_state(replicas):
+    with replicas(size=3) as cluster:
+        leader = cluster.leader()
+        accepted = fill(leader, churn.leak_large)
+        leader = cluster.leader()
+        follower = cluster.others(leader)[0]
+        cluster.wait_caught_up()
+
+        follower.send(signal.SIGSTOP)
+        churn.play(churn.remove_leak, accepted, leader.url)
+        assert len(fill(leader, churn.leak_large)) >= 0.99 * len(accepted)
+        follower.send(signal.SIGCONT)
+        index = leader.told("index")
+        wait_until(lambda: follower.told("index") >= index, "the end", deadline_s=120)
+
+        peaks_mib = [memory_mib(each.pid, "VmHWM") for each in (follower, leader)]
+        show("peaks:", *map(round, peaks_mib))
+        assert follower.logged("Memory cannot hold two states")
+        assert max(peaks_mib) <= WARNING_MIB
+
+
+@pytest.mark.soak
+def test_large_tombstones_neither_fill_nor_kill_a_replica(replicas):
+    with replicas() as (replica,):
+        play(replica, churn.expiring_large_instance, range(40_000))
+        wait_until(lambda: not metric(replica.url, "registry_registrations"), "expiry")
+
+        assert len(fill(replica, churn.leak_large)) >= 22_000
+        assert memory_mib(replica.pid, "VmHWM") <= WELL_WITHIN_MIB
+
+
+@pytest.mark.soak
+def test_the_memory_of_a_removed_leak_serves_another_kind(replicas):
+    with replicas() as (replica,):
+        for story in (churn.leak_many_values, churn.leak_large):
+            churn.play(churn.remove_leak, fill(replica, story), replica.url)
+
+        assert memory_mib(replica.pid, "VmHWM") <= WARNING_MIB
 
 
 @pytest.mark.soak

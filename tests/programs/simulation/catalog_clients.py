@@ -13,6 +13,7 @@ import msgspec
 
 from registry.catalog import outcomes
 from registry.catalog.commands import (
+    TRIMMING,
     AnyCommand,
     Deregister,
     Drain,
@@ -20,12 +21,14 @@ from registry.catalog.commands import (
     Expiry,
     Forget,
     Key,
+    Past,
     Register,
     Renew,
     Respell,
     SetStatus,
     Suspect,
     Suspicion,
+    Trim,
     Undrain,
 )
 from registry.catalog.instances.new_instances import is_register
@@ -121,6 +124,7 @@ class CatalogWorkload:
                 self._undrain: 0.3,
                 self._say: 0.3,
                 self._forget: 0.05,
+                self._trim: 0.2,
             }
         if self._is_upgraded:
             kinds[self._respell] = 0.5
@@ -257,6 +261,13 @@ class CatalogWorkload:
         acknowledged = reversed(self._caller.judge.acknowledged)
         before = next((w.position for w in acknowledged if w.at_s < old_s), 0)
         await self._propose(node, Forget(before=before, at_ms=next(self._times_ms)))
+
+    async def _trim(self, node: SimNode) -> None:
+        """End records early. The judge expects that a heartbeat revives the gone."""
+        if node.serving and catalog_of(node).catalog.rules.schema >= TRIMMING:
+            kind = self._caller.random.choice([k for k in Past if k is not Past.GONE])
+            command = Trim(records=kind, keep=2, at_ms=next(self._times_ms))
+            await self._propose(node, command)
 
     async def _respell(self, node: SimNode) -> None:
         """Merge some spellings, as the leader does once the upgrade is finalized."""

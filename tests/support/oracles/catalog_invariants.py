@@ -15,6 +15,7 @@ from registry.catalog.commands import InstanceKey, Key
 from registry.catalog.event_log import NEVER_SHIPPED
 from registry.catalog.expiring import ExpiringMap, Retention
 from registry.catalog.indexes import INDEXED, stands_for
+from registry.catalog.instances.footprint import Footprint
 from registry.catalog.instances.history import History
 from registry.catalog.instances.name_claims import claims_of
 from registry.catalog.instances.named_checks import shown_status
@@ -614,6 +615,16 @@ def _check_counters(state: State) -> None:
         state.instances.bytes,
         size_bytes,
     )
+    gone, ended = state.tombstones.gone, state.tombstones.ended
+    for counted, records in (
+        (state.instances.footprint, _with_waiting(state)),
+        (gone.footprint, gone.entries.values()),
+        (ended.footprint, ended.entries.values()),
+    ):
+        footprint = Footprint()
+        for record in records:
+            footprint.count(record.registration, 1)
+        _demand(counted.size_bytes == footprint.size_bytes, "footprint miscounted")
 
 
 def _check_policy_history(state: State) -> None:

@@ -36,6 +36,7 @@ from registry.catalog.commands import (
     NoteVersions,
     Opinion,
     Outcomes,
+    Past,
     Register,
     ReleaseName,
     Renew,
@@ -51,6 +52,7 @@ from registry.catalog.commands import (
     SetToken,
     Shipped,
     Suspect,
+    Trim,
     Undrain,
 )
 from registry.catalog.instances.named_checks import MarkedResult
@@ -127,6 +129,9 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
                 codes = [self._undrain(self._meant(key), command) for key in keys]
             case Forget(before=before):
                 return Outcome(Code.OK, self._forget(before))
+            case Trim(records=kind, keep=keep):
+                self._trim(kind, keep)
+                codes = []
             case SetBreaker():
                 code = self._set_breaker(command)
                 return Outcome(code, self._now.position * (code is Code.OK))
@@ -661,6 +666,26 @@ class NaiveCatalog(NaiveRouting, NaiveSyncs, NaiveUpgrades):
                 if key in self._drains or self._depends_on_failover(key[0]):
                     self.vacated[key] = self._now.position, is_lost
         return count
+
+    def _trim(self, kind: Past, keep: int) -> None:
+        """Tests have fewer records than one command removes. Other kinds we lack."""
+        match kind:
+            case Past.GONE:
+                self._gone.all = self._gone.all[::-1][:keep][::-1]
+            case Past.ENDED:
+                self._ended.all = self._ended.all[::-1][:keep][::-1]
+            case Past.HISTORY:
+                self._diary.trim(keep)
+            case Past.CLAIMS:
+                self._claims.trim(keep)
+            case Past.VACATED:
+                while len(self.vacated) > keep:
+                    del self.vacated[next(iter(self.vacated))]
+            case Past.POLICIES:
+                while len(dict(past := self._past_changes())) > keep:
+                    lost = [pair for pair in past if pair[0] == past[0][0]]
+                    kept = [one for one in self.policy_changes if one not in lost]
+                    self.policy_changes = kept
 
     def _depends_on_failover(self, name: str) -> bool:
         record = self._policy_of(name)

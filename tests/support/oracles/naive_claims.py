@@ -128,6 +128,11 @@ class NaiveClaims:
             if position < before:
                 self._end(claim)
 
+    def trim(self, keep: int) -> None:
+        """Keep only so many claims without a registration."""
+        while len(self._left) > keep:
+            self._end(next(iter(self._left)))
+
     def _end(self, claim: Claim) -> None:
         del self._since[claim], self._left[claim]
 

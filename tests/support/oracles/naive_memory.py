@@ -177,3 +177,9 @@ class Diary:
         if len(self.of(name)) > self._max_of_service:
             self._lines.remove((name, self.of(name)[0]))
         self._lines = self._lines[-self._most :]
+
+    def trim(self, keep: int) -> None:
+        """Keep only so many lines about our own services."""
+        own = [n for n, (name, _) in enumerate(self._lines) if "@" not in name]
+        for place in own[::-1][keep:]:
+            del self._lines[place]

@@ -415,7 +415,8 @@ class NaiveState(ABC):
         others = [entry for entry in self._entries if entry is not replaced]
         sizes = [entry.size for entry in others]
         sizes += [n for i, (_, n) in self.waiting.items() if i != replaced_waiting]
-        if not (replaced or replaced_waiting) and len(sizes) >= self._most(
+        is_new = not replaced and replaced_waiting not in self.waiting
+        if is_new and len(sizes) >= self._most(
             self._limits.registrations, uses_reserve
         ):
             return Code.TOO_MANY_REGISTRATIONS

@@ -20,6 +20,7 @@ from registry.catalog.commands import (
     ReportSync,
     ReserveNames,
     Shipped,
+    Trim,
 )
 from tests.support import random_commands
 from tests.support.examples import examples
@@ -78,7 +79,7 @@ def test_the_catalogs_agree_on_every_type_of_command() -> None:
     undrawn = set(get_args(AnyCommand))
     # The naive catalog carries these out, too, but they change other state.
     others = {Forget, NoteApplied, ReleaseName, ReportSync, ReserveNames, Shipped}
-    others |= {*CHANGE_NO_INSTANCE}
+    others |= {Trim, *CHANGE_NO_INSTANCE}
     without_effect = undrawn - others
     # A new command changes every log, so rare commands may need further seeds.
     for seed in range(10 * QUICK_SEEDS):

@@ -54,6 +54,7 @@ class VariedCommands(EveryCommand):
             self._unlist: 3,
             self._of_tokens: 2,
             self._note_applied: 1,
+            self._trim: 2,
         }
 
     def draw(self, schema: int) -> AnyCommand:
@@ -71,6 +72,10 @@ class VariedCommands(EveryCommand):
         route = self._pick((None, Route(subset=Subset("v1"))))
         command = commands.NoteApplied(name=self._pick(NAMES), route=route, at_ms=0)
         return self._sometimes(command, expected=0)
+
+    def _trim(self) -> AnyCommand:
+        kind = self._pick(tuple(commands.Past))
+        return commands.Trim(records=kind, keep=self._pick((0, 1, 3)), at_ms=0)
 
     def _of_tokens(self) -> AnyCommand:
         return random_tokens.draw(self._random, self._machine.catalog.tokens)

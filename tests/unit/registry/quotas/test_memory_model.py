@@ -1,0 +1,67 @@
+"""The estimate against what Python allocates. The soaks measure real replicas."""
+
+import tracemalloc
+
+import msgspec
+import pytest
+
+from registry.catalog.commands import SCHEMA, Register
+from registry.keys.state.limits import KEY_LIMITS
+from registry.node.memory import room_for_keys_pct
+from registry.quotas import memory_model as model
+from registry.replication.state_machine import ReplicatedCatalog
+from tests.support.one_by_one import apply_one
+
+COUNT = 300
+KINDS = {
+    "small": lambda n: {},
+    "a service each": lambda n: {"name": f"job-{n}"},
+    "large": lambda n: {"metadata": {f"k{i}": f"{n:960}" for i in range(8)}},
+    "many values": lambda n: {"metadata": {f"{n}-{i}": f"{n}.{i}" for i in range(64)}},
+    "many tags": lambda n: {"tags": tuple(f"t{n}-{i}" for i in range(32))},
+    "shared values and tags": lambda n: {
+        "metadata": {f"k{i}": "v" for i in range(20)},
+        "tags": tuple(f"t{i}" for i in range(20)),
+    },
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("kind", KINDS)
+def test_the_estimate_covers_registrations_without_wasting_memory(kind):
+    machine = ReplicatedCatalog()
+    machine.agreed(SCHEMA)
+    usual = {"name": "leak", "port": 80, "ttl_seconds": 60.0, "at_ms": 1}
+    commands = [
+        Register(service_id=f"{n:036}", host=f"{n}.host", **usual | KINDS[kind](n))
+        for n in range(COUNT)
+    ]
+    encoded = list(map(msgspec.msgpack.encode, commands))
+    del commands
+
+    tracemalloc.start()
+    for index, command in enumerate(encoded, 1):
+        apply_one(machine, index << 8, command)
+        machine.applied(index)
+    snapshot = tracemalloc.take_snapshot()
+    tracemalloc.stop()
+
+    # Bounded tables of recent values are no part of the state.
+    own = snapshot.filter_traces([tracemalloc.Filter(False, "*/addresses.py")])
+    allocated = sum(trace.size for trace in own.traces)
+    catalog = machine.catalog
+    estimate = model.registrations_bytes(catalog)
+    assert len(catalog.instances.leases) == COUNT
+    assert allocated < estimate + sum(model.past_bytes(catalog).values())
+    assert estimate < 2.5 * allocated
+
+
+def test_a_full_store_fits_beside_20_000_checked_instances_and_100_000_sessions():
+    limit_bytes = 512 * model.MIB
+    count, size_bytes = KEY_LIMITS.in_room(room_for_keys_pct(limit_bytes))
+    keys = count * model.KEY_BYTES + size_bytes * 9 // 8
+    instances = 20_000 * (model.REGISTRATION_BYTES + model.SERVICE_BYTES // 5 + 2_000)
+
+    used = keys + instances + 100_000 * model.SESSION_BYTES
+
+    assert used < model.quota_bytes(limit_bytes)
