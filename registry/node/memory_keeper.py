@@ -13,14 +13,16 @@ import structlog
 from registry.budgets.memory_budget import Figures, MemoryBudget, Worth
 from registry.canaries.verdicts.comparisons import is_running
 from registry.node.check_memory import CheckMemory
+from registry.node.quota_guard import QuotaGuard
 from registry.replication.context import ReplicaContext
 from registry.traffic.meter import TrafficMeter
 
 # The reserve must take what a busy replica adds in this time.
 LOOK_EACH_S = 0.2
 TRIM_EACH_S = 10.0
-# A snapshot's state grows beside the old one up to this share of the limit.
-BOTH_STATES_SHARE = 0.85
+# A snapshot's state grows beside the old one up to this share of the limit. The process
+# may keep that size, so it is below ``quota_guard.RELIEVED_SHARE``.
+BOTH_STATES_SHARE = 0.8
 
 # glibc keeps freed memory, and Python cannot use that for its small objects. This
 # function returns it to the kernel. Other C libraries do so by themselves.
@@ -61,6 +63,7 @@ class MemoryKeeper:
         free_replaced: Callable[[], Iterable[None]] = tuple,
         measure: Callable[[], int | None] = resident_bytes,
         checks: CheckMemory | None = None,
+        guard: QuotaGuard | None = None,
     ) -> None:
         """``figures`` are the tables besides ``traffic``."""
         self._catalog = context.catalog
@@ -70,6 +73,7 @@ class MemoryKeeper:
         self._free_replaced = free_replaced
         self._measure = measure
         self._checks = checks
+        self._guard = guard
         # This guess holds until a measurement succeeds.
         self._resident_bytes = limit_bytes // 2
         self._trimmed_s = -inf
@@ -97,6 +101,14 @@ class MemoryKeeper:
         is_due = self._clock.now_s() >= self._trimmed_s + TRIM_EACH_S
         if is_due and self._resident_bytes > self.budget.limit_bytes / 2:
             self._trim()
+        if self._guard is not None:
+            if self._guard.would_lower(self._fixed_bytes()):
+                self._trim()
+            self._guard.fit(self._fixed_bytes())
+
+    def _fixed_bytes(self) -> int:
+        evictable_bytes = self.budget.caches_bytes + self.budget.figures_bytes
+        return (self._measure() or 0) - evictable_bytes
 
     def _enforce(self) -> Iterator[None]:
         used_bytes = self._resident_bytes

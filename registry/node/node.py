@@ -57,12 +57,13 @@ from registry.node import (
 )
 from registry.node.certificate_expiry import RAFT
 from registry.node.check_memory import CheckMemory
-from registry.node.connection_memory import ConnectionMemory
+from registry.node.connection_memory import PLAIN_BYTES, TLS_BYTES, ConnectionMemory
 from registry.node.event_loop import LoopClock, new_event_loop
 from registry.node.issuer_fetch import fetch
 from registry.node.issuer_keys import IssuerKeys
 from registry.node.leader_duties import Duties
 from registry.node.memory_keeper import MemoryKeeper
+from registry.node.quota_guard import QuotaGuard
 from registry.node.reload import Reload
 from registry.node.replica import EXIT_FATAL, FLUSH_S, Replication, end_process
 from registry.node.routing import Routing
@@ -329,6 +330,9 @@ class RegistryNode:
             ),
             machine.free_replaced,
             checks=self._check_memory,
+            guard=QuotaGuard(
+                shared, self.replication.memory_limit_bytes, self._connections_bytes
+            ),
         )
         machine.make_room = self._memory.make_room
         self._add_metrics()
@@ -435,6 +439,10 @@ class RegistryNode:
         except Exception:
             log.critical("A background task failed; this replica stops", exc_info=True)
         end_process("a background task ended")
+
+    def _connections_bytes(self) -> int:
+        has_tls = self.protection.certificates is not None
+        return self.api.connections * (TLS_BYTES if has_tls else PLAIN_BYTES)
 
     async def _observe(self) -> None:
         """No answer depends on these tasks, so a defect in them stops no replica."""

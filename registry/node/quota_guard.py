@@ -1,0 +1,55 @@
+"""Lowers the quota of the replicated state while the process has no room to grow.
+
+Python keeps the memory of removed small objects for new small ones. So large values
+that follow a leak of small ones need more memory than ``quotas.memory_model`` plans.
+"""
+
+from collections.abc import Callable
+
+import structlog
+
+from registry.quotas.memory_model import MIB, state_bytes
+from registry.replication.context import ReplicaContext
+
+# Shares of the memory limit, without caches, figures and connections, which give way.
+SHORT_SHARE, RELIEVED_SHARE = 0.85, 0.83
+# The quota stays above both, so that light users keep a reserve.
+LEAST_SHARE, LEAST_BYTES = 1 / 4, 16 * MIB
+
+log = structlog.get_logger()
+
+
+class QuotaGuard:
+    """``limit_bytes`` is the limit at which the replica is killed."""
+
+    def __init__(
+        self,
+        context: ReplicaContext,
+        limit_bytes: int,
+        connections_bytes: Callable[[], int],
+    ) -> None:
+        self._context = context
+        self._limit_bytes = limit_bytes
+        self._connections_bytes = connections_bytes
+        self._usual_bytes = context.quotas.quota_bytes
+        self._is_short = False
+
+    def would_lower(self, used_bytes: int) -> bool:
+        """True if ``fit`` would lower the quota now."""
+        return not self._is_short and self._share(used_bytes) > SHORT_SHARE
+
+    def fit(self, used_bytes: int) -> None:
+        """Set the quota. ``used_bytes``: the process without caches and figures."""
+        context, quotas = self._context, self._context.quotas
+        if self.would_lower(used_bytes):
+            self._is_short = True
+            held = state_bytes(context.catalog, context.keys.store, context.locks.store)
+            fitting = max(held, LEAST_BYTES, int(LEAST_SHARE * self._usual_bytes))
+            if fitting < self._usual_bytes:
+                quotas.quota_bytes = fitting
+                log.warning("Memory is short; quota lowered", quota_mib=fitting >> 20)
+        elif self._is_short and self._share(used_bytes) < RELIEVED_SHARE:
+            self._is_short, quotas.quota_bytes = False, self._usual_bytes
+
+    def _share(self, used_bytes: int) -> float:
+        return (used_bytes - self._connections_bytes()) / self._limit_bytes

@@ -1,0 +1,43 @@
+"""The quota falls while the process has no room, whatever the estimate says."""
+
+import pytest
+
+from registry.keys.state.records import Pair
+from registry.node.memory_keeper import MemoryKeeper
+from registry.node.quota_guard import QuotaGuard
+from registry.quotas.memory_model import MIB
+from tests.unit.registry.traffic.figures_world import World
+
+pytestmark = pytest.mark.usefixtures("own_caches")
+
+
+async def quotas_mib(*steps, connections_mib=0):
+    """Each step has the size of the process, and that of the keys."""
+    replica, size_bytes, found = World(replicas="a").a, 0, []
+    context, value = replica.context, bytes(MIB * 8 // 9)
+    context.quotas.quota_bytes = 256 * MIB
+    guard = QuotaGuard(context, 512 * MIB, lambda: connections_mib * MIB)
+    keeper = MemoryKeeper(
+        context, 512 * MIB, replica.traffic, (), measure=lambda: size_bytes, guard=guard
+    )
+    for size_mib, keys_mib in steps:
+        size_bytes = size_mib * MIB
+        for n in range(keys_mib):
+            context.keys.store.put(Pair(str(n), value, 0, 0, "", 1, 1))
+        await keeper.look()
+        found.append(context.quotas.quota_bytes // MIB)
+    return found
+
+
+async def test_the_quota_stays_at_the_size_of_the_state_until_there_is_room_again():
+    steps = (430, 90), (440, 100), (450, 110), (430, 110), (420, 110)
+
+    assert await quotas_mib(*steps) == [256, 100, 100, 100, 256]
+
+
+async def test_a_small_state_keeps_a_quarter_of_the_quota():
+    assert await quotas_mib((440, 1)) == [64]
+
+
+async def test_a_leak_of_connections_does_not_lower_the_quota():
+    assert await quotas_mib((475, 100), connections_mib=200) == [256]
