@@ -7,6 +7,7 @@ their own, so the same holds for them, and large ones cannot take their room.
 
 import secrets
 from collections.abc import Callable, Sequence
+from contextlib import nullcontext
 from uuid import UUID
 
 from msgspec.structs import replace
@@ -213,11 +214,13 @@ class KeyWrites(KeysListener):
 
     async def _store(self, command: Transact, deadline_s: float, user: str) -> Code:
         """Carry out a client's operations, if the shared limits leave it the room."""
-        quotas = self._context.quotas
-        if quotas.is_tight() and (growth := self._growth(command))[1] > 0:
-            with quotas.growing(user, *growth):
-                code = await self._transact(command, deadline_s)
-        else:
+        quotas, more_bytes = self._context.quotas, 0
+        if quotas.is_tight():
+            thing, more_bytes = self._growth(command)
+            quotas.note(user, thing)
+        with (
+            quotas.growing(user, thing, more_bytes) if more_bytes > 0 else nullcontext()
+        ):
             code = await self._transact(command, deadline_s)
         if (limit := _LIMITS.get(code)) is not None:
             limits, (thing, more_bytes) = self._keys.store.limits, self._growth(command)

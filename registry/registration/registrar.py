@@ -391,6 +391,7 @@ class Registrar:
         )
         former = catalog.lease(command.service_id)
         if former is not None and size_bytes <= former.size_bytes:
+            self._quotas.note(user, service(name))
             return nullcontext()
         is_return = catalog.last_holder(command.service_id) is not None or (
             not command.is_separate

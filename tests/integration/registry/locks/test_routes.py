@@ -196,7 +196,7 @@ async def test_a_full_store_is_listed_in_pages_and_still_holds_elections() -> No
     async with running() as api:
         await fill(api, names)
         await api.add("db")
-        assert (await take(api, "new/a")).code == "too_many_locks"
+        assert (await take(api, "job-20000/a")).code == "too_many_locks"
         assert (await take(api, "leader:db/a", service_id="db-1")).status == 200
         pages = [
             (await api.get(f"/locks{query}")).json

@@ -78,7 +78,8 @@ async def test_a_full_catalog_is_told_by_its_own_code(
     limits: Limits, error: type[Exception]
 ) -> None:
     cases = UseCases(machine=AgreedMachine(limits))
-    await cases.register("web")
+    for _ in range(2):  # A replica notes who writes what only near a limit.
+        await cases.register("web", service_id="web-1")
 
     with pytest.raises(error):
         await cases.register("api", port=81)

@@ -5,6 +5,7 @@ from math import inf
 
 from registry.errors import OutcomeUnknown
 from registry.http.connections.request_queue import SHARES
+from registry.protocols.native.endpoints.explain import ExplainApi
 from registry.protocols.xds.frontend import XdsFrontend
 from registry.telemetry.metric_table import COUNTER, KNOWN_VALUES, METRICS, labels_of
 from tests.support.api.protocols import protocol_context
@@ -17,7 +18,8 @@ _COUNTER = re.compile(r"(?:increase|rate)\((\w+)\{")
 
 def test_the_counters_of_all_alerts_are_there_before_the_first_event() -> None:
     cases = UseCases()
-    XdsFrontend(protocol_context(cases))
+    XdsFrontend(context := protocol_context(cases))
+    ExplainApi(context)
     exposition = cases.metrics.exposition().decode()
     used = set(_COUNTER.findall(_ALERTS))
     ours = {name for name in used if name.startswith("registry_")}
@@ -29,6 +31,7 @@ def test_the_counters_of_all_alerts_are_there_before_the_first_event() -> None:
         "registry_proposals_total",
         "registry_refusals_total",
         "registry_requests_shed_total",
+        "registry_token_refusals_total",
         "registry_xds_rejections_total",
     }
     for name in labelled:
