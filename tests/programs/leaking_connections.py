@@ -9,14 +9,16 @@ process needs a file descriptor for each connection.
 import select
 import socket
 import ssl
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from urllib.parse import urlsplit
 
 from bench.launchers.http import ask, login_of
 
 ANSWER_WITHIN_S = 30.0
-# Only a refused query is answered. Every so many queries, the leak looks for that.
-LOOK_EVERY, LOOK_FOR_S = 20, 0.01
+# A blocking query that is not refused in this time counts as waiting.
+REFUSED_WITHIN_S = 0.05
+AT_ONCE = 16
 
 
 class Leak:
@@ -71,23 +73,30 @@ def _leak(url, at_most, path, *, is_held=False):
     tls = ssl.create_default_context() if parts.scheme == "https" else None
     login = "".join(f"{name}: {value}\r\n" for name, value in login_of(url).items())
     request = f"GET {path} HTTP/1.1\r\nHost: localhost\r\n{login}\r\n".encode()
-    try:
-        while len(leak.sockets) < at_most and not leak.refusal:
+
+    def open_one(_):
+        try:
             one = socket.create_connection(("127.0.0.1", parts.port), ANSWER_WITHIN_S)
             one.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             if tls is not None:
                 one = tls.wrap_socket(one, server_hostname=parts.hostname)
             leak.sockets.append(one)
-            if path:
-                one.sendall(request)
-            if path and not is_held:
-                leak.refusal = _refusal(one)
-            elif is_held and len(leak.sockets) % LOOK_EVERY == 0:
-                one.settimeout(LOOK_FOR_S)
+            if not path:
+                return ""
+            one.sendall(request)
+            if is_held:
+                one.settimeout(REFUSED_WITHIN_S)
                 with suppress(TimeoutError):
-                    leak.refusal = _refusal(one)
-    except OSError as error:
-        leak.refusal = repr(error)
+                    return _refusal(one)
+                return ""
+            return _refusal(one)
+        except OSError as error:
+            return repr(error)
+
+    with ThreadPoolExecutor(AT_ONCE) as threads:
+        while (left := at_most - len(leak.sockets)) and not leak.refusal:
+            refusals = list(threads.map(open_one, range(min(left, AT_ONCE))))
+            leak.refusal = max(refusals, key=len)
     return leak
 
 

@@ -98,18 +98,18 @@ def test_leaks_at_the_limit_of_files_harm_only_their_token(replica):
 
 @pytest.mark.soak
 def test_leaks_and_a_growing_state_stay_within_the_memory(replica):
-    with memory_limit(256) as limited, replica(limited) as (one, buggy):
+    with memory_limit(200) as limited, replica(limited) as (one, buggy):
         with leaking.leak_streams(one.url, "shop", 20) as kept:
-            with leaking.leak_idle_connections(buggy, "buggy", 5_000) as leak:
+            with leaking.leak_idle_connections(buggy, "buggy", 2_600) as leak:
                 assert leak.closed_by_replica()
                 assert_shop_works(one.url, 54_321)
             with leaking.leak_streams(buggy, "buggy", 5_000) as leak:
                 assert "this client holds the most" in leak.refusal
                 assert len(leak.sockets) > 1_000
                 assert_shop_works(one.url, 54_322)
-                for n in range(1, 4_000):
+                for n in range(1, 1_000):
                     metadata = {f"{k}": f"{n}-{k}".ljust(900, "x") for k in range(8)}
-                    register(one.url, "shop-large", n, metadata=metadata)
+                    register(one.url, f"shop-{n}", n, metadata=metadata)
                 assert leak.closed_by_replica()
             assert not kept.closed_by_replica()
         wait_until(
@@ -117,4 +117,4 @@ def test_leaks_and_a_growing_state_stay_within_the_memory(replica):
         )
         with leaking.leak_streams(buggy, "buggy", 500) as again:
             assert (again.refusal, again.closed_by_replica()) == ("", 0)
-        assert memory_mib(one.pid, "VmHWM") < 250
+        assert memory_mib(one.pid, "VmHWM") < 200
