@@ -98,7 +98,8 @@ class ProcessCluster:
         index = max(int(str(r.told("index"))) for r in self if r.is_running)
         for replica in self:
             if replica.is_running:
-                reply = ask(replica.url, f"/services?limit=1&min_index={index}")
+                path = f"/services?limit=1&min_index={index}"
+                reply = ask(replica.url, path, headers=replica.headers)
                 assert reply.status == 200, reply.body
 
 
