@@ -67,7 +67,7 @@ INNER_ROOMS = {
         ("guard",),
         ("context", "mounts"),
         ("refusal_log", "watchers"),
-        ("access", "connections"),
+        ("access", "connections", "fillers"),
         ("reading",),
         ("answers", "problems", "warnings"),
         ("request",),
