@@ -43,6 +43,7 @@ MAY_BE_EMPTY = {
     "registry_degraded",
     "registry_health_check_duration_seconds",
     "registry_issuer_keys",
+    "registry_limit_filler_ratio",
     "registry_link_services_needed",
     "registry_opinions_total",
     "registry_tokens_differ",

@@ -100,7 +100,7 @@ class PurgeApi(Endpoints):
     @handles("POST /purge/{kind}")
     async def purge(self, request: web.Request) -> web.Response:
         """This request is safe to retry."""
-        index, wanted = options.index(request), await self._wanted(request)
+        wanted, index = await self._wanted(request), options.index(request)
         clock, removed, cost = self._context.clock, 0, 0
         until_s = clock.now_s() + ROUND_S
         batch: list[_Thing] = []

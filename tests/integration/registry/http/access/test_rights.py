@@ -94,6 +94,7 @@ class Client:
             ("host", host),
             ("machine", host),
             ("sync", "vms"),
+            ("kind", "services"),
             ("lock", name),
             ("id", "mine"),
             ("instance", f"{host}:80"),
