@@ -74,7 +74,8 @@ class ExpiringMap(Generic[Record]):
 
     def drop_oldest(self) -> None:
         """Remove the oldest record of the term that has the most."""
-        self.drop(next(iter(max(self._by_term.values(), key=len))))
+        records = max(self._by_term.values(), key=len)
+        self.drop(next(iter(records)))
 
     def oldest(self, term: Retention) -> int:
         """Return the position that ``take_before`` looks at first; 0: none."""

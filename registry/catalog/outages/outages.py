@@ -124,7 +124,8 @@ class Outages(Store):
 
     def drop_oldest(self) -> None:
         """Remove the oldest record of the state that has the most."""
-        self.drop(next(iter(max(self._by_state.values(), key=len))))
+        records = max(self._by_state.values(), key=len)
+        self.drop(next(iter(records)))
 
     def follow(self, service: Service, line: Transition) -> None:
         """Update the record of a service after a transition of one of its instances."""
