@@ -98,6 +98,8 @@ WELL: Series = {
     'registry_refusals_total{code="too_many_keys"}': _for_ever("0"),
     "registry_locks_held": _for_ever("15000"),
     "registry_locks_delayed": _for_ever("0"),
+    'registry_limit_used{limit="memory"}': _for_ever("79"),
+    'registry_limit_maximum{limit="memory"}': _for_ever("100"),
     "registry_locks_limit": _for_ever("20000"),
     'registry_refusals_total{code="too_many_locks"}': _for_ever("0"),
     # Programs that wait for a lock, and sessions that have ended.
@@ -362,10 +364,7 @@ TROUBLES: dict[str, tuple[Series, set[str]]] = {
         set(),
     ),
     "a leak fills the memory": (
-        {
-            'registry_limit_used{limit="memory"}': _for_ever("80"),
-            'registry_limit_maximum{limit="memory"}': _for_ever("100"),
-        },
+        {'registry_limit_used{limit="memory"}': _for_ever("80")},
         {"RegistryLimitNearlyFull"},
     ),
     "many keys": ({"registry_keys": _for_ever("4e5")}, {"RegistryKeysNearlyFull"}),
