@@ -12,6 +12,7 @@ from registry.certificates import authority
 from tests.programs import leaking_connections as leaking
 from tests.support.api.key_tokens import entry
 from tests.support.machine.memory_limit import memory_limit, memory_mib
+from tests.support.processes.duties import register
 
 pytestmark = [
     pytest.mark.e2e,
@@ -51,24 +52,18 @@ def replica(tmp_path, monkeypatch):
             )
             one.command = (*prefix, *one.command)
             cluster.start()
-            register(buggy, "buggy")
-            register(one.url, "shop")
+            register(buggy, "buggy", "b", ttl_seconds=3600)
+            register(one.url, "shop", ttl_seconds=3600)
             yield one, buggy
 
     return running
-
-
-def register(url, name, port=80, **fields):
-    body = {"name": name, "host": "h", "port": port, "ttl_seconds": 3600} | fields
-    reply = ask(url, "/register", method="POST", body=body)
-    assert reply.status == 200, reply.body
 
 
 def assert_shop_works(url, port):
     """A new proxy gets its list and a change, and probes are answered."""
     with leaking.leak_streams(url, "shop", 1) as proxy:
         assert not proxy.refusal
-        register(url, "shop", port)
+        register(url, "shop", port=port)
         received = b""
         while b"%d" % port not in received:
             received += (more := proxy.sockets[0].recv(65_536))
@@ -109,7 +104,7 @@ def test_leaks_and_a_growing_state_stay_within_the_memory(replica):
                 assert_shop_works(one.url, 54_322)
                 for n in range(1, 1_000):
                     metadata = {f"{k}": f"{n}-{k}".ljust(900, "x") for k in range(8)}
-                    register(one.url, f"shop-{n}", n, metadata=metadata)
+                    register(one.url, f"shop-{n}", "h", n, metadata=metadata)
                 assert leak.closed_by_replica()
             assert not kept.closed_by_replica()
         wait_until(
