@@ -42,6 +42,7 @@ from registry.commands.printing.output import (
 )
 from registry.diagnosis.advice import ADVICE
 from registry.diagnosis.client_troubles import CLUSTER_REPLACED, CODES, findings_about
+from registry.diagnosis.refused_tokens import TOKEN_REFUSED
 from registry.model import CUT_OFF, REPORTED_KIND, CheckState
 from registry.wire.explanations import (
     MAX_GONE,
@@ -104,7 +105,7 @@ def why(query: str, url: str, output: str) -> None:
     newest = max(answers.values(), key=lambda a: (a.replica.index, bool(a.states)))
     states = _states_in(newest)
     if is_terminal():
-        _say_states(states, newest)
+        _say_states(states, newest, with_advice=not _causes(answers))
     else:
         _note_states(states)
     lines = merged_lines(answers, silent, states if is_terminal() else ())
@@ -126,12 +127,14 @@ def _states_in(answer: Why) -> list[ServiceHealth]:
     )
 
 
-def _say_states(states: Sequence[ServiceHealth], answer: Why) -> None:
+def _say_states(
+    states: Sequence[ServiceHealth], answer: Why, *, with_advice: bool
+) -> None:
     told = {(address_of(one), one.cause or "") for one in answer.instances}
     told |= {(address_of(one), one.cause) for one in answer.gone[:MAX_GONE]}
     first = descriptions(states, MAX_DESCRIBED)
     for one in first:
-        lines = one.lines(told=told, with_advice=len(states) == 1)
+        lines = one.lines(told=told, with_advice=with_advice and len(states) == 1)
         say_problem(lines, colour_of(one.state), err=False)
     named = {name for one in first for name in (one.state.service_name, *one.alike)}
     if others := [s.service_name for s in states if s.service_name not in named]:
@@ -168,6 +171,8 @@ def merged_lines(
     lines = [*agreed[:MAX_LINES], *differing[:MAX_LINES]]
     if len(sources) > len(lines):
         lines.append(f"and {len(sources) - len(lines)} more lines: --output json")
+    at = next((n for n, line in enumerate(lines) if line.startswith("- ")), len(lines))
+    lines[at:at] = _causes(answers)
     if is_terminal():
         found = (f for one in answers.values() for f in _printable(one.findings))
         warned = warnings_once(one for one in found if one.code == "warned")
@@ -183,6 +188,13 @@ def merged_lines(
     return lines
 
 
+def _causes(answers: dict[str, Why]) -> list[str]:
+    """Name the refused tokens. Only the replica that got the heartbeats knows them."""
+    found = _printable(f for one in answers.values() for f in one.findings)
+    causes = (f"- cause: {_with_advice(f)}" for f in found if f.code == TOKEN_REFUSED)
+    return list(dict.fromkeys(causes))
+
+
 def answer_lines(answer: Why, said: Sequence[ServiceHealth] = ()) -> list[str]:
     """Render the answer of one replica, without what the ``said`` states contain."""
     instances, machines = answer.instances, answer.machines
@@ -196,7 +208,7 @@ def answer_lines(answer: Why, said: Sequence[ServiceHealth] = ()) -> list[str]:
     ]
     counts = list(_count_lines(answer, is_said=bool(said), has_outages=bool(outages)))
     # ``merged_lines`` judges the troubles of clients for all replicas together.
-    known = {*CODES, CLUSTER_REPLACED}
+    known = {*CODES, CLUSTER_REPLACED, TOKEN_REFUSED}
     if counts or machines or said:
         known.add("none_healthy")
     if outages:

@@ -26,6 +26,16 @@ def test_lines_of_some_replicas_come_with_their_names() -> None:
     assert lines[1] == "only a: 1 refused here: port\n    try: fix it"
 
 
+def test_token_that_one_replica_has_refused_comes_first_as_the_cause() -> None:
+    expired = {"code": "expired", "text": "h:80 is gone", "advice": "can it reach us?"}
+    token = {"code": "token_refused", "text": "it was refused", "advice": "renew it"}
+
+    assert merged_lines({"a": answer(expired), "z": answer(expired, token)}, {}) == [
+        "- cause: it was refused\n    try: renew it",
+        "- h:80 is gone\n    try: can it reach us?",
+    ]
+
+
 def test_silent_replicas_are_named() -> None:
     lines = merged_lines({"a": answer(UNKNOWN)}, {"b": "timed out"})
     assert lines[-1] == "b did not answer: timed out"
