@@ -2,9 +2,11 @@
 
 import asyncio
 import time
+from collections.abc import Awaitable
 from contextlib import closing
 from dataclasses import dataclass
 from http import HTTPStatus
+from typing import TypeVar
 
 from aiohttp import ClientPayloadError, web
 
@@ -25,7 +27,7 @@ from registry.proxy.heads import (
     is_websocket,
     request_head,
 )
-from registry.proxy.pool import InstancePool, refuse_own_port
+from registry.proxy.pool import InstancePool, connect_error, refuse_own_port
 from registry.proxy.services import Services
 from registry.proxy.websockets import relay_websocket
 
@@ -39,6 +41,8 @@ TRIAL_BODY_S = 0.5
 TRIAL_STALL_S = 5.0
 LOOK_EVERY_S = 0.05
 _WITHOUT_BODY = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
+
+T = TypeVar("T")
 
 
 class _Sent(web.StreamResponse):
@@ -133,7 +137,8 @@ class HttpRelay:
             if target.has_port:
                 refuse_own_port(call.instance, request.get_extra_info("sockname"))
             connect_s = attempts.limited_s(attempts.connect_s)
-            connection = await self.pool.connect(call.instance, connect_s)
+            connecting = self.pool.connect(call.instance, connect_s)
+            connection = await connected(attempts, connecting)
             with closing(Exchange(connection, call, limit_s)) as exchange:
                 await exchange.send(request, head, body)
                 if attempts.answered(exchange.answer.code):
@@ -233,6 +238,27 @@ async def _judge_trial(attempts: Attempts) -> None:
     else:
         call.read_ended()
     attempts.report_now()
+
+
+async def connected(attempts: Attempts, connecting: Awaitable[T]) -> T:
+    """Await a connection. Raises ProxyError.
+
+    The only instance gets all the time for connections. If another one is listed
+    meanwhile, the wait ends early, so that time is left for a retry.
+    """
+
+    def end_early() -> None:
+        if not span.expired() and attempts.should_connect_elsewhere():
+            span.reschedule(0)
+
+    try:
+        async with asyncio.timeout(None) as span:
+            attempts.call.on_overdue = end_early
+            return await connecting
+    except TimeoutError as error:
+        raise connect_error(error) from None
+    finally:
+        attempts.call.on_overdue = None
 
 
 def retry_or_raise(attempts: Attempts, error: ProxyError) -> None:

@@ -30,7 +30,7 @@ from registry.proxy.buffers import BUFFER_BYTES, MAX_READ_BYTES
 from registry.proxy.connections import CallerConnections
 from registry.proxy.errors import ProxyError
 from registry.proxy.pool import connect_error, refuse_own_port
-from registry.proxy.relay import CONNECT_S, retry_or_raise
+from registry.proxy.relay import CONNECT_S, connected, retry_or_raise
 from registry.proxy.services import Services
 from registry.selection.routes import ordinary_split
 from registry.selection.subsets import has_tags
@@ -101,7 +101,8 @@ class TcpRelay:
         tags = _needed_tags(call, tags)
         with self._while_tagged(call, tags) if tags else nullcontext():
             try:
-                callee = await _open(call.instance, caller, attempts.connect_s)
+                connecting = _open(call.instance, caller, attempts.connect_s)
+                callee = await connected(attempts, connecting)
             except ProxyError as error:
                 retry_or_raise(attempts, error)
                 return False

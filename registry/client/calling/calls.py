@@ -57,6 +57,8 @@ from registry.selection.retries import ExpectedRetries
 
 # A call that has no answer after this time counts as given up.
 HANGS_S = 30.0
+# After this time without a response, the instance may have moved: see ``rechecks``.
+OVERDUE_S, OVERDUE_EVERY_S = 1.0, 0.5
 # Each called service is watched. Beyond this number, the longest unused view is closed.
 MAX_VIEWS = 1_000
 # The names that are looked up at once. The retry budget lets so many change replicas.
@@ -97,6 +99,9 @@ class Call(CallState):
     is_first, key_hash = True, 0
     # What has been reported of it after ``HANGS_S``.
     was_compared = was_hung = False
+    was_overdue = False
+    # Called again and again on the client's loop while the call is overdue.
+    on_overdue: Callable[[], None] | None = None
 
     def __init__(self, instance: Instance, view: View) -> None:
         super().__init__(instance)
@@ -127,6 +132,7 @@ class Calls:
         # The calls that began within ``HANGS_S``, and when to look for older ones.
         self._running: dict[Call, bool] = {}
         self._next_look_s = 0.0
+        self._overdue_timer: asyncio.TimerHandle | None = None
         self.bodies = Bodies()
         # The totals for metrics. As in reports, a hung call counts only as hung.
         self.abandoned = {GIVEN_UP: 0, HUNG: 0}
@@ -197,6 +203,8 @@ class Calls:
     async def close(self) -> None:
         """Forget all views; the feed closes them."""
         self._views.clear()
+        if self._overdue_timer is not None:
+            self._overdue_timer.cancel()
         beginning = list(self._beginning.values())
         for task in beginning:
             task.cancel()
@@ -229,7 +237,21 @@ class Calls:
         self._views[name] = view
         self._reporter.start()
         self._trials.start()
+        if self._overdue_timer is None:
+            self._find_overdue()
         return view
+
+    def _find_overdue(self) -> None:
+        """A machine that drops packets makes no call fail for a long time."""
+        loop, now_s = asyncio.get_running_loop(), time.monotonic()
+        self._overdue_timer = loop.call_later(OVERDUE_EVERY_S, self._find_overdue)
+        for call in self._running.copy():
+            if call.waited_s(now_s) >= OVERDUE_S:
+                if not call.was_overdue:
+                    call.was_overdue = True
+                    call.view.on_failure(call.service)
+                if call.on_overdue is not None:
+                    call.on_overdue()
 
     def _close_longest_unused(self) -> None:
         for view in sorted(

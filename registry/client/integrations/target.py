@@ -207,6 +207,13 @@ class Attempts:
             return left_s
         return CONNECT_S if left_s is None else min(CONNECT_S, left_s / tries)
 
+    def should_connect_elsewhere(self) -> bool:
+        """True if a connection is late, and the present list has another instance."""
+        tried = [*self._tried, self.call.instance.address]
+        may_retry = NOT_CONNECTED in self._retried and len(tried) < self._most
+        is_late = self.call.took_s >= CONNECT_S
+        return may_retry and is_late and self._count_left(tried) > 0
+
     def answer_s(self, limit_s: float | None) -> float | None:
         """Return what is left of a time limit for reading or writing.
 

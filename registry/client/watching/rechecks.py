@@ -1,4 +1,4 @@
-"""Reads a service again when its calls fail, as its list may be out of date.
+"""Reads a service again when its calls fail or are overdue: its list may be outdated.
 
 A frozen replica looks like a quiet one until its stream has been silent for 40 s. A
 read leaves it after a second.
@@ -33,7 +33,7 @@ class Rechecks:
             self._task = asyncio.create_task(self._run(), name="registry rechecks")
 
     def add(self, name: str) -> None:
-        """Record a failed call, without blocking. Any thread may call it."""
+        """Record such a call, without blocking. Any thread may call it."""
         if self._task and name not in self._pending:
             self._pending[name] = None
             with suppress(RuntimeError):  # The loop is closed.

@@ -1,4 +1,4 @@
-"""Failing calls make a client ask another replica."""
+"""Failing and overdue calls make a client ask another replica."""
 
 import asyncio
 import time
@@ -10,6 +10,7 @@ from bench.launchers.deadlines import expect_within
 from registry.client import AsyncRegistry
 from tests.support.fakes.scripted_registry import instance, reset, scripted_registry
 from tests.support.services.calling import Service, publish
+from tests.support.until import until
 
 pytestmark = [pytest.mark.slow, pytest.mark.realtime]
 
@@ -43,3 +44,16 @@ async def test_failing_calls_leave_a_frozen_replica_without_a_storm():
 
         assert working.asked.count("GET /services/shop") <= 1 + took_s // 3
     expect_within(5.0, took_s, "the move")
+
+
+async def test_call_that_hangs_makes_the_client_read_the_list_again():
+    async with scripted_registry() as replica, AsyncRegistry(replica.url) as client:
+        publish(replica, "shop", Service(port=1))
+        view = await client.calls.view("shop")
+        await (await replica.stream()).send(reset(), instance("shop", 1), at=7)
+        publish(replica, "shop", Service(port=2))
+        began_s = time.monotonic()
+        async with client.call("shop"):
+            await until(lambda: view.pick().port == 2)
+        took_s = time.monotonic() - began_s
+    expect_within(4.0, took_s, "the move")
