@@ -105,8 +105,9 @@ class AsyncRegistry:
           callers of a service; ``-``: not at all. Default: the value of
           ``SERVICE_REGISTRY_CALLER``, or the service that the client or process has
           registered.
-        - ``cache_dir``: keep the lists and policies of ``call`` and ``watch`` in this
-          folder, so that the program can restart while no replica answers.
+        - ``cache_dir``: keep the lists and policies of ``call`` and ``watch``, and the
+          learned replicas, in this folder, so that the program can restart while no
+          given replica answers.
         - ``cache_max_age_s``: how long after its last confirmation such a list is used.
 
         Raises ValueError for a wrong argument or setting.
@@ -128,7 +129,6 @@ class AsyncRegistry:
             timeout_s=timeout_s,
             reads_ca_setting=tls is None,
         )
-        self._transport.learn_for(self._asker.replicas)
         self.locks = Locks(self._asker)
         self.registrations = Registrations(
             self._asker, self._caller, timeout_s=timeout_s, locks=self.locks
@@ -147,6 +147,8 @@ class AsyncRegistry:
                 headers=headers,
             ),
         )
+        disk = self._views.disk
+        self._transport.learn_for(self._asker.replicas, disk if disk.is_on else None)
         self._reporter = Reporter(self._asker)
         trials = Trials(self._asker, self._reporter)
         self.calls = Calls(self._views, self._reporter, trials)

@@ -85,7 +85,7 @@ class Authorization:
 
         While the file cannot be used, the last token of ``former`` takes its place.
         """
-        logins = dict(map(_without_login, urls))
+        logins = dict(map(without_login, urls))
         # The addresses without a user and password, which no message may repeat.
         self.urls = list(logins)
         self._logins = {url: header for url, header in logins.items() if header}
@@ -150,10 +150,10 @@ class Rotation:
         return bool(is_from_file) and time.monotonic() < self._until_s
 
 
-def _without_login(url: str) -> tuple[str, dict[str, str]]:
+def without_login(url: str) -> tuple[str, dict[str, str]]:
     """Return an address without its user and password, and the header with them.
 
-    >>> _without_login("http://me:pass%20word@h:8100")
+    >>> without_login("http://me:pass%20word@h:8100")
     ('http://h:8100', {'Authorization': 'Basic bWU6cGFzcyB3b3Jk'})
     """
     parts = urlsplit(url)

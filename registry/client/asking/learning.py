@@ -10,7 +10,8 @@
    delay no request.
 2. **A test carries no secret,** and passes only with the id of the client's cluster.
    A broken connection voids it, because another program may take over the port.
-3. **Only a given replica can change the cluster's id.**
+3. **Only a given replica can change the cluster's id.** An id and members from disk
+   count only until one does, and those members must pass the test, too.
 """
 
 import asyncio
@@ -19,6 +20,7 @@ import random
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from enum import IntEnum
+from typing import Protocol
 
 from registry.client.asking.addresses import MAX_REPLICAS, URL_SETTING, replica_urls
 from registry.client.asking.replicas import Replicas
@@ -42,6 +44,16 @@ class NotInUse(ConnectionError):
     """A request was not sent, as its learned address has no valid test any more."""
 
 
+class Memory(Protocol):
+    """Keeps the cluster's id and its members' addresses for the next start."""
+
+    def remember(self, cluster_id: str, members: Sequence[str]) -> None:
+        """Take what a replica has said; ``members`` is empty if it named none."""
+
+    async def recall(self) -> tuple[str, Sequence[str]]:
+        """Return the newest id and members that are known; both may be empty."""
+
+
 class _Grade(IntEnum):
     GONE = 0
     # It still answers reads.
@@ -53,9 +65,20 @@ class Learning:
     """Decides which addresses ``replicas`` uses. It belongs to one event loop."""
 
     def __init__(
-        self, replicas: Replicas, scheme: str, test: Test, on_change: Callable[[], None]
+        self,
+        replicas: Replicas,
+        scheme: str,
+        test: Test,
+        on_change: Callable[[], None],
+        *,
+        memory: Memory | None,
+        is_on: bool,
     ) -> None:
-        """Learn only from addresses with this scheme, and only such addresses."""
+        """Learn only from addresses with this scheme, and only such addresses.
+
+        Unless ``is_on``, the members only go to ``memory``, and are never used.
+        """
+        self._memory, self.is_on = memory, is_on
         self._replicas = replicas
         self._scheme = f"{scheme}://"
         self._test = test
@@ -78,7 +101,7 @@ class Learning:
 
     def header(self, url: str, *, is_stream: bool) -> dict[str, str]:
         """Return the header that asks a replica for news. Raises NotInUse."""
-        if not (self.is_given(url) or self.is_in_use(url)):
+        if self.is_on and not (self.is_given(url) or self.is_in_use(url)):
             raise NotInUse("this learned replica is no longer in use")
         is_quiet = asyncio.get_running_loop().time() < self._quiet_until_s
         if (is_quiet and not is_stream) or not url.lower().startswith(self._scheme):
@@ -97,9 +120,12 @@ class Learning:
                 return
             self._cluster_id, self._learned, self._tag = cluster_id, [], tag_of("")
             self._use(())
+        members = self._usable(words)
         if words:  # A client without a valid token gets only the id.
             self._tag = tag_of(text)
-            self._learned = self._usable(words[:MAX_REPLICAS])
+            self._learned = [one for one in members if not self.is_given(one)]
+        if self._memory is not None:
+            self._memory.remember(cluster_id, members)
 
     def lost(self, url: str) -> None:
         """Stop using a learned address until its next test."""
@@ -116,25 +142,30 @@ class Learning:
             if self._task.get_loop() is asyncio.get_running_loop():
                 await asyncio.wait([self._task])
 
-    def _usable(self, words: list[str]) -> list[str]:
+    def _usable(self, words: Sequence[str]) -> list[str]:
         urls: list[str] = []
-        for word in words:
+        for word in words[:MAX_REPLICAS]:
             if word.startswith(self._scheme) and "@" not in word:
                 with suppress(ValueError):
                     urls += replica_urls(word)[:1]
-        return [url for url in urls if not self.is_given(url)]
+        return urls
 
     @property
     def _uses_learned(self) -> bool:
         return self._replicas.urls != self._replicas.given
 
     def _on_all_failed(self) -> None:
-        if self._learned:
+        if self.is_on and (self._learned or self._memory):
             self._has_failed.set()
             if self._task is None or self._task.done():
                 self._task = asyncio.create_task(self._run(), name="registry members")
 
     async def _run(self) -> None:
+        if self._memory is not None and not self._learned:
+            self._cluster_id, members = await self._memory.recall()
+            self._learned = [u for u in self._usable(members) if not self.is_given(u)]
+            if not self._learned:
+                return
         has_warned = False
         while self._uses_learned or self._has_failed.is_set():
             self._has_failed.clear()
@@ -143,8 +174,7 @@ class Learning:
                 has_warned = True
                 _log.warning(
                     "No given replica works (%s). Using other members of its cluster"
-                    " (%s). If the replicas were replaced, correct %s before this"
-                    " program restarts",
+                    " (%s). If the replicas were replaced, correct %s",
                     ", ".join(self._replicas.given),
                     ", ".join(self._replicas.urls),
                     URL_SETTING,

@@ -13,7 +13,7 @@ import msgspec
 
 from registry.client.asking.caller import CALLER_HEADER, Caller, policies_header
 from registry.client.asking.connector import Connector
-from registry.client.asking.learning import LEARN_SETTING, Learning, NotInUse
+from registry.client.asking.learning import LEARN_SETTING, Learning, Memory, NotInUse
 from registry.client.asking.replicas import Replicas
 from registry.client.credentials import Authorization
 from registry.client.decoding import UNREADABLE, decode
@@ -119,7 +119,7 @@ class HttpTransport:
         self._verifies = False
         self._streams: dict[aiohttp.ClientResponse, str] = {}
 
-    def learn_for(self, replicas: Replicas) -> None:
+    def learn_for(self, replicas: Replicas, memory: Memory | None = None) -> None:
         """Let ``replicas`` follow the cluster's members, if that gives no secret away.
 
         Raises ValueError for a wrong setting.
@@ -132,13 +132,18 @@ class HttpTransport:
         )
         # A password in an address is for a proxy, which the client must not bypass.
         has_login = authorization and authorization.has_login
-        if (
-            is_on(LEARN_SETTING)
-            and not has_login
-            and (self._verifies or not has_secret)
-        ):
+        is_safe = not has_login and (self._verifies or not has_secret)
+        learns = is_on(LEARN_SETTING) and is_safe
+        if learns or memory:
             scheme = "https" if has_tls else "http"
-            self._learning = Learning(replicas, scheme, self._test, self._end_streams)
+            self._learning = Learning(
+                replicas,
+                scheme,
+                self._test,
+                self._end_streams,
+                memory=memory,
+                is_on=learns,
+            )
 
     def heard_members(self, url: str, text: str) -> None:
         """Take the list of members that a replica has sent."""
@@ -225,7 +230,7 @@ class HttpTransport:
         name, members = self._caller.header() if self._caller else {}, {}
         if (learning := self._learning) is not None:
             members = learning.header(url, is_stream=is_stream)
-            if not (self._verifies or learning.is_given(url)):
+            if learning.is_on and not (self._verifies or learning.is_given(url)):
                 token = {}  # The program has got one since it made this client.
         return {**token, **name, **members, **policies_header(), **self._headers}
 

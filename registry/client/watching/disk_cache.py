@@ -23,7 +23,7 @@ from msgspec.structs import replace
 from registry.client import credentials, file_options
 from registry.client.asking.caller import CALLER_SETTING
 from registry.client.lookups import Lookups, has_lookups
-from registry.client.watching.list_files import ListFiles, SavedList
+from registry.client.watching.list_files import NO_FILE, Cluster, ListFiles, SavedList
 
 T = TypeVar("T")
 
@@ -38,6 +38,8 @@ LOAD_S = CLOSE_S = 1.0
 MAX_LOADS = 4
 # Other spellings of one service in URLs, such as in lower case or with a port.
 MAX_ALIASES = 4
+# For so many services, the log says why their lists on disk were not used.
+MAX_EXPLAINED = 100
 # No service's name has a space.
 _ALIAS = "alias "
 
@@ -68,15 +70,17 @@ def files_for(
         login = str(Path(credentials.file_name(file)).absolute())
     else:
         login = str(credentials.authorization(token))
-    places = {(u.scheme, u.netloc, u.path) for u in map(urlsplit, urls)}
+    # Passwords in URLs belong to the caller's hash, and must not be written.
+    users = sorted({urlsplit(url).netloc.rpartition("@")[0] for url in urls})
+    given = tuple(sorted({credentials.without_login(url)[0] for url in urls}))
     name = caller or os.environ.get(CALLER_SETTING, "")
-    owner = repr((sorted(places), name, login, sorted((headers or {}).items())))
+    owner = repr((users, name, login, sorted((headers or {}).items())))
     path = Path(credentials.file_name(os.fspath(folder))).absolute()
-    return ListFiles(path, owner, max_age_s)
+    return ListFiles(path, owner, max_age_s, Cluster(given))
 
 
 class DiskCache:
-    """Without ``files`` it keeps nothing.
+    """Without ``files`` it keeps nothing. It is also the ``learning.Memory``.
 
     Invariant: only ``_task`` changes the files, so no write overtakes a deletion.
     """
@@ -100,6 +104,35 @@ class DiskCache:
         self._threads = Lookups()
         self._loads = asyncio.Semaphore(MAX_LOADS)
         self._logged_s = -math.inf
+        self._explained: set[str] = set()
+        self._finding: asyncio.Task[Cluster | None] | None = None
+        self._is_cluster_unsaved = False
+
+    def remember(self, cluster_id: str, members: Sequence[str]) -> None:
+        """See Memory."""
+        if self._files is None:
+            return
+        known = self._files.cluster
+        if cluster_id != known.id:
+            self._pending, self._written = {} if known.id else self._pending, {}
+        elif tuple(members) in ((), known.members):
+            return
+        self._files = self._files.of(cluster_id, members)
+        self._is_cluster_unsaved = True
+        self._wake()
+
+    async def recall(self) -> tuple[str, Sequence[str]]:
+        """See Memory. It reads the disk once, and replicas overrule the disk."""
+        if self._files is None:
+            return "", ()
+        self._finding = self._finding or self._in_thread(self._files.find_cluster)
+        if not self._finding.done():
+            await asyncio.wait([self._finding], timeout=LOAD_S)
+        found = self._finding.result() if self._finding.done() else None
+        known = self._files.cluster
+        if found and known.id in ("", found.id) and not known.members:
+            self._files = self._files.of(found.id, found.members)
+        return self._files.cluster.id, self._files.cluster.members
 
     def show(self, saved: SavedList) -> None:
         """Note the present list of a followed service."""
@@ -145,12 +178,19 @@ class DiskCache:
                 self._doomed.add(name)
         self._wake()
 
-    async def load(self, name: str, *, is_in_url: bool = False) -> SavedList | None:
-        """Return a list that still counts. For an alias, it has only the right name."""
+    async def load(self, name: str, *, is_in_url: bool = False) -> SavedList | str:
+        """Return a list that counts, or why none does. An alias has only the name."""
         saved = await self._load(name)
-        if is_in_url and not (saved and saved.entries):
-            return await self._load(_ALIAS + name) or saved
+        if is_in_url and (isinstance(saved, str) or not saved.entries):
+            alias = await self._load(_ALIAS + name)
+            return alias if isinstance(alias, SavedList) or saved == NO_FILE else saved
         return saved
+
+    def explain(self, name: str, reason: str) -> None:
+        """Log once why a list that was needed does not come from disk."""
+        if name not in self._explained and len(self._explained) < MAX_EXPLAINED:
+            self._explained.add(name)
+            _log.warning("No list on disk is used for %s: %s", name, reason)
 
     async def close(self) -> None:
         """Write what is pending."""
@@ -162,36 +202,38 @@ class DiskCache:
             finally:
                 self._task.cancel()
 
-    async def _load(self, key: str) -> SavedList | None:
+    async def _load(self, key: str) -> SavedList | str:
         if self._files is None or self._doomed is None or key in self._doomed:
-            return None
+            return NO_FILE
         try:
             async with asyncio.timeout(LOAD_S):
+                await self.recall()
                 await self._loads.acquire()
                 reading = self._in_thread(partial(self._files.read, key))
                 reading.add_done_callback(lambda _: self._loads.release())
                 saved = await asyncio.shield(reading)
         except TimeoutError:
             self._warn(f"a read took over {LOAD_S:g} s")
-            return None
-        return saved if saved and saved.confirmed_s > self._refused_s else None
+            saved = None
+        if isinstance(saved, SavedList) and saved.confirmed_s <= self._refused_s:
+            return "the registry has refused the token"
+        return saved or "its file cannot be read"
 
     def _wake(self) -> None:
         self._has_work.set()
         if self._task is None and self._files and not self._closing.is_set():
-            self._task = asyncio.create_task(
-                self._run(self._files), name="registry cache"
-            )
+            self._task = asyncio.create_task(self._run(), name="registry cache")
 
-    async def _run(self, files: ListFiles) -> None:
-        while True:
+    async def _run(self) -> None:
+        await self.recall()
+        while self._files is not None:
             await self._has_work.wait()
             self._has_work.clear()
             is_last = self._closing.is_set()
             doomed, self._doomed = self._doomed, set()
             if doomed is None or doomed:
-                await self._in_thread(partial(files.delete, doomed))
-            await self._write(files, 0 if is_last else files.max_age_s / 10)
+                await self._in_thread(partial(self._files.delete, doomed))
+            await self._write(self._files, 0 if is_last else self._files.max_age_s / 10)
             if is_last:
                 return
             with suppress(TimeoutError):
@@ -214,7 +256,8 @@ class DiskCache:
             for spelling in self._aliases.get(name, ()):
                 due[_ALIAS + spelling] = SavedList(name, confirmed_s=at_s)
         self._aliases = {n: a for n, a in self._aliases.items() if n in self._shown}
-        if due:
+        if due or self._is_cluster_unsaved:
+            prunes, self._is_cluster_unsaved = prunes or self._is_cluster_unsaved, False
             self._pruned_s = time.monotonic() if prunes else self._pruned_s
             await self._in_thread(partial(files.write, due, prunes=prunes))
 

@@ -65,7 +65,12 @@ class Fallback:
     ) -> SavedList | None:
         await asyncio.wait([reading], timeout=PATIENCE_S)
         saved = await self._cache.load(name, is_in_url=is_in_url)
-        if saved and not reading.done() and not await self._finds_all_down():
+        if isinstance(saved, str):
+            is_needed = reading.done() or await self._finds_all_down()
+            if is_needed and not _is_answered(reading):
+                self._cache.explain(name, saved)
+            return None
+        if not reading.done() and not await self._finds_all_down():
             await asyncio.wait([reading], timeout=LAST_WAIT_S)
             if not reading.done():
                 self._is_down, self._probed_s = True, now_s()

@@ -1,11 +1,14 @@
 """The files of the lists on disk. Every method blocks, so call it in a thread.
 
-    FOLDER/OWNER-KEY.list    line 1: FORMAT, and a SHA-256 of the file name and line 2
-                             line 2: a ``SavedList`` as JSON
+    FOLDER/CALLER-URLS.cluster    a ``Cluster``: where the given URLs have led
+    FOLDER/OWNER-KEY.list         a ``SavedList``
 
-``OWNER`` is a hash of the cluster's addresses and the caller; ``KEY`` is a hash of the
-service's name. A file is replaced by a rename, so processes can share the folder
-without a lock. Nothing is synced: a file that a crash has damaged counts as missing.
+Line 1 has FORMAT, and a SHA-256 of the file name and line 2. Line 2 is JSON. All parts
+of the names are hashes. ``OWNER`` is that of the caller and the cluster's id, or of the
+given URLs if the replicas name no id. ``KEY`` is that of the service's name.
+
+A file is replaced by a rename, so processes can share the folder without a lock.
+Nothing is synced: a file that a crash has damaged counts as missing.
 """
 
 import hashlib
@@ -33,7 +36,16 @@ MAX_FILES, MAX_FOLDER_BYTES = 4_000, 128 * 1024 * 1024
 MAX_AHEAD_S = 60.0
 # An older temporary file belongs to a process that has died.
 ABANDONED_S = 600.0
-_OURS = re.compile(r"[0-9a-f]{32}-[0-9a-f]{32}\.list(\.[0-9a-f]{16})?")
+_OURS = re.compile(r"[0-9a-f]{32}-[0-9a-f]{32}\.(list|cluster)(\.[0-9a-f]{16})?")
+NO_FILE = "there is none for this caller and cluster"
+
+
+class Cluster(msgspec.Struct, frozen=True):
+    """A client's given URLs, sorted, and what their replicas have last said."""
+
+    given: tuple[str, ...] = ()
+    id: str = ""
+    members: tuple[str, ...] = ()
 
 
 class SavedList(msgspec.Struct, frozen=True):
@@ -60,9 +72,6 @@ class SavedList(msgspec.Struct, frozen=True):
         return Listing(self.entries, 0, event, self.defaults)
 
 
-_DECODER = msgspec.json.Decoder(SavedList)
-
-
 def default_folder() -> str:
     """Return our place in the user's cache folder; empty if there is no home."""
     cache = os.environ.get("XDG_CACHE_HOME", "")
@@ -75,34 +84,52 @@ def default_folder() -> str:
 class ListFiles:
     """The files of one caller of one cluster. Each method may raise OSError."""
 
-    def __init__(self, folder: Path, owner: str, max_age_s: float) -> None:
-        """``owner``: any text that tells this caller and its cluster from others."""
-        self.folder, self.max_age_s = folder, max_age_s
-        self._prefix = f"{_hash(owner)}-"
+    def __init__(
+        self, folder: Path, caller: str, max_age_s: float, cluster: Cluster
+    ) -> None:
+        """``caller``: any text that tells this caller from others."""
+        self.folder, self.max_age_s, self.cluster = folder, max_age_s, cluster
+        self._caller = caller
+        self._prefix = f"{_hash(repr((caller, cluster.id or cluster.given)))}-"
+        self._cluster_name = f"{_hash(caller)}-{_hash(repr(cluster.given))}.cluster"
 
-    def read(self, key: str) -> SavedList | None:
-        """Return a list, unless it is missing, damaged or too old."""
-        name = self._name(key)
-        # A named pipe must not block the call of ``open``.
-        flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
+    def of(self, cluster_id: str, members: Sequence[str]) -> "ListFiles":
+        """Return this caller's files for the cluster with this id."""
+        cluster = Cluster(self.cluster.given, cluster_id, tuple(members))
+        return ListFiles(self.folder, self._caller, self.max_age_s, cluster)
+
+    def find_cluster(self) -> Cluster | None:
+        """Return the file for the given URLs, or else the newest that has them all."""
+        found, start = [], f"{_hash(self._caller)}-"
+        with suppress(FileNotFoundError), self._opened() as folder:
+            for name in _listed(folder):
+                if name.startswith(start) and name.endswith(".cluster"):
+                    with suppress(FileNotFoundError, ValueError, msgspec.DecodeError):
+                        one = msgspec.json.decode(_read(name, folder), type=Cluster)
+                        at_s = os.stat(name, dir_fd=folder).st_mtime
+                        if {*self.cluster.given} <= {*one.given, *one.members}:
+                            found.append((name == self._cluster_name, at_s, name, one))
+        return max(found)[-1] if found else None
+
+    def read(self, key: str) -> SavedList | str:
+        """Return a list, or the reason why there is none that counts."""
         try:
-            with (
-                self._opened() as folder,
-                open(name, "rb", opener=lambda n, _: _open(n, flags, folder)) as file,
-            ):
-                found = os.fstat(file.fileno())
-                if not (stat.S_ISREG(found.st_mode) and _is_ours(found, 0o077)):
-                    raise PermissionError(f"{name} is not this user's private file")
-                head, _, body = file.read(MAX_FILE_BYTES).partition(b"\n")
-            saved = _DECODER.decode(body) if head == _head(name, body) else None
-        except (FileNotFoundError, ValueError, msgspec.DecodeError):
-            return None
-        if saved and -MAX_AHEAD_S <= time.time() - saved.confirmed_s <= self.max_age_s:
-            return saved
-        return None
+            with self._opened() as folder:
+                body = _read(self._name(key), folder)
+            saved = msgspec.json.decode(body, type=SavedList)
+        except FileNotFoundError:
+            return NO_FILE
+        except (ValueError, msgspec.DecodeError):
+            return "its file is damaged, or has another format"
+        if (age_s := time.time() - saved.confirmed_s) > self.max_age_s:
+            return f"it is {age_s:.0f} s old, and the limit is {self.max_age_s:.0f} s"
+        return saved if age_s >= -MAX_AHEAD_S else "its time is in the future"
 
     def write(self, lists: Mapping[str, SavedList], *, prunes: bool) -> None:
-        """Save lists by their keys. One that fails does not keep the others back."""
+        """Save lists by their keys. One that fails does not keep the others back.
+
+        ``prunes``: also write the cluster's file, and delete old files.
+        """
         self.folder.mkdir(0o700, parents=True, exist_ok=True)
         failure: OSError | None = None
         with self._opened() as folder:
@@ -113,6 +140,8 @@ class ListFiles:
                     failure = error
             if prunes:
                 self._prune(folder)
+                if self.cluster.id:
+                    _replace(self._cluster_name, folder, self.cluster, time.time())
         if failure:
             raise failure
 
@@ -143,19 +172,7 @@ class ListFiles:
             if saved.confirmed_s + 0.001 < present.st_mtime <= time.time():
                 return  # Another process has saved a newer list.
         followers = [entry.as_follower() for entry in saved.entries]
-        body = msgspec.json.encode(replace(saved, entries=followers))
-        content = b"\n".join([_head(name, body), body])
-        if len(content) > MAX_FILE_BYTES:
-            _unlink(name, folder)
-            raise OSError(f"the list of {saved.name} has over {MAX_FILE_BYTES} bytes")
-        new = f"{name}.{os.urandom(8).hex()}"
-        try:
-            with open(new, "xb", opener=lambda n, how: _open(n, how, folder)) as file:
-                file.write(content)
-            os.utime(new, (saved.confirmed_s, saved.confirmed_s), dir_fd=folder)
-            os.replace(new, name, src_dir_fd=folder, dst_dir_fd=folder)
-        finally:
-            _unlink(new, folder)
+        _replace(name, folder, replace(saved, entries=followers), saved.confirmed_s)
 
     def _prune(self, folder: int) -> None:
         files = []
@@ -168,9 +185,41 @@ class ListFiles:
             count, total_bytes = count + 1, total_bytes + size
             # Other owners may allow another age.
             is_expired = name.startswith(self._prefix) and age_s > self.max_age_s
-            is_old = is_expired if name.endswith(".list") else age_s > ABANDONED_S
+            is_old = is_expired if name.count(".") == 1 else age_s > ABANDONED_S
             if is_old or count > MAX_FILES or total_bytes > MAX_FOLDER_BYTES:
                 _unlink(name, folder)
+
+
+def _read(name: str, folder: int) -> bytes:
+    """Return line 2. Raises ValueError if line 1 does not match it."""
+    # A named pipe must not block the call of ``open``.
+    flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
+    with open(name, "rb", opener=lambda n, _: _open(n, flags, folder)) as file:
+        found = os.fstat(file.fileno())
+        if not (stat.S_ISREG(found.st_mode) and _is_ours(found, 0o077)):
+            raise PermissionError(f"{name} is not this user's private file")
+        head, _, body = file.read(MAX_FILE_BYTES).partition(b"\n")
+    if head != _head(name, body):
+        raise ValueError(f"{name} is damaged")
+    return body
+
+
+def _replace(name: str, folder: int, value: SavedList | Cluster, at_s: float) -> None:
+    """If this fails, delete the former file: it may hold a policy that was undone."""
+    body = msgspec.json.encode(value)
+    content = b"\n".join([_head(name, body), body])
+    new = f"{name}.{os.urandom(8).hex()}"
+    try:
+        if isinstance(value, SavedList) and len(content) > MAX_FILE_BYTES:
+            raise OSError(f"the list of {value.name} has over {MAX_FILE_BYTES} bytes")
+        with open(new, "xb", opener=lambda n, how: _open(n, how, folder)) as file:
+            file.write(content)
+        os.utime(new, (at_s, at_s), dir_fd=folder)
+        os.replace(new, name, src_dir_fd=folder, dst_dir_fd=folder)
+    except OSError:
+        _unlink(name, folder)
+        _unlink(new, folder)
+        raise
 
 
 def _hash(text: str) -> str:

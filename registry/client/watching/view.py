@@ -24,6 +24,7 @@ from registry.client.errors import NoInstance
 from registry.client.instance import Instance
 from registry.client.watching.listing import Entry, Routing
 from registry.model import Status
+from registry.names.leader_tag import LEADER
 from registry.names.remote_names import is_remote
 from registry.selection.defaults import USUAL, Defaults
 from registry.selection.destinations import (
@@ -416,6 +417,8 @@ class View:
         if self._has(tags) if tags else self.instances:
             call = f"this call from the zone {zone}" if zone else "this call"
             text += f" that its policy allows for {call}"
+        elif LEADER in tags and self.saved_s is not None:
+            text += "; the registry is down, and a list from disk names no leader"
         elif alike := self._in_other_case(tags):
             text += f"; it has {alike!r}, and in a URL capitals must be percent-encoded"
         known = {view.name for view in self.standbys}

@@ -65,6 +65,7 @@ from registry.commands.printing.waiting import waiting_for
 from registry.locks.state.limits import DEFAULT_TTL_S, MAX_TTL_S
 from registry.names.addresses import is_wildcard
 from registry.names.leader_tag import LEADER
+from registry.parsing.scalars import flag
 
 if TYPE_CHECKING:
     from registry.client.presence.claim import Details
@@ -286,7 +287,7 @@ async def _serve(
         return code
     try:
         async with (
-            AsyncRegistry(urls, caller=NO_CALLER) as registry,
+            AsyncRegistry(urls, caller=NO_CALLER, cache_dir=_cache_dir()) as registry,
             AsyncExitStack() as after_leaving,
             AsyncExitStack() as registered,
         ):
@@ -314,6 +315,15 @@ async def _serve(
         await ended
         raise CommandFailed(f"{name} cannot be registered: {error}") from None
     return await ended
+
+
+def _cache_dir() -> str:
+    """Return where the learned replicas are kept; the proxy's settings decide."""
+    from registry.client.watching.list_files import default_folder
+
+    if flag(os.environ.get(f"{PROXY_SETTING}_NO_CACHE", "")):
+        return ""
+    return os.environ.get(f"{PROXY_SETTING}_CACHE_DIR") or default_folder()
 
 
 async def _drain(port: int, ended: asyncio.Future[int], within_s: float) -> None:

@@ -177,8 +177,13 @@ def test_all_replicas_are_replaced_and_then_stop(tmp_path, monkeypatch):
             wait_until(partial(try_ask, f"http://{LOOPBACK}:{port}", "/"), "its return")
         platform.wait_for_calls()
 
+        for replica in later:
+            replica.start()  # The settings of d name b and c, which have gone.
+        cluster.wait_ready()
+        wait_until(
+            lambda: len({*holdings(later[0])[0]} - {*held[0]}) == 4,
+            "new registrations of the restarted programs",
+            deadline_s=60,
+        )
         for program in (*callers, *platform.instances.values()):
             program.begin_stop()
-        cluster["d"].start()  # Its settings name b and c, which have gone.
-        cluster["e"].start()
-        cluster.wait_ready()

@@ -121,6 +121,27 @@ async def test_learned_replica_is_used_only_while_the_given_one_fails(
         assert not await works(client), "the former cluster's members are forgotten"
 
 
+@pytest.mark.parametrize("fault", ["", "cluster", "off"])
+async def test_restarted_client_tests_and_uses_the_replicas_that_it_had_learned(
+    site, tmp_path, monkeypatch, fault
+):
+    options = {"token": "secret", "cache_dir": tmp_path / "cache", "timeout_s": 1}
+    async with site.stack:
+        given, other = await site.replica("localhost"), await site.replica("localhost")
+        await (await site.client_of(given, other, **options)).close()
+        await given.stop()
+        other.cluster_id = "another" if fault == "cluster" else "one"
+        monkeypatch.setenv(learning.LEARN_SETTING, str(fault != "off"))
+
+        async with AsyncRegistry(given.url, tls=site.trust, **options) as client:
+            if fault:
+                assert not await works(client)
+                assert not any("Authorization" in sent for _, sent in other.requests)
+            else:
+                await asyncio.wait_for(until_heartbeat_at(other, client), 20)
+                assert other.requests[0][0] == "/ready"
+
+
 @pytest.mark.parametrize("fault", ["cluster", "name", "http", "unverified"])
 async def test_token_goes_to_no_doubtful_address(site, fault):
     async with site.stack:

@@ -7,9 +7,10 @@ from functools import partial
 
 import pytest
 
-from registry.client import AsyncRegistry, Refused, Registry, Unavailable
+from registry.client import AsyncRegistry, NoInstance, Refused, Registry, Unavailable
 from registry.client.calling.names import UrlName
 from registry.client.watching.list_files import ListFiles
+from registry.names.member_list import MEMBERS_HEADER
 from tests.support.fakes.scripted_registry import instance, reset, scripted_registry
 from tests.support.services.calling import Service, publish
 from tests.support.until import until
@@ -69,7 +70,7 @@ async def test_replica_replaces_a_list_from_disk_which_never_renews_itself(tmp_p
         await until(lambda: view.pick().port == 3 and view.age_s == 0)
 
 
-async def test_lists_serve_no_other_caller(tmp_path):
+async def test_lists_serve_no_other_caller(tmp_path, caplog):
     async def refused(**other):
         async with new(timeout_s=0.4, **other) as client:
             with pytest.raises(Unavailable):
@@ -77,6 +78,37 @@ async def test_lists_serve_no_other_caller(tmp_path):
 
     async with after_a_run(tmp_path) as (_, new):
         await asyncio.gather(refused(caller="other"), refused(token="srt_other"))
+    assert caplog.text.count("for Shop: there is none for this caller and cluster") == 2
+
+
+async def test_call_for_the_leader_says_that_a_list_from_disk_names_none(tmp_path):
+    async with after_a_run(tmp_path) as (_, new), new() as client:
+        with pytest.raises(NoInstance, match="a list from disk names no leader"):
+            (await client.watch("spare")).pick(tag="leader")
+
+
+async def test_lists_belong_to_the_cluster_and_not_to_the_given_urls(tmp_path):
+    def new(replica):
+        # With a token and without TLS, it uses no learned replica.
+        return AsyncRegistry(replica.url, token="srt_secret", cache_dir=tmp_path)
+
+    async with scripted_registry() as old, scripted_registry() as later:
+        publish(old, "spare", Service(port=2))
+        old.headers[MEMBERS_HEADER] = f"one {later.url}"
+        async with new(old) as client:
+            await client.watch("spare")
+        answer_all(later, 503)
+        async with new(later) as client:
+            assert (await client.watch("spare")).pick().port == 2
+
+        later.headers[MEMBERS_HEADER] = "another"
+        async with AsyncRegistry(
+            later.url, token="srt_secret", cache_dir=tmp_path, timeout_s=0.4
+        ) as client:
+            with pytest.raises(Unavailable):
+                await client.services()
+            with pytest.raises(Unavailable):
+                await client.watch("spare")
 
 
 @pytest.mark.parametrize(("status", "left"), [(401, 0), (403, 2)])

@@ -1,5 +1,6 @@
 """Which files count, and what they hold."""
 
+import errno
 import os
 import time
 
@@ -8,15 +9,19 @@ import pytest
 from registry.catalog.policies.policy import BreakerSettings, Policy
 from registry.client.instance import Instance
 from registry.client.watching import list_files
-from registry.client.watching.list_files import ListFiles, SavedList
+from registry.client.watching.list_files import NO_FILE, Cluster, ListFiles, SavedList
 from registry.client.watching.listing import Entry
 
 LEADER = Instance(service_id="a", host="a", port=1, tags=("leader", "eu"))
 POLICY = Policy(timeout_ms=70, failover=("spare",), breaker=BreakerSettings(slow_ms=9))
 
 
+def files_of(folder, caller="me", max_age_s=60, given="abc"):
+    return ListFiles(folder, caller, max_age_s, Cluster(tuple(given)))
+
+
 def save(folder, name="shop", age_s=0.0):
-    files, entries = ListFiles(folder, "me", 60), [Entry(LEADER, is_elected=True)]
+    files, entries = files_of(folder), [Entry(LEADER, is_elected=True)]
     saved = SavedList(name, entries, POLICY, confirmed_s=time.time() - age_s)
     files.write({name: saved}, prunes=True)
     return files
@@ -30,7 +35,7 @@ def test_list_is_private_and_has_its_policy_but_no_leader(tmp_path):
         (("eu",), False)
     ]
     assert {path.stat().st_mode & 0o77 for path in tmp_path.rglob("*")} == {0}
-    assert ListFiles(tmp_path / "new", "another", 60).read("shop") is None
+    assert files_of(tmp_path / "new", "another").read("shop") == NO_FILE
 
 
 @pytest.mark.parametrize(
@@ -42,13 +47,13 @@ def test_damaged_file_or_another_format_counts_as_missing(tmp_path, damage):
     [file] = tmp_path.iterdir()
     file.write_bytes(damage(file.read_bytes()))
 
-    assert files.read("shop") is None
+    assert "damaged" in files.read("shop")
 
 
 def test_list_counts_neither_when_old_nor_from_the_future(tmp_path):
     save(tmp_path, age_s=30)
-    assert ListFiles(tmp_path, "me", 20).read("shop") is None
-    assert save(tmp_path, age_s=-600).read("shop") is None
+    assert "the limit is 20 s" in files_of(tmp_path, max_age_s=20).read("shop")
+    assert "future" in save(tmp_path, age_s=-600).read("shop")
 
 
 def test_what_others_could_have_written_is_refused(tmp_path):
@@ -73,6 +78,32 @@ def test_full_folder_loses_its_oldest_lists_and_no_other_file(tmp_path, monkeypa
     for age_s, name in enumerate("abc"):
         files = save(tmp_path, name, age_s)
 
-    assert [name for name in "abc" if files.read(name)] == ["a", "b"]
+    assert [name for name in "abc" if files.read(name) != NO_FILE] == ["a", "b"]
     files.delete(None)
     assert [path.name for path in tmp_path.iterdir()] == ["notes"]
+
+
+def test_failed_write_deletes_the_outdated_list(tmp_path, monkeypatch):
+    def fail(*_, **__):
+        raise OSError(errno.ENOSPC, "No space left on device")
+
+    save(tmp_path, age_s=5)
+    monkeypatch.setattr(os, "replace", fail)
+    with pytest.raises(OSError, match="No space"):
+        save(tmp_path)
+
+    assert not list(tmp_path.iterdir())
+
+
+def test_cluster_is_found_only_by_its_caller_and_by_its_own_urls(tmp_path):
+    def found(given, caller="me"):
+        cluster = files_of(tmp_path, caller, given=given).find_cluster()
+        return cluster and cluster.id
+
+    files_of(tmp_path).of("one", "def").write({}, prunes=True)
+    assert [found(given) for given in ("abc", "ab", "def", "ad")] == ["one"] * 4
+    assert (found("dx"), found("abc", "another")) == (None, None)
+
+    files_of(tmp_path, given="d").of("two", "d").write({}, prunes=True)
+    files_of(tmp_path).of("one", "def").write({}, prunes=True)
+    assert found("d") == "two", "what these very URLs have said wins"
