@@ -118,28 +118,30 @@ class Instances(Store):
 
     def slots_on(self, names: Iterable[str]) -> list[Slot]:
         """Return the instances on a machine with these names, sorted by their keys."""
-        keys = set(self._machines.guests.of(names))
+        found = {key: self.slot(key) for key in self._machines.guests.of(names)}
         for name in names:
             for key in self.addresses.of_host(name):
                 for slot in self.slots_at(key):
                     if not self.leases[slot.ids[-1]].registration.machine:
-                        keys.add(slot.instance_key)
-        return [slot for slot in map(self.slot, sorted(keys)) if slot is not None]
+                        found[slot.instance_key] = slot
+        return [slot for slot in map(found.get, sorted(found)) if slot is not None]
 
     def get(self, key: InstanceKey) -> Instance | None:
         """Return an instance as readers see it, with the time of its last renewal."""
         slot = self.slot(key)
-        if slot is None or is_machine(key):
-            return None
-        service = self.services[key[0]]
-        self._show_renewals_of(service, slot)
-        crowd = service.crowds.get(slot.key)
-        return service.shown[slot.key] if crowd is None else crowd.members[key][1]
+        return None if slot is None or is_machine(key) else self._of_slot(slot)
+
+    def _of_slot(self, slot: Slot) -> Instance:
+        service = self.services[slot.key[0]]
+        if service.renewed:
+            self._show_renewals_of(service, slot)
+        if (crowd := service.crowds.get(slot.key)) is None:
+            return service.shown[slot.key]
+        return crowd.members[slot.instance_key][1]
 
     def of_slots(self, slots: list[Slot]) -> list[Instance]:
         """Return the instances of these slots, as readers see them."""
-        found = (self.get(slot.instance_key) for slot in slots)
-        return [instance for instance in found if instance is not None]
+        return list(map(self._of_slot, slots))
 
     def on_machine(self, machine: str | Registration) -> list[Instance]:
         """Return the instances on a machine, by one name or by those of a record."""
