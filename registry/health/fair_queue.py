@@ -144,7 +144,8 @@ class FairQueue(Generic[K]):
 
     def shed(self) -> None:
         """Remove the oldest key of the user that has the most."""
-        self.discard(next(iter(max(self._queues.values(), key=len))))
+        longest = max(self._queues.values(), key=len)
+        self.discard(next(iter(longest)))
 
     def first(self) -> tuple[K, float] | None:
         """Return the oldest key that may begin, and since when it has waited."""

@@ -125,7 +125,7 @@ class Unlisting:
             if had_choice != (role in self._spared):
                 keys |= {rank[-1]: None for rank in members}
         self._changed.clear()
-        keys |= due
+        keys.update(due.items())
         return [key for key in keys if key and self._hides(key) != (key in self.hidden)]
 
     def _add(
