@@ -70,7 +70,7 @@ class Unlisting:
         self.hidden: dict[InstanceKey, str] = {}
         for one in shown:
             self._add(key := instance_key(one.registration), one, list.append)
-            if one.cause == UNLISTED and is_unlisted(one):
+            if is_unlisted(one):
                 self.hidden[key] = one.registration.version
         for members in self._members.values():
             members.sort()
