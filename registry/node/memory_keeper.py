@@ -45,7 +45,7 @@ def lacks_room_for_snapshot(limit_bytes: int) -> bool:
     used_bytes = resident_bytes() or 0
     if lacks_room := used_bytes > BOTH_STATES_SHARE * limit_bytes:
         log.warning(
-            "Memory cannot hold two states; pausing until the snapshot is installed",
+            "Pausing to install a snapshot, as memory is short",
             resident_mib=used_bytes >> 20,
         )
     return lacks_room

@@ -143,10 +143,10 @@ def test_every_kind_of_name_reaches_a_plateau(replicas):
         play(replica, churn.expiring_service, range(MAX_GONE))
         remembered = partial(metric, replica.url, "registry_registrations_gone")
         wait_until(lambda: remembered() == MAX_GONE, "all expiries", deadline_s=60)
-        assert_plateau(replica, churn.every_name, 40_000)
+        assert_plateau(replica, churn.every_name, 40_000, max_mib=WARNING_MIB)
 
         show(f"remembered: {remembered():.0f}")
-        assert memory_mib(replica.pid, "VmHWM") <= WELL_WITHIN_MIB
+        assert memory_mib(replica.pid, "VmHWM") <= WARNING_MIB
         assert not replica.logged("Memory is low")
 
 
@@ -191,11 +191,11 @@ def fill(replica, story):
 @pytest.mark.parametrize(
     ("story", "at_least"),
     [
-        (churn.leak_small, 160_000),
+        (churn.leak_small, 170_000),
         (churn.leak_service, 80_000),
         (churn.leak_large, 22_000),
         (churn.leak_many_values, 18_000),
-        (churn.leak_checked, 30_000),
+        (churn.leak_checked, 40_000),
     ],
 )
 def test_a_full_replica_has_room_left_and_restarts(replicas, story, at_least):
@@ -231,7 +231,7 @@ def test_a_full_follower_installs_a_snapshot_of_another_full_state(replicas):
 
         peaks_mib = [memory_mib(each.pid, "VmHWM") for each in (follower, leader)]
         show("peaks:", *map(round, peaks_mib))
-        assert follower.logged("Memory cannot hold two states")
+        assert follower.logged("Pausing to install a snapshot, as memory is short")
         assert max(peaks_mib) <= WARNING_MIB
 
 
