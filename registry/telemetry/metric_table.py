@@ -175,7 +175,7 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_connections_refused_total": (COUNTER, "Connections refused because"
             " too many were open"),
         "registry_connections_cut_off_total": (COUNTER, "Connections closed because the"
-            " client sent or read nothing"),
+            " client sent or read nothing, or to make room for a lighter user"),
         "registry_requests_waiting": (GAUGE, "Requests queued because of overload"),
         "registry_requests_shed_total": (COUNTER, "Requests refused with 503 after too"
             " long in the queue", "kind"),

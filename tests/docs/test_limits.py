@@ -118,6 +118,7 @@ from registry.protocols.xds import (
 )
 from registry.protocols.xds.grpc import access_logs, log_blame, log_sums, stream
 from registry.protocols.xds.grpc import server as grpc_server
+from registry.quotas.memory_model import quota_bytes
 from registry.replication import write_queue
 from registry.routing.outcomes import attribution, pending
 from registry.routing.outcomes.reports import MAX_KEYED
@@ -156,6 +157,7 @@ QUERIES = query_cache.Bounds()
 STREAMS = stream.Bounds()
 # By how a row begins: the bound, as the code has it.
 BOUNDS = {
+    "estimated memory of": f"{_size(quota_bytes(512 << 20))} at a replica with 512 MiB",
     "registrations, including machines": f"{limits.MAX_REGISTRATIONS:,}",
     "services": f"{limits.MAX_SERVICES:,}",
     "size of all registrations": _size(limits.MAX_BYTES),

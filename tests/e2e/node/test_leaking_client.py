@@ -115,10 +115,10 @@ def hanging_checks(replica, how_many):
         check = {"path": "/", "interval_seconds": 300, "timeout_seconds": 300}
         body = {"host": "127.0.0.1", "port": silent.getsockname()[1], "check": check}
 
-        async def register(client, n):
+        async def add(client, n):
             await client.ask("POST", "/register", body | {"name": f"leak-check-{n}"})
 
-        churn.play(register, range(how_many), as_user("leak", replica))
+        churn.play(add, range(how_many), as_user("leak", replica))
         yield
 
 

@@ -20,7 +20,8 @@ GET_TREE = {"KV": {"Verb": "get-tree", "Key": ""}}
 async def metric(api: Harness, pattern: str) -> float:
     """Return the sum of the series that begin with a pattern."""
     text = (await api.get("/metrics")).body.decode()
-    assert "private" not in text
+    # Only the filler of a nearly full limit is named, and only by its folders.
+    assert "private" not in text.replace('filler="private/*"', "")
     return sum(map(float, re.findall(rf"^registry_{pattern}\S* (\S+)$", text, re.M)))
 
 
