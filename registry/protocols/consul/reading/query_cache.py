@@ -23,7 +23,6 @@ from registry.ports import Clock
 from registry.protocols.consul import annotations
 from registry.protocols.consul.reading.entries import entry_at, keys_on
 from registry.protocols.consul.reading.live_query import (
-    MAX_PENDING,
     Change,
     LiveQuery,
     QueryResult,
@@ -33,6 +32,8 @@ from registry.protocols.spellings import Spellings
 
 # The services that one name may stand for.
 MAX_SPELLINGS = 100
+# If a log entry changes more instances, their queries are loaded again, in paced steps.
+MAX_NOTED = 2_000
 
 ANSWER_WITHIN_S = 30.0
 # Longer than the longest wait: a client may be at another replica for so long.
@@ -193,7 +194,7 @@ class QueryCache(Listener):
         return watcher
 
     def instances_changed(self, keys: list[InstanceKey]) -> None:
-        self.covered.changed(key[0] for key in keys if not is_machine(key))
+        self.covered.changed(filter(None, dict.fromkeys([key[0] for key in keys])))
         scopes, catalog = self._scopes, self._catalog
         if self._changed_at is not None and not catalog.rules.consul_merged_reads:
             indexes = [catalog.service_index(key[0]) for key in keys]
@@ -201,8 +202,8 @@ class QueryCache(Listener):
         if not scopes:
             return
         keys = list(dict.fromkeys(keys))
-        if len(keys) > MAX_PENDING:  # Too many for one turn of the loop.
-            self.restored()
+        if len(keys) > MAX_NOTED:
+            self._reload_for(keys)
             return
         index = catalog.index
         by_scope: dict[_Scope, list[Change]] = {}
@@ -216,6 +217,18 @@ class QueryCache(Listener):
         for scope, changes in by_scope.items():
             for live in scopes[scope].values():
                 self._notify(live, index, changes)
+
+    def _reload_for(self, keys: list[InstanceKey]) -> None:
+        """Load the queries again that these changes may concern."""
+        if self._nodes:  # Only this finds the node of each instance.
+            scopes = {scope for key in keys for scope in self._scopes_of(key)}
+        else:
+            one_of_each = {key[0]: key for key in keys}.values()
+            scopes = {scope for key in one_of_each for scope in self._scopes_of(key)}
+        for scope in sorted(scopes):
+            for live in self._scopes[scope].values():
+                live.reload(self.covered.of(live.query))
+                self._schedule(live)
 
     def outputs_changed(self, keys: list[InstanceKey]) -> None:
         if not self._scopes:

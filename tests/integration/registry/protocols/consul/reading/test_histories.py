@@ -32,7 +32,7 @@ from registry.model import (
     Status,
     description_of,
 )
-from registry.protocols.consul.reading import queries
+from registry.protocols.consul.reading import queries, query_cache
 from registry.protocols.consul.reading.checks import cause_of
 from registry.protocols.consul.reading.entries import entry_at
 from registry.protocols.consul.reading.filtering.expressions import parse_filter
@@ -239,6 +239,23 @@ async def test_an_instance_has_a_critical_check_unless_it_is_listed(seed: int) -
                     assert cause in outputs or (
                         is_named and cause.startswith(OF_CHECKS)
                     )
+
+
+@pytest.mark.slow
+async def test_a_large_change_reloads_only_the_queries_that_it_concerns(monkeypatch):
+    monkeypatch.setattr(query_cache, "MAX_NOTED", 0)
+    history = History(1)
+    cache, other = history.cache(), health(service="other")
+    for _ in range(STEPS // 2):
+        for query in QUERIES:
+            fresh = await ask(history.cache(listens=False), query)
+            assert content(await ask(cache, query)) == content(fresh)
+        history.step()
+    with cache.using(WHOLE) as web, cache.using(other) as unconcerned:
+        await cache.answer(unconcerned)
+        history.driver.register("new", port=999)
+
+        assert (web.is_loaded, unconcerned.is_loaded) == (False, True)
 
 
 def critical_outputs(entry: dict[str, Any]) -> list[str]:
