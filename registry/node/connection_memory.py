@@ -9,7 +9,7 @@ import asyncio
 from math import inf
 
 from registry.http.server import ApiServer
-from registry.node.memory_keeper import _malloc_trim, resident_bytes
+from registry.node.memory_keeper import resident_bytes, return_free_memory
 from registry.replication.context import ReplicaContext
 
 # The memory beyond the ceiling must take what a flood of connections adds in this time.
@@ -48,8 +48,7 @@ class ConnectionMemory:
             await asyncio.sleep(LOOK_EACH_S)
             if has_closed and context.clock.now_s() >= trimmed_s + TRIM_EACH_S:
                 has_closed, trimmed_s = False, context.clock.now_s()
-                if _malloc_trim is not None:  # Else the state could not use the memory.
-                    _malloc_trim(0)
+                return_free_memory()  # Otherwise the state could not use it.
             if (size_bytes := resident_bytes()) is not None:
                 fitting = self.fitting(size_bytes, api.connections)
                 async for _ in lane.paced(api.shed(fitting)):

@@ -31,6 +31,12 @@ _malloc_trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
 log = structlog.get_logger()
 
 
+def return_free_memory() -> None:
+    """Give the C library's free memory back to the kernel."""
+    if _malloc_trim is not None:
+        _malloc_trim(ctypes.c_size_t(0))
+
+
 def resident_bytes() -> int | None:
     """Return the memory of this process; None without Linux or a free descriptor."""
     try:
@@ -131,8 +137,7 @@ class MemoryKeeper:
 
     def _trim(self) -> None:
         self._trimmed_s = self._clock.now_s()
-        if _malloc_trim is not None:
-            _malloc_trim(ctypes.c_size_t(0))
+        return_free_memory()
 
     def _worth_of(self, name: str) -> Worth:
         catalog = self._catalog

@@ -12,7 +12,7 @@ import asyncio
 import os
 import platform
 import time
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -451,7 +451,7 @@ class RegistryNode:
             self.replication.memory_limit_bytes,
             has_tls=self.protection.certificates is not None,
         )
-        tasks = {
+        tasks: dict[str, Callable[[], Awaitable[None]]] = {
             "memory": self._memory.run,
             "connections": partial(connections.run, context, self.api),
             "activity": context.activity.run,
