@@ -12,6 +12,7 @@ bytes.
 """
 
 from dataclasses import dataclass, replace
+from functools import lru_cache
 
 MAX_NAME_LENGTH = 255
 # No slash and no leading dot, as a name is one segment of a path.
@@ -209,12 +210,14 @@ class Limits:
     tokens: int = MAX_TOKENS
     token_bytes: int = MAX_TOKEN_BYTES
 
-    def with_reserves(self) -> "Limits":
-        """Return the limits for a light user."""
-        return replace(self, **{n: with_reserve(getattr(self, n)) for n in _SHARED})
-
 
 _SHARED = (
     "registrations", "services", "bytes", "drains", "policies", "expectations", "syncs"
 )  # fmt: skip
 LIMITS = Limits()
+
+
+@lru_cache(maxsize=8)
+def with_reserves(limits: Limits) -> Limits:
+    """Return the limits for a light user."""
+    return replace(limits, **{n: with_reserve(getattr(limits, n)) for n in _SHARED})

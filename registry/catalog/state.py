@@ -38,7 +38,7 @@ from registry.catalog.instances.named_checks import (
     shown_status,
 )
 from registry.catalog.instances.tombstones import gone_of
-from registry.catalog.limits import Limits
+from registry.catalog.limits import Limits, with_reserves
 from registry.catalog.outages import following
 from registry.catalog.outages.declarations import contact_in
 from registry.catalog.policies.unlistings import Unlisting
@@ -77,7 +77,6 @@ class State(Stores):
     def __init__(self, limits: Limits) -> None:
         super().__init__(limits)
         self.limits = limits
-        self._with_reserves = limits.with_reserves()
         # The log index up to which everything is applied.
         self.index = 0
         self.changes = Changes()
@@ -91,7 +90,7 @@ class State(Stores):
     def limits_for(self, uses_reserve: bool) -> Limits:
         """Return the limits on counts that hold for a command."""
         has_reserve = uses_reserve and self.rules.reserves
-        return self._with_reserves if has_reserve else self.limits
+        return with_reserves(self.limits) if has_reserve else self.limits
 
     def place(
         self, lease: Lease, status: Status, cause: str, when: When,
