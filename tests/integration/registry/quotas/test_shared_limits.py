@@ -34,7 +34,7 @@ class Site:
         headers = bearer(user) if self._has_tokens else address
         return await self.api.request(method, path, body=body, headers=headers)
 
-    async def register(self, user, name, number, **more):
+    async def start(self, user, name, number, **more):
         body = {"name": name, "host": "10.0.0.1", "port": number}
         body |= {"service_id": f"{user}{number}"} | more
         return await self.send(user, "POST", "/register", body)
@@ -43,11 +43,11 @@ class Site:
         number = next(self._numbers)
         name = f"{user}-{number}"
         if kind == "drains":
-            await self.register(user, user, number)
+            await self.start(user, user, number)
             return await self.send(user, "POST", f"/instances/{user}{number}/drain")
         if kind in ("registrations", "services"):
             service = user if kind == "registrations" else name
-            return await self.register(user, service, number)
+            return await self.start(user, service, number)
         return await self.send(
             user,
             *{
@@ -122,8 +122,8 @@ async def test_without_tokens_an_address_is_a_user():
     async with site_with("registrations", has_tokens=False) as site:
         await site.leak("leaky", "registrations")
 
-        assert (await site.register("leaky", "another", 9_000)).status == 507
-        assert (await site.register("sound", "another", 9_000)).status == 200
+        assert (await site.start("leaky", "another", 9_000)).status == 507
+        assert (await site.start("sound", "another", 9_000)).status == 200
 
 
 async def test_a_second_leak_leaves_a_part_of_the_reserve():
@@ -146,7 +146,7 @@ async def test_there_is_no_reserve_before_the_upgrade_is_finalized():
 @pytest.mark.parametrize("leaked", ["services", "keys", "sessions", "locks"])
 async def test_a_full_memory_refuses_only_the_growth_of_its_heaviest_user(leaked):
     async with site_with(quota_bytes=300_000) as site:
-        await site.register("leaky", "shop", 9_000, metadata={"a": "b"})
+        await site.start("leaky", "shop", 9_000, metadata={"a": "b"})
         await site.send("leaky", "PUT", "/v1/kv/old", "12")
         _, refusal = await site.leak("leaky", leaked)
         assert "memory" in refusal
@@ -158,10 +158,10 @@ async def test_a_full_memory_refuses_only_the_growth_of_its_heaviest_user(leaked
         going_on = [
             await site.send("leaky", "POST", "/heartbeat/leaky9000"),
             await site.send("leaky", "PUT", "/v1/kv/old", "34"),
-            await site.register("leaky", "shop", 9_000),
+            await site.start("leaky", "shop", 9_000),
             await site.send("leaky", "DELETE", "/deregister/leaky9000"),
-            await site.register("leaky", "shop", 9_000),
-            await site.register("leaky", "shop", 9_000, service_id="restarted"),
+            await site.start("leaky", "shop", 9_000),
+            await site.start("leaky", "shop", 9_000, service_id="restarted"),
             await site.send("leaky", "DELETE", "/v1/kv/old"),
         ]
         assert [answer.status for answer in going_on] == [200] * len(going_on)
@@ -172,7 +172,7 @@ async def test_a_leak_without_a_common_prefix_cannot_use_up_the_reserve():
         for number in count(1):
             digest = hashlib.sha256(b"%d" % number).hexdigest()
             name = digest.translate(str.maketrans("0123456789", "ghijklmnop"))
-            if (await site.register("leaky", name, number)).status == 507:
+            if (await site.start("leaky", name, number)).status == 507:
                 break
 
         assert (await site.leak("sound", "registrations"))[0] > 1
