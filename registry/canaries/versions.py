@@ -4,11 +4,13 @@ from collections import Counter
 from collections.abc import Collection
 from heapq import nlargest
 from itertools import chain
+from typing import NamedTuple
 
 from registry.canaries.verdicts.absences import Absences
 from registry.canaries.verdicts.comparisons import Comparisons
 from registry.canaries.verdicts.judging import ALONE_REASON, Judgement
 from registry.canaries.verdicts.measures import Totals
+from registry.catalog.policies.policy import Policy
 from registry.catalog.policies.policy_history import ReleasePhase
 from registry.catalog.policies.policy_texts import routes_of
 from registry.names.hidden_names import Sees
@@ -35,8 +37,19 @@ from registry.wire.traffic import (
 
 # The versions in an answer.
 MAX_SHOWN = 100
+# The shares of a service with more instances are computed in paced steps.
+MAX_UNPACED = 5_000
 NO_CALLS = "no call has been reported for it"
 NOT_COMPARED = "none of its calls has been compared yet"
+
+
+class Shares(NamedTuple):
+    """Where the ordinary calls of a service go under a policy, by version."""
+
+    policy: Policy
+    pcts: dict[str, float]
+    # The instances of other datacenters, while calls go there.
+    remote: Counter[str]
 
 
 class Versions:
@@ -66,9 +79,10 @@ class Versions:
         callers: tuple[list[CallerWithoutPolicies], int],
         matched: Collection[str],
         etag: str,
+        prepared: Shares | None = None,
     ) -> ServiceTraffic:
         """Return the traffic of a service."""
-        versions = self.versions(name, matched)
+        versions = self.versions(name, matched, prepared)
         shown = self.foremost(name, versions, MAX_SHOWN)
         return ServiceTraffic(
             service_name=name,
@@ -109,17 +123,32 @@ class Versions:
             versions.update(shares_of(within(name, found), self._strategy))
         return versions
 
+    async def prepare(self, name: str) -> Shares | None:
+        """Compute the shares of a large service with pauses; None for a small one."""
+        service, lane = callee_in(self._catalog, name), self._pacer.lane("traffic")
+        if service.view is None or len(service.view.instances) <= MAX_UNPACED:
+            return None
+        taking = await paced_taker(self._catalog, service, frozenset(), lane)
+        shares = self._shares(name, service.policy, taking)
+        await lane.pause()
+        return shares
+
+    def _shares(self, name: str, policy: Policy, taking: Destination | None) -> Shares:
+        own = within(name, taking)
+        return Shares(policy, shares_of(own, self._strategy), _remote_instances(own))
+
     def versions(
-        self, name: str, matched: Collection[str] = ()
+        self, name: str, matched: Collection[str] = (), prepared: Shares | None = None
     ) -> list[VersionTraffic]:
         """Return the versions that have an instance or calls, and the canary."""
         if is_remote(name):
             return []
         catalog, now_ms = self._catalog, self._clock.wall_ms()
         view, policy = catalog.own_service(name), catalog.policies.in_force(name)
-        taking = taker(destinations_in(catalog, callee_in(catalog, name)))
-        shares = shares_of(within(name, taking), self._strategy)
-        remote = _remote_instances(within(name, taking))
+        if prepared is None or prepared.policy != policy:
+            taking = taker(destinations_in(catalog, callee_in(catalog, name)))
+            prepared = self._shares(name, policy, taking)
+        _, shares, remote = prepared
         every = remote.copy()
         every.update(i.registration.version for i in (view.instances if view else ()))
         # A release must not go on with instances that a failover has replaced.

@@ -14,7 +14,7 @@ from registry.catalog.indexes import host_value
 from registry.catalog.instances.machines import site_of
 from registry.catalog.views import is_listed
 from registry.machines.failures import has_failed, lost_registrations
-from registry.machines.records import Machine, machine_named, nodes_at
+from registry.machines.records import AT_ONCE, Machine, machine_named, nodes_at
 from registry.model import Registration, Status
 from registry.names.addresses import is_loopback
 from registry.names.hidden_names import Sees
@@ -59,10 +59,10 @@ class MachineList:
             async for part in self._lane.slices(names, _SORTED_AT_ONCE)
         ]
         async for name, _ in self._lane.paced(groupby(merge(*parts))):
-            machine = machine_named(catalog, name, self._sees)
+            machine = await machine_named(catalog, name, self._sees, self._lane)
             if only_troubled and machine.status is Status.HEALTHY:
                 continue
-            if machine.records or (with_hosts and self._is_host(machine)):
+            if machine.records or (with_hosts and await self._is_host(machine)):
                 yield machine
 
     async def _find_lost(self) -> None:
@@ -71,15 +71,17 @@ class MachineList:
                 for name in _listed_under(r):
                     self._lost[name].append(r)
 
-    def _is_host(self, machine: Machine) -> bool:
+    async def _is_host(self, machine: Machine) -> bool:
         """True if instances use this name, and no machine has it as an address."""
         name = machine.name
         is_used = name in self._lost or any(
             name in _listed_under(each.registration) for each in machine.instances
         )
-        return is_used and not any(nodes_at(self._catalog, name, self._sees))
+        return is_used and not await nodes_at(
+            self._catalog, name, self._sees, self._lane, limit=1
+        )
 
-    def usage(self, machine: Machine) -> Usage:
+    async def usage(self, machine: Machine) -> Usage:
         """Count the instances of a machine that ``after`` has yielded."""
         catalog, instances = self._catalog, machine.instances
         names = {n for r in machine.records for n in r.shown.registration.machine}
@@ -89,13 +91,16 @@ class MachineList:
             for r in self._lost.get(name, ())
         }
         every = [*(each.registration for each in instances), *lost.values()]
-        failed = [each.status for each in instances if has_failed(each)]
+        failed, listed = list[Status](), 0
+        async for part in self._lane.slices(instances, AT_ONCE):
+            failed += [each.status for each in part if has_failed(each)]
+            listed += sum(
+                is_listed(each, is_panic=catalog.is_panic(each.registration.name))
+                for each in part
+            )
         return Usage(
             has_record=bool(machine.records),
-            listed=sum(
-                is_listed(each, is_panic=catalog.is_panic(each.registration.name))
-                for each in instances
-            ),
+            listed=listed,
             unhealthy=failed.count(Status.UNHEALTHY),
             cut_off=failed.count(Status.HEALTHY),
             lost=len(lost),

@@ -4,12 +4,14 @@
 """
 
 import shlex
-from collections.abc import Collection, Iterable, Iterator
-from itertools import islice
+from collections.abc import Collection, Iterable
+from itertools import chain
 
 import msgspec
 
+from registry.budgets.pacer import Lane
 from registry.catalog.causes import cause_kinds
+from registry.catalog.commands import InstanceKey
 from registry.catalog.indexes import host_value
 from registry.catalog.instances import machines
 from registry.catalog.views import Catalog
@@ -29,6 +31,8 @@ from registry.names.prefix_patterns import matches
 # How many machines a request reaches by one address.
 MAX_AT_AN_ADDRESS = 100
 _MAX_LOOKED_AT = 1_000
+# The instances in one paced step. Only a leak puts more on one machine.
+AT_ONCE = 1_000
 # The suffix of the id of a record that holds a maintenance.
 MAINTENANCE = "/maintenance"
 # An annotation of a record that reaches fewer services than its writer may register:
@@ -76,7 +80,30 @@ class Machine(msgspec.Struct, frozen=True):
 _WORST_FIRST = (Status.DRAINING, Status.UNHEALTHY, Status.STARTING, Status.HEALTHY)
 
 
-def machine_named(catalog: Catalog, name: str, sees: Sees) -> Machine:
+async def instances_on(
+    catalog: Catalog, names: Collection[str], sees: Sees, lane: Lane
+) -> list[Instance]:
+    """Like ``Instances.on_machine``, but it pauses, and leaves out hidden services.
+
+    An instance that comes or goes meanwhile may or may not be in the result.
+    """
+    values, named = set(map(host_value, names)), catalog.machines.guests.entries
+    guests = dict.fromkeys(chain(*(named.get(name, ()) for name in values)))
+    keys = list(chain(*map(catalog.instances.addresses.of_host, values)))
+    slots = (slot for key in keys for slot in catalog.instances.slots_at(key))
+    candidates = chain(guests, (slot.instance_key for slot in slots))
+    found: dict[InstanceKey, Instance] = {}
+    async for part in lane.slices(candidates, AT_ONCE):
+        instances = catalog.instances
+        for key in sorted(part):  # Sorted runs make the last sort short.
+            if sees(key[0]) and (slot := instances.slot(key)) is not None:
+                machine = instances.newest_lease(slot).registration.machine
+                if (key in guests or not machine) and (one := instances.get(key)):
+                    found[key] = one
+    return [found[key] for key in sorted(found)]
+
+
+async def machine_named(catalog: Catalog, name: str, sees: Sees, lane: Lane) -> Machine:
     """Return the machine with this name. It may have no records, and no instances.
 
     A reader sees a record if it may know of one of its services, or of an instance
@@ -85,12 +112,12 @@ def machine_named(catalog: Catalog, name: str, sees: Sees) -> Machine:
     records: list[Record] = []
     guests: dict[tuple[str, ...], list[Instance]] = {}
     seen: dict[ServiceId, Instance] = {}
-    for shown in catalog.machines.find(name):
+    async for shown in lane.paced(catalog.machines.find(name)):
         r = shown.registration
         if not is_named(r, name):
             continue
         if r.machine not in guests:
-            guests[r.machine] = _seen(catalog.instances.on_machine(r), sees)
+            guests[r.machine] = await instances_on(catalog, r.machine, sees, lane)
         open_to = list(filter(sees, r.tags))
         reached = [
             service
@@ -103,32 +130,38 @@ def machine_named(catalog: Catalog, name: str, sees: Sees) -> Machine:
             records.append(Record(shown, services, is_whole, maintenance))
             seen |= {i.registration.service_id: i for i in guests[r.machine]}
     if not records:
-        return Machine(name, (), tuple(_seen(catalog.instances.on_machine(name), sees)))
+        return Machine(name, (), tuple(await instances_on(catalog, [name], sees, lane)))
     name = records[0].shown.registration.machine[0]
     records.sort(key=lambda record: _WORST_FIRST.index(record.shown.status))
     return Machine(name, tuple(records), tuple(seen.values()))
 
 
-def nodes_at(catalog: Catalog, word: str, sees: Sees) -> Iterator[Machine]:
-    """Yield the machines of other names that have this address."""
+async def nodes_at(
+    catalog: Catalog, word: str, sees: Sees, lane: Lane, limit: int
+) -> list[Machine]:
+    """Return the first machines of other names that have this address."""
     records = (each.registration for each in catalog.machines.find(word))
     wanted = host_value(word)
     names = sorted({host_value(r.machine[0]) for r in records} - {wanted})
-    for name in names[:_MAX_LOOKED_AT]:
-        machine = machine_named(catalog, name, sees)
+    found: list[Machine] = []
+    async for name in lane.paced(names[:_MAX_LOOKED_AT]):
+        machine = await machine_named(catalog, name, sees, lane)
         if wanted in map(host_value, machine.addresses):
-            yield machine
+            found.append(machine)
+        if len(found) == limit:
+            break
+    return found
 
 
-def machines_known_as(
-    catalog: Catalog, word: str, sees: Sees, limit: int = 5
+async def machines_known_as(
+    catalog: Catalog, word: str, sees: Sees, lane: Lane, limit: int = 5
 ) -> list[Machine]:
     """Return the machine with this name, and up to ``limit`` that have this address.
 
     If none has a record, the word names a machine as long as instances are on it.
     """
-    named = machine_named(catalog, word, sees)
-    others = list(islice(nodes_at(catalog, word, sees), limit))
+    named = await machine_named(catalog, word, sees, lane)
+    others = await nodes_at(catalog, word, sees, lane, limit)
     is_known = named.records or (named.instances and not others)
     return [named, *others] if is_known else others
 
@@ -156,10 +189,6 @@ def maintenance_warnings(catalog: Catalog, made: Registration | None) -> list[st
             if record.status is Status.DRAINING
         )
     ]
-
-
-def _seen(instances: Iterable[Instance], sees: Sees) -> list[Instance]:
-    return [instance for instance in instances if sees(instance.registration.name)]
 
 
 def is_named(record: Registration, name: str) -> bool:

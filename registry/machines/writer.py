@@ -12,10 +12,12 @@ must first wait until this replica holds every acknowledged write.
 import asyncio
 from collections.abc import Awaitable, Collection, Iterable
 from contextlib import suppress
+from functools import partial
 from typing import TypeVar
 
 from msgspec.structs import replace
 
+from registry.budgets.pacer import Lane
 from registry.catalog.indexes import host_value
 from registry.catalog.instances.machines import names_of, record_id
 from registry.catalog.views import Catalog
@@ -25,6 +27,7 @@ from registry.machines.records import (
     MAX_AT_AN_ADDRESS,
     WRITER,
     addresses_in,
+    instances_on,
     is_maintenance,
     is_named,
     is_within,
@@ -177,15 +180,15 @@ class MachineWriter:
 
         return len(await _together(map(end, records)))
 
-    def instances_under(self, records: Iterable[RegistrationRequest]) -> list[Instance]:
+    async def instances_under(
+        self, records: Iterable[RegistrationRequest], lane: Lane
+    ) -> list[Instance]:
         """Return the instances that these records apply to."""
-        found = {
-            each.registration.service_id: each
-            for record in records
-            for name in record.machine
-            for each in self._catalog.instances.on_machine(name)
-            if matches(record.tags, each.registration.name)
-        }
+        found: dict[ServiceId, Instance] = {}
+        for record in records:
+            applies = partial(matches, record.tags)
+            under = await instances_on(self._catalog, record.machine, applies, lane)
+            found |= {each.registration.service_id: each for each in under}
         return list(found.values())
 
 

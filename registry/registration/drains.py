@@ -114,7 +114,9 @@ class Drains:
         drained = [key for key, _ in self._catalog.drains.all()]
         present = await self._at_host(host, self._catalog.instances.keys_of_host(host))
         keys = await self._at_host(host, drained)
-        keys = list(dict.fromkeys((*keys, *filter(self._is_draining, present))))
+        async for some in self._lane.slices(present):
+            keys += filter(self._is_draining, some)
+        keys = list(dict.fromkeys(keys))
         commands = [self._undrain(part) for part in _parts(keys)]
         undrained = await self._propose_all(commands, deadline_s)
         _log.info("Host undrained", host=host, instances=undrained.count)

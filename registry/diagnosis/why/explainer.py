@@ -15,7 +15,7 @@ from registry.catalog.causes.cause_kinds import LOSSES, kind_of
 from registry.catalog.commands import Key
 from registry.catalog.instances.tombstones import Gone
 from registry.catalog.policies.policy_texts import routes_of
-from registry.catalog.records import Lease, key_of
+from registry.catalog.records import Lease, instance_key, key_of
 from registry.diagnosis.advice import finding
 from registry.diagnosis.barred_names import barred_findings
 from registry.diagnosis.client_troubles import ENDED_BY_OTHER
@@ -34,7 +34,7 @@ from registry.errors import NotPermitted, UnknownToken
 from registry.fields import ANY_NAME
 from registry.health.plan import CheckSettings, Plan, plans_of
 from registry.machines.failures import LOST_FOR_MS
-from registry.machines.records import Machine, machine_named
+from registry.machines.records import AT_ONCE, Machine, machine_named
 from registry.model import (
     Copy,
     Drain,
@@ -75,6 +75,40 @@ MAX_OF_TOKENS = 5
 _WORDS = re.compile(r"[\w.~-]+")
 _ADDRESS = re.compile(r"[\d.]+|.*:\d+|.*::.*")
 _HOST_IN_ORIGIN = re.compile(r"(?:pod [^/ ]+/|container )([\w.-]+)")
+
+
+class _Summary:
+    """What an answer needs from all that match, as these may be very many."""
+
+    def __init__(self) -> None:
+        self.healthy = 0
+        # The first instances with problems, and the first without.
+        self.unwell: list[Instance] = []
+        self.well: list[Instance] = []
+        # The instances that a name does not reach, or that their datacenter holds back.
+        self.restricted: list[Instance] = []
+        self.hosts: dict[str, None] = {}
+        # These three include ended registrations.
+        self.names: dict[str, None] = {}
+        self.ids: set[str] = set()
+        self.places: set[tuple[str, int]] = set()
+
+    def add(self, instance: Instance) -> None:
+        r = instance.registration
+        self.healthy += instance.status is Status.HEALTHY
+        if len(self.unwell) < MAX_INSTANCES:
+            first = self.well if is_well(instance) else self.unwell
+            if len(first) < MAX_INSTANCES:
+                first.append(instance)
+        if r.bars or r.is_held_back:
+            self.restricted.append(instance)
+        self.hosts[r.host] = None
+        self.add_registration(r)
+
+    def add_registration(self, r: Registration) -> None:
+        self.names[r.name] = None
+        self.ids.add(r.service_id)
+        self.places.add(_at(r.host, r.port))
 
 
 class Why:
@@ -121,28 +155,39 @@ class Why:
         match = await self._matcher.match(query, sees, is_exact=is_exact)
         if twins and match.kind == "nothing":
             match = Match("address" if place_of(query) else "host")
-        # Nothing below waits, so the whole answer is of one moment.
+        summary = await self._summary(match)
+        # Instances with problems come first, so that they are not cut off the answer.
+        first = (*summary.unwell, *summary.well)[:MAX_INSTANCES]
+        machines = await self._machines(match.machines, _ours(first), sees)
+        # Nothing below waits. The steps above pause only for very many instances.
         is_service = match.kind == "service"
-        names = (query,) if is_service else _names(match.registrations())
+        names = (query,) if is_service else tuple(islice(summary.names, MAX_NAMES))
         known = Explanation(query, match.kind, names, self._view(), match.nearest)
-        self._add_instances(known, match, sees)
-        self._add_routing(known, match, sees)
-        self._add_past(known, match, sees, may_set_policy=may_set_policy)
-        self._add_links(known, sees, [*why_links.held_back(match.found), *twins])
+        known.total, known.healthy = len(match.found), summary.healthy
+        known.instances, known.machines = first, machines
+        self._add_instances(known, sees)
+        self._add_routing(known, summary, sees)
+        self._add_past(known, match, summary, sees, may_set_policy=may_set_policy)
+        self._add_links(known, sees, [*why_links.held_back(summary.restricted), *twins])
         self._add_origins(known, match, sees)
-        self._add_requests(known, match, sees)
+        self._add_requests(known, summary, sees)
         known.findings = tuple(findings_of(known, self._settings))
         return known
 
-    def _add_instances(self, known: Explanation, match: Match, sees: Sees) -> None:
-        """Add the present instances, with their drains, machines and neighbours."""
-        known.total = len(match.found)
-        known.healthy = sum(each.status is Status.HEALTHY for each in match.found)
-        # Instances with problems come first, so that they are not cut off the answer.
-        listed = tuple(sorted(match.found, key=is_well)[:MAX_INSTANCES])
-        known.instances = listed
+    async def _summary(self, match: Match) -> _Summary:
+        summary = _Summary()
+        async for part in self._lane.slices(match.found, AT_ONCE):
+            for instance in part:
+                summary.add(instance)
+        async for ended in self._lane.slices(match.left, AT_ONCE):
+            for gone in ended:
+                summary.add_registration(gone.registration)
+        return summary
+
+    def _add_instances(self, known: Explanation, sees: Sees) -> None:
+        """Add the drains and neighbours of the instances in the answer."""
         # Our drains, machines and services say nothing of a remote instance's address.
-        listed = _ours(listed)
+        listed = _ours(known.instances)
         known.drains = self._drains(listed)
         known.in_maintenance = frozenset(self._in_maintenance(listed))
         known.sharing = self._sharing(listed)
@@ -150,7 +195,6 @@ class Why:
         known.shared_by_choice = frozenset(
             address for address, _ in known.shared if self._is_by_choice(address, sees)
         )
-        known.machines = self._machines(match.machines, listed, sees)
         records = (record.shown for one in known.machines for record in one.records)
         checked = (each.registration.service_id for each in (*listed, *records))
         bodies_of = self.catalog.results.bodies_of
@@ -158,21 +202,24 @@ class Why:
             (i, check_id) for i in checked for check_id, _ in bodies_of(i)
         )
 
-    def _add_routing(self, known: Explanation, match: Match, sees: Sees) -> None:
+    def _add_routing(self, known: Explanation, summary: _Summary, sees: Sees) -> None:
         """Add why calls go elsewhere than the statuses suggest."""
         healthy = [one for one in known.instances if one.status is Status.HEALTHY]
         for name in dict.fromkeys(one.registration.name for one in healthy):
             own = [one for one in healthy if one.registration.name == name]
             self._add_uncalled(known, name, own)
-        known.barred = barred_findings(self.catalog, _ours(match.found), sees)
+        known.barred = barred_findings(self.catalog, _ours(summary.restricted), sees)
         known.panicking = tuple(filter(self._is_panic, known.names))
-        known.unresolved = tuple(islice(self._unresolved(match.found), MAX_UNRESOLVED))
+        known.unresolved = tuple(
+            islice(self._unresolved(summary.hosts), MAX_UNRESOLVED)
+        )
 
     def _add_past(
-        self, known: Explanation, match: Match, sees: Sees, *, may_set_policy: bool
-    ) -> None:
+        self, known: Explanation, match: Match, summary: _Summary, sees: Sees,
+        *, may_set_policy: bool,
+    ) -> None:  # fmt: skip
         """Add the history, and the registrations that have ended."""
-        lines = self._lines(known.query, match.kind, known.names, match.registrations())
+        lines = self._lines(known.query, match.kind, known.names, summary)
         if match.is_former_service and match.kind != "service":
             lines += self.catalog.history.of(known.query)
             lines.sort(key=lambda line: line.position, reverse=True)
@@ -225,18 +272,16 @@ class Why:
         )
         known.copies, known.of_syncs = copies, tuple(islice(of_syncs, MAX_OF_SYNCS))
 
-    def _add_requests(self, known: Explanation, match: Match, sees: Sees) -> None:
+    def _add_requests(self, known: Explanation, summary: _Summary, sees: Sees) -> None:
         """Add the requests that this replica has refused or found odd."""
-        registrations = match.registrations()
-        ids = {each.service_id for each in registrations}
 
         def may_show(sent: Sent) -> bool:
             # Heartbeats have only an id. Without a name, "" stands for any service.
-            return sees(sent.name) or (not sent.name and sent.service_id in ids)
+            return sees(sent.name) or (not sent.name and sent.service_id in summary.ids)
 
         refusals = filter(may_show, self._refused(known.query))
         known.refusals = tuple(r if sees("") else _without_rights(r) for r in refusals)
-        warnings = self._warned(known.query, registrations)
+        warnings = self._warned(known.query, summary)
         known.warnings = tuple(each for each in warnings if may_show(each[0]))
         known.client_troubles = self._troubles(known.query, known.names, sees)
         known.of_tokens = tuple(islice(self._of_tokens(known, sees), MAX_OF_TOKENS))
@@ -325,7 +370,7 @@ class Why:
                 break
         return lost
 
-    def _machines(
+    async def _machines(
         self, named: Sequence[Machine], instances: Iterable[Instance], sees: Sees
     ) -> tuple[Machine, ...]:
         """Add the machines that are in trouble under these instances."""
@@ -335,7 +380,9 @@ class Why:
                 name = record.registration.machine[0]
                 is_new = name.lower() not in machines and len(machines) < MAX_MACHINES
                 if is_new and record.status is not Status.HEALTHY:
-                    machines[name.lower()] = machine_named(self.catalog, name, sees)
+                    machines[name.lower()] = await machine_named(
+                        self.catalog, name, sees, self._lane
+                    )
         return tuple(machines.values())
 
     def _of_syncs(
@@ -371,8 +418,8 @@ class Why:
             text = f"if a sync should list it: {others} of {len(records)} have trouble"
             yield Finding("sync_problems", text, "`registry sync list`")
 
-    def _unresolved(self, instances: Iterable[Instance]) -> Iterator[tuple[str, str]]:
-        for host in dict.fromkeys(each.registration.host for each in instances):
+    def _unresolved(self, hosts: Iterable[str]) -> Iterator[tuple[str, str]]:
+        for host in hosts:
             if reason := self._look_up_failure(host):
                 yield host, reason
 
@@ -416,13 +463,12 @@ class Why:
         return bool(here) and all(each.registration.shares_address for each in here)
 
     def _lines(
-        self, query: str, matched: str, names: Iterable[str], claims: list[Registration]
+        self, query: str, matched: str, names: Iterable[str], summary: _Summary
     ) -> list[Transition]:
         """Return the history of the matching instances, newest first."""
         lines = [t for name in names for t in self.catalog.history.of(name)]
         if matched != "service":
-            ids = {claim.service_id for claim in claims} | {query}
-            places = {_at(claim.host, claim.port) for claim in claims}
+            ids, places = summary.ids | {query}, summary.places.copy()
             if (place := place_of(query)) is not None:
                 places.add(place)
             lines = [
@@ -437,14 +483,11 @@ class Why:
                 return tuple(latest)
         return ()
 
-    def _warned(
-        self, query: str, claims: Iterable[Registration]
-    ) -> tuple[tuple[Warned, int], ...]:
+    def _warned(self, query: str, summary: _Summary) -> tuple[tuple[Warned, int], ...]:
         """Return what clients sent wrong about a query, or about its instances."""
         place = split_host_port(query)
         subjects = {query, place[0]} if place else {query}
-        for claim in claims:
-            subjects |= {claim.name, claim.service_id}
+        subjects.update(summary.names, summary.ids)
         return tuple(self._refusals.warnings(subjects, MAX_WARNINGS))
 
     def _troubles(
@@ -494,7 +537,11 @@ class Why:
         self, instances: tuple[Instance, ...]
     ) -> dict[ServiceId, tuple[ServiceId, ...]]:
         shared = (i.registration for i in instances if i.registrations > 1)
-        return {r.service_id: self.catalog.instances.slot_of(r).ids for r in shared}
+        slots = {
+            r.service_id: self.catalog.instances.slot(instance_key(r)) for r in shared
+        }
+        # An instance may have ended while the search paused.
+        return {i: slot.ids for i, slot in slots.items() if slot is not None}
 
     def _shared(
         self, instances: tuple[Instance, ...], sees: Sees
@@ -540,10 +587,6 @@ def _without_rights(refusal: Refusal) -> Refusal:
         if refusal.code == error.code:
             return msgspec.structs.replace(refusal, detail=error.title)
     return refusal
-
-
-def _names(claims: Iterable[Registration]) -> tuple[str, ...]:
-    return tuple(dict.fromkeys(claim.name for claim in claims))[:MAX_NAMES]
 
 
 def _end_of(gone: Gone) -> Transition:

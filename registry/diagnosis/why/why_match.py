@@ -7,7 +7,7 @@ from typing import NamedTuple
 from registry.catalog.commands import Key
 from registry.catalog.instances.tombstones import Gone
 from registry.catalog.views import Catalog
-from registry.machines.records import Machine, machines_known_as
+from registry.machines.records import AT_ONCE, Machine, machines_known_as
 from registry.model import Instance, Registration, ServiceId
 from registry.names.addresses import canonical_host, split_host_port
 from registry.names.hidden_names import Sees
@@ -33,11 +33,6 @@ class Match(NamedTuple):
     # True if the query is also the name of a service that has only a history.
     is_former_service: bool = False
 
-    def registrations(self) -> list[Registration]:
-        """Return the present registrations, then the ended ones."""
-        present = [each.registration for each in self.found]
-        return present + [each.registration for each in self.left]
-
 
 class Matcher:
     def __init__(
@@ -52,9 +47,10 @@ class Matcher:
     async def match(self, query: str, sees: Sees, *, is_exact: bool) -> Match:
         """Return what a query names in the catalog as it is when the search ends.
 
-        Only the ids of clients and similar names are older, as they take a search.
+        The ids of clients, similar names and the instances of a very large host are
+        older, as they take a search.
         """
-        match = self._match(query, sees)
+        match = await self._match(query, sees)
         is_former_service = match.kind == "service" and not match.found
         if match.kind not in ("registration", "nothing") and not is_former_service:
             return match
@@ -71,14 +67,16 @@ class Matcher:
             others = (name for name in alike if name != query and sees(name))
             nearest = await nearest_names(query, others, MAX_NEAREST, self._lane)
         # The catalog may have changed during the search.
-        match = self._match(query, sees, namesakes)
+        match = await self._match(query, sees, namesakes)
         if match.kind == "service" and not match.found and not is_exact:
             # The history of a service must not hide registrations that live.
             by_id = self._by_id(query, sees, namesakes)
             match = by_id if by_id.found else match
         return match._replace(nearest=nearest, is_former_service=is_former_service)
 
-    def _match(self, query: str, sees: Sees, namesakes: Sequence[str] = ()) -> Match:
+    async def _match(
+        self, query: str, sees: Sees, namesakes: Sequence[str] = ()
+    ) -> Match:
         """``namesakes``: the registrations whose clients know them by this query."""
         catalog = self._catalog
         service = catalog.service(query)
@@ -94,11 +92,12 @@ class Matcher:
                 return Match("address", found)
             if left := seen_of(catalog.tombstones.at(*place), sees):
                 return Match("address", (), left)
-        machines = machines_known_as(catalog, query, sees)
-        on_it = chain(
-            instances_at(catalog, catalog.instances.keys_of_host(query), sees),
-            *(machine.instances for machine in machines),
-        )
+        machines = await machines_known_as(catalog, query, sees, self._lane)
+        at_host: list[Instance] = []
+        of_host = catalog.instances.keys_of_host(query)
+        async for part in self._lane.slices(of_host, AT_ONCE):
+            at_host += instances_at(catalog, part, sees)
+        on_it = chain(at_host, *(machine.instances for machine in machines))
         found = list({each.registration.service_id: each for each in on_it}.values())
         found.sort(key=lambda each: each.registration.generation)
         left = [] if found else seen_of(catalog.tombstones.at(query), sees)

@@ -1,5 +1,7 @@
 """An instance at one moment, with all that Consul's documents say of it."""
 
+from collections.abc import Iterator
+
 import msgspec
 
 from registry.catalog.causes import cause_texts
@@ -107,11 +109,22 @@ def agent_entry(name: str, address: str) -> ServiceEntry:
     return ServiceEntry(instance, None, is_listed=True, index=1)
 
 
-def keys_on(catalog: Catalog, node: str) -> list[InstanceKey]:
-    """Return the instances and records that may be shown on a node."""
-    records = (record.registration for record in catalog.machines.find(node))
-    found = (*nodes.services_on(catalog, node), *records)
-    return list(dict.fromkeys(map(instance_key, found)))
+def keys_on(catalog: Catalog, node: str) -> Iterator[InstanceKey]:
+    """Yield the instances and records that may be shown on a node.
+
+    The caller may pause. It may then miss those that have changed meanwhile.
+    """
+    named: set[InstanceKey] = set()
+    for service_id in list(catalog.instances.annotated.of(annotations.NODE, node)):
+        if (r := catalog.registration(service_id)) is not None and r.name:
+            named.add(instance_key(r))
+            yield instance_key(r)
+    for key in catalog.instances.keys_of_host(node):
+        for slot in catalog.instances.slots_at(key):
+            if slot.instance_key not in named:
+                yield slot.instance_key
+    for record in catalog.machines.find(node):
+        yield instance_key(record.registration)
 
 
 def _entry(catalog: Catalog, instance: Instance) -> ServiceEntry:

@@ -67,7 +67,7 @@ class MachinesApi(Endpoints):
                 answer.next = host_value(answer.machines[-1].name)
                 break
             summary = explained.machine_summary(machine)
-            usage = machines.usage(machine) if with_hosts else UNSET
+            usage = await machines.usage(machine) if with_hosts else UNSET
             answer.machines.append(ListedMachine(**asdict(summary), usage=usage))
         return struct_response(answer, headers)
 
@@ -75,7 +75,7 @@ class MachinesApi(Endpoints):
     async def machine(self, request: web.Request) -> web.Response:
         word = parameters.MACHINE.read(request)
         provenance = await self._context.reach(options.consistency(request.rel_url))
-        machine, why = self._find(word, seen_by(request)), self._context.why
+        machine, why = await self._find(word, seen_by(request)), self._context.why
         if not machine.records and not machine.instances:
             raise UnknownMachine(f"no machine has the name or address {word}")
         headers = read_headers(why.catalog.index, provenance)
@@ -97,7 +97,8 @@ class MachinesApi(Endpoints):
         word = parameters.MACHINE.read(request)
         records = writer.maintenance_of(word)
         index = await writer.begin_maintenance(records, reason, deadline_s=deadline_s)
-        covered = writer.instances_under(records)
+        lane = self._context.pacer.lane("machines")
+        covered = await writer.instances_under(records, lane)
         names = [name for r in records for name in (r.host, *r.machine)]
         known = {host_value(each) for each in (machine.name, *machine.addresses)}
         if left_out := sorted(known - set(map(host_value, names))):
@@ -110,18 +111,19 @@ class MachinesApi(Endpoints):
         if not covered:
             text = f"no instance that you may register is on {name} now"
             warn(request, f"{text}; the maintenance holds for those that come later")
-        self._tell_of_services(request, word, {i.registration.name for i in covered})
+        services = {each.registration.name for each in covered}
+        await self._tell_of_services(request, word, services)
         return _written(name, index, instances=len(covered))
 
-    def _tell_of_services(
-        self, request: web.Request, word: str, covered: set[str]
+    async def _tell_of_services(
+        self, request: web.Request, word: str, covered: Iterable[str]
     ) -> None:
         """Warn of services that a maintenance has emptied, or could not reach."""
         sees, rights = seen_by(request), Rights(request)
         if empty := self._context.discovery.none_healthy(filter(sees, covered)):
             names = listed(empty, MAX_NAMED)
             warn(request, f"this datacenter now has no healthy instance of {names}")
-        there = self._find(word, sees, is_bounded=False).instances
+        there = (await self._find(word, sees, is_bounded=False)).instances
         healthy = {i.registration.name for i in there if i.status == Status.HEALTHY}
         if others := sorted(name for name in healthy if not rights.covers(name)):
             warn(
@@ -156,7 +158,7 @@ class MachinesApi(Endpoints):
         machine, writer, deadline_s = await self._to_write(request)
         if not machine.records:
             # The client may read a record that it cannot change.
-            machine = self._find(machine.name, seen_by(request))
+            machine = await self._find(machine.name, seen_by(request))
         if not machine.records:
             raise UnknownMachine(f"no machine has a record as {machine.name}")
         records = writer.reached(parameters.MACHINE.read(request))
@@ -181,15 +183,17 @@ class MachinesApi(Endpoints):
             )
         writer = MachineWriter(context.catalog, context.registrar, rights.services())
         return (
-            self._find(word, rights.covers, is_bounded=is_bounded),
+            await self._find(word, rights.covers, is_bounded=is_bounded),
             writer,
             deadline_s,
         )
 
-    def _find(self, word: str, sees: Sees, *, is_bounded: bool = True) -> Machine:
+    async def _find(self, word: str, sees: Sees, *, is_bounded: bool = True) -> Machine:
         """``is_bounded``: refuse an address that too many machines have."""
-        catalog = self._context.catalog
-        found = machines_known_as(catalog, word, sees, MAX_AT_AN_ADDRESS + 1)
+        catalog, lane = self._context.catalog, self._context.pacer.lane("machines")
+        found = await machines_known_as(
+            catalog, word, sees, lane, MAX_AT_AN_ADDRESS + 1
+        )
         others = [one for one in found if host_value(one.name) != host_value(word)]
         if is_bounded and len(others) > MAX_AT_AN_ADDRESS:
             raise InvalidField(

@@ -85,10 +85,12 @@ async def traffic_answer(
     sees = seen_by(request)
     callers = await Dependencies(context, context.versions, sees).without_policies(name)
     matched = await context.versions.matched(name)
+    prepared = await context.versions.prepare(name)
     etag = present_etag(context, name)
     found = context.versions.of(
-        name, instances=instances, callers=callers, matched=matched, etag=etag
-    )
+        name, instances=instances, callers=callers, matched=matched, etag=etag,
+        prepared=prepared,
+    )  # fmt: skip
     found.can_unlist = context.catalog.rules.unlisting
     if unlisting := context.catalog.unlistings.entries.get(name):
         counts = Counter(unlisting.hidden.values())
