@@ -8,8 +8,9 @@ Ids and hosts are looked up in this replica's catalog. So the caller must first 
 until it holds every write that was acknowledged before (``Discovery.reach``).
 """
 
+import asyncio
 import shlex
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 import msgspec
@@ -35,6 +36,8 @@ from registry.replication.context import ReplicaContext
 
 # The keys in one command: few enough to forward it, and to apply it without a pause.
 KEYS_AT_ONCE = 200
+# The commands that share a round trip. One by one, a large host may miss the deadline.
+COMMANDS_AT_ONCE = 5
 # How many machines in maintenance an answer names.
 MAX_MACHINES = 5
 
@@ -195,12 +198,16 @@ class Drains:
         )
 
     async def _propose_all(
-        self, commands: Iterable[Drain | Undrain], deadline_s: float
+        self, commands: Sequence[Drain | Undrain], deadline_s: float
     ) -> Drained:
         count, index = 0, self._catalog.index
-        for command in commands:
-            done = await self._propose(command, deadline_s)
-            count, index = count + done.count, max(index, done.index)
+        for start in range(0, len(commands), COMMANDS_AT_ONCE):
+            group = commands[start : start + COMMANDS_AT_ONCE]
+            proposals = (self._propose(command, deadline_s) for command in group)
+            for done in await asyncio.gather(*proposals, return_exceptions=True):
+                if isinstance(done, BaseException):
+                    raise done
+                count, index = count + done.count, max(index, done.index)
         return Drained(count, index)
 
     async def _propose(

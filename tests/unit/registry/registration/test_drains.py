@@ -1,12 +1,14 @@
 """Drain and undrain: by id, by host, of what is gone, and their refusals."""
 
+import asyncio
+
 import pytest
 
 from bench.fakes.catalog import AgreedMachine
 from registry.catalog.limits import Limits
 from registry.errors import NotDrained, OutcomeUnknown, TooManyDrains, UnknownServiceId
 from registry.model import ServiceId, Status
-from registry.registration.drains import KEYS_AT_ONCE, DrainRequest
+from registry.registration.drains import COMMANDS_AT_ONCE, KEYS_AT_ONCE, DrainRequest
 from tests.support.api.use_cases import UseCases
 
 MOVE = DrainRequest("moving the rack", 60.0)
@@ -68,6 +70,27 @@ async def test_a_host_is_drained_whole_in_bounded_commands() -> None:
     undone = await cases.drains.undrain_host("10.0.0.1", deadline_s=cases.now_s)
     assert undone.count == KEYS_AT_ONCE + 1
     assert cases.machine.catalog.instances.healthy == KEYS_AT_ONCE + 1
+
+
+async def test_the_commands_of_a_large_host_share_round_trips(monkeypatch) -> None:
+    cases = UseCases()
+    count = COMMANDS_AT_ONCE * KEYS_AT_ONCE + 1
+    for port in range(1, count + 1):
+        await cases.register(port=port)
+    propose, waiting, most = cases.proposals.propose, 0, 0
+
+    async def slowly(command, *, deadline_s):
+        nonlocal waiting, most
+        waiting += 1
+        most = max(most, waiting)
+        await asyncio.sleep(0)
+        waiting -= 1
+        return await propose(command, deadline_s=deadline_s)
+
+    monkeypatch.setattr(cases.proposals, "propose", slowly)
+    done = await cases.drains.drain_host("10.0.0.1", MOVE, deadline_s=cases.now_s)
+
+    assert (done.count, most) == (count, COMMANDS_AT_ONCE)
 
 
 async def test_more_drains_than_may_be_are_refused_by_their_own_code() -> None:
