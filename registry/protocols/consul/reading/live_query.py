@@ -79,11 +79,14 @@ class LiveQuery:
         catalog: Catalog,
         clock: Clock,
         last_change: Callable[[], int],
+        follow: Callable[[InstanceKey], object],
     ) -> None:
         """``names``: the services that it covers; None: all.
 
         ``last_change`` returns the index of the last change of any service.
+        A query of one node calls ``follow`` for each instance that it loads.
         """
+        self._follow = follow
         self._last_change = last_change
         self.query = query
         self.names = names
@@ -207,7 +210,9 @@ class LiveQuery:
             agent = agent_entry(name, address)
             yield from self._items.put(instance_key(agent.instance.registration), agent)
         if self.query.only_node:
-            yield from self._load_keys(keys_on(catalog, self.query.node))
+            for key in keys_on(catalog, self.query.node):
+                self._follow(key)
+                yield from self._load_keys((key,))
         else:
             yield from self._load_services()
         self._index = self._raise_ceiling()

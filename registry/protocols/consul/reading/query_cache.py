@@ -21,7 +21,7 @@ from registry.errors import Overloaded
 from registry.names.remote_names import datacenter_of, is_remote, link_name
 from registry.ports import Clock
 from registry.protocols.consul import annotations
-from registry.protocols.consul.reading.entries import entry_at, keys_on
+from registry.protocols.consul.reading.entries import entry_at
 from registry.protocols.consul.reading.live_query import (
     Change,
     LiveQuery,
@@ -108,7 +108,7 @@ class QueryCache(Listener):
     """Keeps the answers of the live queries up to date with the catalog.
 
     Invariant: each query of ``_queries`` is in ``_scopes``, under its scope. Each
-    instance or record on a node of ``_nodes`` is in ``_node_of``.
+    instance or record that a query of a node has loaded is in ``_node_of``.
     """
 
     def __init__(
@@ -272,11 +272,6 @@ class QueryCache(Listener):
             self._changed_at = max(map(self._catalog.service_index, names))
         return self._changed_at
 
-    def _follow_node(self, node: str) -> None:
-        self._nodes.add(node)
-        for key in keys_on(self._catalog, node):
-            self._nodes_of(key)
-
     def restored(self) -> None:
         """Load all queries again that are in use, and drop the others."""
         self.covered.forget()
@@ -284,8 +279,6 @@ class QueryCache(Listener):
         for query in list(self._queries.unused()):
             self._queries.drop(query)
         self._node_of.clear()
-        for node in list(self._nodes):
-            self._follow_node(node)
         for live in self._queries.values():
             live.reload(self.covered.of(live.query))
             self._schedule(live)
@@ -347,11 +340,12 @@ class QueryCache(Listener):
             self._catalog,
             self._clock,
             self._last_change,
+            self._nodes_of,
         )
         self._scopes.setdefault(scope, {})[query] = live
         self._held.put(user, query)
-        if query.only_node and query.only_node not in self._nodes:
-            self._follow_node(query.only_node)
+        if query.only_node:
+            self._nodes.add(query.only_node)
         self._queries.put(query, live, 0)
         return live
 
