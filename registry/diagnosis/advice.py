@@ -35,6 +35,8 @@ COMPLAINTS = {
     " limit it refuses new ones",
     "memory_low": "it uses over 90% of its memory limit, although it has cut its"
     " caches. At the limit the kernel may kill it",
+    "memory_short": "it uses over 85% of its memory limit without its caches, so all"
+    " replicas refuse further growth of the heaviest user",
     "evictions_held": "many services went silent at once, so none of them is removed"
     " yet",
     "checks_late": "it cannot keep up with its health checks, so instances that fail"
@@ -308,6 +310,8 @@ ADVICE = {
     "memory_low": "give all replicas more memory, raise"
     " SERVICE_REGISTRY_MEMORY_LIMIT_MIB if it is set, and restart them one at a time"
     " (docs/operations/sizing.md#the-memory-budget)",
+    "memory_short": "restart it if a leak was just removed; otherwise give all replicas"
+    " more memory (docs/operations/sizing.md#what-fits-into-a-replica)",
     "connections_low": f"find clients that open connections and do not close them, or"
     f" {_MORE_FILES}",
     "evictions_held": "check the network between the services and the registry; they"

@@ -152,7 +152,8 @@ class MemoryKeeper:
 
     def problems(self) -> tuple[str, ...]:
         """Return the code for `degraded`, if the replica is close to its limit."""
-        return ("memory_low",) if self.budget.is_low else ()
+        short = () if self._guard is None else self._guard.problems()
+        return ("memory_low", *short) if self.budget.is_low else short
 
     def counters(self) -> dict[str, float]:
         """Return the metrics without labels."""

@@ -2,6 +2,9 @@
 
 Python keeps the memory of removed small objects for new small ones. So large values
 that follow a leak of small ones need more memory than ``quotas.memory_model`` plans.
+
+A replica holds what the others accept, too. So all replicas lower their quotas while
+any member reports ``SHORT``.
 """
 
 from collections.abc import Callable
@@ -15,6 +18,8 @@ from registry.replication.context import ReplicaContext
 SHORT_SHARE, RELIEVED_SHARE = 0.85, 0.83
 # The quota stays above both, so that light users keep a reserve.
 LEAST_SHARE, LEAST_BYTES = 1 / 4, 16 * MIB
+
+SHORT = "memory_short"
 
 log = structlog.get_logger()
 
@@ -32,7 +37,11 @@ class QuotaGuard:
         self._limit_bytes = limit_bytes
         self._connections_bytes = connections_bytes
         self._usual_bytes = context.quotas.quota_bytes
-        self._is_short = False
+        self._is_short = self._is_lowered = False
+
+    def problems(self) -> tuple[str, ...]:
+        """Return the code for `degraded`, which the other members hear of."""
+        return (SHORT,) if self._is_short else ()
 
     def would_lower(self, used_bytes: int) -> bool:
         """True if ``fit`` would lower the quota now."""
@@ -41,15 +50,21 @@ class QuotaGuard:
     def fit(self, used_bytes: int) -> None:
         """Set the quota. ``used_bytes``: the process without caches and figures."""
         context, quotas = self._context, self._context.quotas
-        if self.would_lower(used_bytes):
-            self._is_short = True
+        share = self._share(used_bytes)
+        self._is_short = share > (RELIEVED_SHARE if self._is_short else SHORT_SHARE)
+        conditions = (member.condition for member in context.view().members)
+        must_lower = self._is_short or any(
+            c and SHORT in c.degraded for c in conditions
+        )
+        if must_lower and not self._is_lowered:
             held = state_bytes(context.catalog, context.keys.store, context.locks.store)
             fitting = max(held, LEAST_BYTES, int(LEAST_SHARE * self._usual_bytes))
             if fitting < self._usual_bytes:
                 quotas.quota_bytes = fitting
                 log.warning("Memory is short; quota lowered", quota_mib=fitting >> 20)
-        elif self._is_short and self._share(used_bytes) < RELIEVED_SHARE:
-            self._is_short, quotas.quota_bytes = False, self._usual_bytes
+        elif self._is_lowered and not must_lower:
+            quotas.quota_bytes = self._usual_bytes
+        self._is_lowered = must_lower
 
     def _share(self, used_bytes: int) -> float:
         return (used_bytes - self._connections_bytes()) / self._limit_bytes

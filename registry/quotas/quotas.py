@@ -24,7 +24,6 @@ from registry.budgets.fair_share import (
     RESERVE_PCT,
     WARNING_SHARE,
     is_refused,
-    with_reserve,
 )
 from registry.catalog.views import Catalog
 from registry.errors import MemoryFull
@@ -52,6 +51,9 @@ TIGHT_SHARE = 0.7
 RECORD_BYTES, PER_LOGGED_BYTE = 1_000, 4
 # Any user may fill this share of the reserve with what replaces something or returns.
 RETURNS_SHARE = 0.75
+# A state may be far beyond the limit without this replica's doing: it is older than the
+# limit, or that has fallen. A replica may then still give out its share of a reserve.
+SHARERS = 3
 _OF_FREQUENT_WRITES = (
     Limit.MEMORY, Limit.REGISTRATIONS, Limit.SERVICES, Limit.REGISTRATION_BYTES,
     Limit.KEYS, Limit.KEY_BYTES,
@@ -99,8 +101,14 @@ class _Quota:
         self._users: dict[str, _User] = {}
         self._largest = _NOTHING
         self._heaviest = 0.0
+        # What this replica has given out of the reserve. The pair has that amount, and
+        # the use of the limit, at the last census.
+        self._given = 0.0
+        self._counted = 0.0, 0
 
-    def admits(self, name: str, thing: Thing, amount: int, used: int) -> bool:
+    def admits(
+        self, name: str, thing: Thing, amount: int, used: int, is_return: bool = False
+    ) -> bool:
         """True if a user may add ``amount`` although ``used`` is beyond the limit."""
         self._count()
         user = self._users.pop(name, None) or _User()
@@ -113,9 +121,12 @@ class _Quota:
         maximum = self.measure.maximum()
         own = sum(user.families.values()) + user.from_reserve * 100 / RESERVE_PCT
         self._heaviest = max(self._heaviest, own, LEAST_HEAVIEST_SHARE * maximum)
-        if is_refused(own, self._heaviest, max(used, maximum), maximum):
+        taken = max(0, min(used - maximum, SHARERS * self._given))
+        is_free = is_return and taken < RETURNS_SHARE * maximum * RESERVE_PCT / 100
+        if not is_free and is_refused(own, self._heaviest, maximum + taken, maximum):
             return False
         user.from_reserve += amount
+        self._given += amount
         return True
 
     def largest(self) -> tuple[Thing, float]:
@@ -154,8 +165,11 @@ class _Quota:
         used = self.measure.used()
         self._heaviest = min(used, max([self._largest[1], *sums]))
         # Much of what was given out has been given back, as with short locks.
-        given = sum([user.from_reserve for user in self._users.values()])
-        share = min(1.0, max(0, used - self.measure.maximum()) / max(1.0, given))
+        given_then, used_then = self._counted
+        still_out = min(given_then + used - used_then, used - self.measure.maximum())
+        share = min(1.0, max(0.0, still_out) / max(1.0, self._given))
+        self._given *= share
+        self._counted = self._given, used
         self._users = {
             name: _User(from_reserve=share * user.from_reserve)
             for name, user in self._users.items()
@@ -234,8 +248,9 @@ class Quotas:
             self.quota_bytes,
         )
         size_bytes = RECORD_BYTES + PER_LOGGED_BYTE * logged_bytes
-        for_all = quota + is_return * RETURNS_SHARE * (with_reserve(quota) - quota)
-        if used >= for_all and not self._memory.admits(user, thing, size_bytes, used):
+        if used >= quota and not self._memory.admits(
+            user, thing, size_bytes, used, is_return
+        ):
             raise MemoryFull(
                 f"the catalog has reached the {quota >> 20} MiB that fit into a"
                 f" replica's memory{self.advice(Limit.MEMORY, user)}"

@@ -176,3 +176,13 @@ async def test_a_leak_without_a_common_prefix_cannot_use_up_the_reserve():
                 break
 
         assert (await site.leak("sound", "registrations"))[0] > 1
+
+
+async def test_a_state_far_beyond_the_quota_leaves_light_users_a_bounded_reserve():
+    async with site_with(quota_bytes=900_000) as site:
+        await site.leak("leaky", "registrations")
+        site.api.context.quotas.quota_bytes = 600_000
+
+        assert (await site.add("leaky", "registrations")).status == 507
+        assert (await site.start("leaky", "leaky", 1, service_id="again")).status == 200
+        assert 3 < (await site.leak("sound", "registrations"))[0] < 20

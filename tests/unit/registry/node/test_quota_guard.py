@@ -1,21 +1,27 @@
 """The quota falls while the process has no room, whatever the estimate says."""
 
+from dataclasses import replace
+
 import pytest
 
 from registry.keys.state.records import Pair
 from registry.node.memory_keeper import MemoryKeeper
 from registry.node.quota_guard import QuotaGuard
+from registry.ports import Condition, MemberView
 from registry.quotas.memory_model import MIB
 from tests.unit.registry.traffic.figures_world import World
 
 pytestmark = pytest.mark.usefixtures("own_caches")
 
 
-async def quotas_mib(*steps, connections_mib=0):
+async def quotas_mib(*steps, connections_mib=0, of_peer=()):
     """Each step has the size of the process, and that of the keys."""
     replica, size_bytes, found = World(replicas="a").a, 0, []
     context, value = replica.context, bytes(MIB * 8 // 9)
     context.quotas.quota_bytes = 256 * MIB
+    peer = MemberView("b", "", True, 1, 0.0, condition=Condition(degraded=of_peer))
+    view = replace(context.view(), members=(peer,))
+    context = replace(context, view=lambda: view)
     guard = QuotaGuard(context, 512 * MIB, lambda: connections_mib * MIB)
     keeper = MemoryKeeper(
         context, 512 * MIB, replica.traffic, (), measure=lambda: size_bytes, guard=guard
@@ -41,3 +47,8 @@ async def test_a_small_state_keeps_a_quarter_of_the_quota():
 
 async def test_a_leak_of_connections_does_not_lower_the_quota():
     assert await quotas_mib((475, 100), connections_mib=200) == [256]
+
+
+async def test_the_quota_falls_while_another_member_is_short_of_memory():
+    assert await quotas_mib((200, 100), of_peer=("memory_short",)) == [100]
+    assert await quotas_mib((200, 100), of_peer=("memory_low",)) == [256]
