@@ -56,6 +56,7 @@
     +- PolicyChanged          412  the policy is not the one that If-Match names
     +- ExpectationChanged     412  the expectation is not the one that `was` names
     +- CatalogFull            507  the catalog reached a bound; nothing was changed
+    |  +- MemoryFull
     |  +- TooManyRegistrations
     |  +- TooManyServices
     |  +- TooManyBytes

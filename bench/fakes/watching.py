@@ -19,7 +19,10 @@ class WatchedCatalog:
         self.discovery = Discovery(consensus=self.consensus, machine=machine)
         self.watch = Watch(machine, self.consensus, LoopClock(), max_remembered)
         context = SimpleNamespace(
-            clock=LoopClock(), pacer=stepping_pacer(), catalog=machine.catalog
+            clock=LoopClock(),
+            pacer=stepping_pacer(),
+            catalog=machine.catalog,
+            view=self.consensus.view,
         )
         # When instances became available, for their slow start.
         self.since_s: dict[Key, float] = {}

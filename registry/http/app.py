@@ -114,7 +114,7 @@ def outermost(context: ServerContext, mounts: Mounts) -> Middleware:
             response = await handler(request)
         except Exception as error:
             response = refused(context, mounts.owner(request), request, error)
-        claim_connection(context, request)
+        context.watchers.claim(request)
         response = completed(context, request, response)
         tag = request.headers.get(MEMBERS_HEADER)
         if text := tag and member_list.news_for(tag):

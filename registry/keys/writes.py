@@ -215,7 +215,8 @@ class KeyWrites(KeysListener):
     async def _store(self, command: Transact, deadline_s: float, user: str) -> Code:
         """Carry out a client's operations, if the shared limits leave it the room."""
         quotas, more_bytes = self._context.quotas, 0
-        if quotas.is_tight():
+        is_large = any(len(one.value) > SMALL_WRITE_BYTES for one in command.operations)
+        if is_large or quotas.is_tight():
             thing, more_bytes = self._growth(command)
             quotas.note(user, thing)
         with (

@@ -11,7 +11,7 @@ from registry.config.settings import Config
 from registry.http.access.gate import Gate
 from registry.http.access.rules import OPEN
 from registry.http.app import create_app
-from registry.http.guard import Guard
+from registry.http.guard import Guard, user_of
 from registry.http.mounts import Mount, Mounts, Route
 from registry.http.problems import error_response
 from registry.http.server import ApiServer
@@ -101,4 +101,6 @@ def app_of(context: Context, *groups: Endpoints) -> web.Application:
         for operation, handler in group.handlers().items()
     ]
     mount = Mount("", routes, lambda _: None, error_response)
-    return create_app(context, Mounts([mount]), Guard(context))
+    app = create_app(context, Mounts([mount]), Guard(context))
+    context.watchers.claim = user_of  # aiohttp's own connections are not counted.
+    return app

@@ -26,6 +26,7 @@ class Client:
 
     def __init__(self, writes, target=b"/register", peer="10.0.0.7", **body):
         self.transport, self.remote, self.pace = self, peer, None
+        self.user = None
         self.received = asyncio.get_running_loop().create_future()
         sent = {"name": "web", "host": "10.0.0.1", "port": 80} | body
         data = orjson.dumps(body if b"/v1/" in target else sent)
@@ -40,6 +41,9 @@ class Client:
 
     def close(self):
         self.transport = None
+
+    def belong_to(self, user):
+        self.user = user
 
     def has_given_up(self, since_s):
         return self.transport is None
