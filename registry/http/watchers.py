@@ -30,6 +30,7 @@ from registry.http.connections.connection import (
     CancelWhenLost,
     ConnectionListener,
 )
+from registry.http.connections.limits import FEW_CONNECTIONS
 from registry.http.connections.request_queue import wait_for_turn
 from registry.http.connections.turn_queue import TurnQueue
 from registry.http.fillers import Filler, use_of
@@ -40,6 +41,9 @@ from registry.wire.limits import LimitUse
 WATCHERS_SHARE = 0.75
 # The same for the connections that fit into the memory.
 MEMORY_SHARE = 0.95
+# The memory is measured again after so many bytes to streams. If it is running out,
+# the heaviest user loses its streams for so long.
+MEASURE_EACH_BYTES, SHEDS_FOR_S = 1024**2, 0.5
 # So many clients of a race learn of a change first, and the others so much later.
 FRONT_RUNNERS, HEAD_START_S = 2, 0.025
 # Changes of tokens are polled for, as another thread reads their file.
@@ -87,6 +91,9 @@ class Watchers:
         self.max_count = 750
         # The connections that fit into the memory; None: not known.
         self.fitting: int | None = None
+        # Returns True if the process has grown further beyond its ceiling.
+        self.is_outgrowing: Callable[[], bool] = bool
+        self._unmeasured_bytes, self._sheds_until_s = 0, 0.0
 
     @property
     def count(self) -> int:
@@ -111,6 +118,23 @@ class Watchers:
     def held_by(self, user: str) -> int:
         """Return how many of the waiting clients are this user's."""
         return self._held.held_by(user)
+
+    def may_send(self, request: Request, size_bytes: int) -> bool:
+        """False if a stream must end instead, as unread events fill the memory.
+
+        One broadcast to thousands of clients that do not read could exhaust it.
+        """
+        self._unmeasured_bytes += size_bytes
+        if self._unmeasured_bytes >= MEASURE_EACH_BYTES:
+            self._unmeasured_bytes = 0
+            if self.is_outgrowing():
+                self._sheds_until_s = self._loop.time() + SHEDS_FOR_S
+        if not self._sheds_until_s:
+            return True
+        if self._loop.time() >= self._sheds_until_s:
+            self._sheds_until_s = 0.0
+        own = self.held_by(self.claim(request))
+        return own <= FEW_CONNECTIONS or own < self.held_by(self._held.heaviest())
 
     @contextmanager
     def admitted(

@@ -39,6 +39,12 @@ class ConnectionMemory:
         self._resident_bytes = 0
         # The least that was used since connections last had to go.
         self._mark_bytes = 0
+        self._outgrown_bytes = 0
+
+    def is_outgrowing(self) -> bool:
+        """True if the process is beyond its ceiling, and larger than the last time."""
+        before, self._outgrown_bytes = self._outgrown_bytes, resident_bytes() or 0
+        return self._outgrown_bytes > max(self._ceiling_bytes, before)
 
     async def run(self, context: ReplicaContext, api: ApiServer) -> None:
         """Close what does not fit, until cancelled."""

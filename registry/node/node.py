@@ -451,6 +451,7 @@ class RegistryNode:
             self.replication.memory_limit_bytes,
             has_tls=self.protection.certificates is not None,
         )
+        context.watchers.is_outgrowing = connections.is_outgrowing
         tasks: dict[str, Callable[[], Awaitable[None]]] = {
             "memory": self._memory.run,
             "connections": partial(connections.run, context, self.api),

@@ -9,6 +9,7 @@ from bench.launchers.cluster import process_cluster
 from bench.launchers.http import ask
 from bench.launchers.waiting import wait_until
 from registry.certificates import authority
+from tests.programs import churn
 from tests.programs import leaking_connections as leaking
 from tests.support.api.key_tokens import entry
 from tests.support.machine.memory_limit import memory_limit, memory_mib
@@ -113,3 +114,24 @@ def test_leaks_and_a_growing_state_stay_within_the_memory(replica):
         with leaking.leak_streams(buggy, "buggy", 500) as again:
             assert (again.refusal, again.closed_by_replica()) == ("", 0)
         assert memory_mib(one.pid, "VmHWM") < 200
+
+
+@pytest.mark.soak
+def test_events_that_a_leaker_never_reads_stay_within_the_memory(replica):
+    with (
+        memory_limit(200) as limited,
+        replica(limited) as (one, buggy),
+        leaking.leak_streams(one.url, "shop-big", 5) as kept,
+        leaking.leak_streams(buggy, "shop-big", 800) as leak,
+    ):
+
+        async def add_large(client, n):
+            metadata = {f"{k}": f"{n}-{k}".ljust(900, "x") for k in range(8)}
+            body = {"name": "shop-big", "host": "h", "port": n, "metadata": metadata}
+            await client.ask("POST", "/register", body)
+
+        churn.play(add_large, range(1, 600), one.url)
+
+        wait_until(leak.closed_by_replica, "the end of leaked streams")
+        assert not kept.closed_by_replica()
+        assert_shop_works(one.url, 54_321)

@@ -26,6 +26,7 @@ from registry.http.callers import note
 from registry.http.guard import judged_grant
 from registry.http.problems import unexpected
 from registry.http.warnings import header_of, warn, warnings_of
+from registry.http.watchers import Watchers
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import datacenters, options, parameters
@@ -44,8 +45,9 @@ RETRY_MS = (500, 2_500)
 class HttpWire:
     """Implements ``Wire`` for an answer that has begun, and ``ConnectionListener``."""
 
-    def __init__(self, request: web.Request, gate: Gate) -> None:
+    def __init__(self, request: web.Request, gate: Gate, watchers: Watchers) -> None:
         self._request = request
+        self._watchers = watchers
         self._gate = gate
         # The last tokens that judged the stream; None if there are none, or not yet.
         self._judged_by: Tokens | None = None
@@ -65,8 +67,12 @@ class HttpWire:
         if self._gate.tokens is not self._judged_by:
             self.judge()
         transport = None if self._is_refused else self._protocol.transport
-        if transport is not None and not transport.is_closing():
+        if transport is None or transport.is_closing():
+            return
+        if self._watchers.may_send(self._request, len(block.text)):
             transport.write(block.chunk if self._is_chunked else block.text)
+        else:
+            transport.abort()
 
     def judge(self) -> None:
         """End the stream if its token is withdrawn, or gets another part."""
@@ -140,7 +146,7 @@ class EventsApi(Endpoints):
         part = None if names else part_of(request)
         if not names and options.PERMITTED.read(request.query):
             reset = reset or START  # The last stream may have had other rights.
-        wire = HttpWire(request, self._context.gate)
+        wire = HttpWire(request, self._context.gate, self._context.watchers)
         follows = options.follows_policies(request.headers)
         wire.stream = stream = Stream(
             wire, names, at, wants_policies=follows, datacenters=added, part=part
