@@ -289,6 +289,8 @@ class Reporter:
         # Reentrant: the garbage collector may end an abandoned call at any moment.
         self._lock = threading.RLock()
         self._sooner = asyncio.Event()
+        self._is_idle = asyncio.Event()
+        self._is_idle.set()
         self._loop: asyncio.AbstractEventLoop | None = None
         self._task: asyncio.Task[None] | None = None
 
@@ -331,10 +333,17 @@ class Reporter:
         """Send the last report."""
         if self._task is None:
             return
-        self._task.cancel()
-        await asyncio.wait([self._task])
         try:
             async with asyncio.timeout(CLOSE_S):
+                try:
+                    # A report that is cancelled on its way would be lost.
+                    async with asyncio.timeout(CLOSE_S / 2):
+                        await self._is_idle.wait()
+                except TimeoutError:
+                    _log.debug("A report of calls is given up, to send the last one")
+                finally:
+                    self._task.cancel()
+                await asyncio.wait([self._task])
                 await self._send()
         except TimeoutError:
             _log.debug("The last report of calls was not accepted in time")
@@ -344,7 +353,9 @@ class Reporter:
             due_s = self._tally.due_s
             wait_s = None if due_s is None else due_s - time.monotonic()
             if wait_s is not None and wait_s <= 0:
+                self._is_idle.clear()
                 await self._send()
+                self._is_idle.set()
                 continue
             self._sooner.clear()
             with suppress(TimeoutError):
