@@ -15,7 +15,7 @@ import pytest
 
 from bench.launchers.cluster import ProcessCluster, process_cluster
 from bench.launchers.http import ask
-from bench.launchers.replica import TOP
+from bench.launchers.replica import TOP, environment
 from bench.launchers.waiting import wait_until
 from registry.client import BlockingView, Registry
 from tests.programs.chaos.beds.relay import Relays
@@ -85,6 +85,8 @@ def shared_scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
             service = subprocess.Popen(
                 [sys.executable, "-c", SERVICE, ",".join(urls), str(TTL_S)],
                 cwd=TOP,
+                # The relays are its whole network: it must not find a way around them.
+                env=environment({"SERVICE_REGISTRY_LEARN_REPLICAS": "false"}),
                 stdin=subprocess.PIPE,
                 stdout=subprocess.PIPE,
                 text=True,

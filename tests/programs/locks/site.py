@@ -107,6 +107,8 @@ def running(folder: Path, kinds: Sequence[str], seed: int) -> Iterator[Site]:
                 "SERVICE_REGISTRY_URL": ",".join(urls),
                 "SERVICE_REGISTRY_TOKEN": tokens.get(kind, tokens["lock"]),
                 "SERVICE_REGISTRY_CA_FILE": ca_file,
+                # The relays are its whole network: it must not find a way around them.
+                "SERVICE_REGISTRY_LEARN_REPLICAS": "false",
             }
             arguments = (kind, name, str(resource.server_address[1]), str(ports.take()))
             workers[name] = Worker(arguments, settings, folder / f"{name}.log")

@@ -125,4 +125,5 @@ def _head(body: bytes) -> Head:
         said=None,
         origin=None,
         known_as=None,
+        members_tag=None,
     )

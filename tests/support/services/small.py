@@ -122,7 +122,9 @@ class SmallServices:
             await service.open()
         self._is_open.set()
         await self._over.wait()
-        for service in self.services:
-            service.close()
-        connections = asyncio.all_tasks() - {asyncio.current_task()}
-        await asyncio.gather(*connections, return_exceptions=True)
+        while True:  # A connection that was just accepted is not open yet.
+            for service in self.services:
+                service.close()
+            await asyncio.sleep(0.01)
+            if asyncio.all_tasks() == {asyncio.current_task()}:
+                return

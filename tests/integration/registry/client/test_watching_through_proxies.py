@@ -63,4 +63,5 @@ async def test_view_changes_behind_a_proxy_that_cuts_idle_streams() -> None:
             await until(partial(is_last, view, port))
         await until(lambda: len(proxy.asked) > 4)
         assert ports(view) == [1, 2, 3]
-        assert all("/events" in asked for asked in proxy.asked[1:])
+        # After a broken stream, the client tests whether its only address still works.
+        assert all("/events" in one or "/ready" in one for one in proxy.asked[1:])
