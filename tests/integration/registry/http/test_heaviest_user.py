@@ -41,8 +41,9 @@ async def test_watchers_count_by_address_and_name_the_watched_prefix():
         held.append(watch("a", other))
         await until(lambda: api.context.watchers.count == 16)
 
-        found = fillers(api.context)
-        assert found["watchers"] == found["connections"] == ("keys", "jobs/*")
+        assert fillers(api.context)["watchers"] == ("keys", "jobs/*")
+        # A connection counts for its user only once it has lasted a moment.
+        await until(lambda: fillers(api.context)["connections"] == ("keys", "jobs/*"))
         await api.server.stop()
         await asyncio.gather(*held)
 
