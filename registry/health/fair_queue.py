@@ -2,12 +2,15 @@
 
 The catalog does not store who has registered an instance, so a user here is a family of
 service names (`quotas/census.py`). While all places are taken, a census of their
-holders is made once a second. It gives at most ``MAX_LARGE`` + 2 users:
+holders is made once a second. It gives these users:
 
 1. each of the largest families;
 2. all other families together;
 3. all services that held no place at the census. So a second leak of ever new names
    cannot take the whole reserve before the next census finds its family.
+
+Checks with a long timeout count apart from the others, and get only half of the
+reserve. So they cannot block the usual checks for minutes, whatever their names are.
 """
 
 from collections import Counter, OrderedDict
@@ -18,6 +21,7 @@ from operator import attrgetter
 from typing import Generic, TypeVar
 
 from registry.budgets.fair_share import is_refused
+from registry.catalog.limits import with_reserve
 from registry.ports import Clock
 from registry.quotas.census import Census, Family
 
@@ -25,10 +29,17 @@ CENSUS_EACH_S = 1.0
 MAX_LARGE = 16
 # The keys that one call of ``regroup`` moves.
 MAX_MOVED = 256
-# No service has these names.
-_SMALL, _NEW = " small", " new"
+# A timeout above Consul's default is long.
+LONG_TIMEOUT_S = 10.0
+# No service has these names, or this prefix.
+_SMALL, _NEW, _LONG = "?small", "?new", " "
 
 K = TypeVar("K", bound=Hashable)
+
+
+def counted_as(service: str, timeout_s: float) -> str:
+    """Return the name under which a check of a service holds its place."""
+    return _LONG + service if timeout_s > LONG_TIMEOUT_S else service
 
 
 class Places:
@@ -74,23 +85,26 @@ class Places:
         if used < self._limit and self._census is None:
             return True
         self._count()
+        limit = self._present_limit()
+        if service.startswith(_LONG) and 2 * used >= limit + with_reserve(limit):
+            return False
         own, heaviest = self._held[self.user_of(service)], self._held.values()
-        return not is_refused(
-            own, max(heaviest, default=0), used, self._present_limit()
-        )
+        return not is_refused(own, max(heaviest, default=0), used, limit)
 
     def user_of(self, service: str) -> str:
         """Return the user as which a service counts until the next census."""
         family = None if self._census is None else self._census.family_of(service)
-        return _NEW if family is None else self._user_of_family(family)
+        return _like(service, _NEW) if family is None else self._user_of_family(family)
 
     def largest(self) -> Family:
         """Return the family that holds the most places now."""
-        census = Census(Counter(self._services.values()).items())
+        names = Counter([one.removeprefix(_LONG) for one in self._services.values()])
+        census = Census(names.items())
         return max(census, key=attrgetter("weight"), default=Family("", 0.0))
 
     def _user_of_family(self, family: Family) -> str:
-        return family.pattern if family.pattern in self._large else _SMALL
+        name = family.pattern
+        return name if name in self._large else _like(name, _SMALL)
 
     def _present_limit(self) -> int:
         return max(self._limit, min(self._former_limit, len(self._earlier)))
@@ -108,6 +122,11 @@ class Places:
         self._large = {family.pattern for family in largest}
         for family in self._census:
             self._held[self._user_of_family(family)] += round(family.weight)
+
+
+def _like(name: str, user: str) -> str:
+    """Return a user for checks whose timeout is as long as that of ``name``."""
+    return _LONG + user if name.startswith(_LONG) else user
 
 
 class FairQueue(Generic[K]):

@@ -230,7 +230,7 @@ class Leadership:
             monitor.prober,
             self._clock,
             monitor.fitting_probes,
-            RunningCheck.service,
+            RunningCheck.holder,
         )
         # The probes in flight at the last looks.
         self.counts = deque([0], LASTING_LOOKS)

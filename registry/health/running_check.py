@@ -15,6 +15,7 @@ from registry.catalog.commands import InstanceKey
 from registry.catalog.instances.named_checks import awaits_probe
 from registry.catalog.limits import MAX_OUTPUT_LENGTH
 from registry.catalog.records import Lease, Slot, is_machine
+from registry.health.fair_queue import counted_as
 from registry.health.plan import Plan
 from registry.health.thresholds import Judgement
 from registry.model import CheckFinding, CheckResult, CheckState, ServiceId, Status
@@ -57,8 +58,12 @@ class RunningCheck:
     extend_after_s: float = 0.0
 
     def service(self) -> str:
-        """Return the name under which the check is shown and counted."""
+        """Return the name under which the check is shown."""
         return "machine" if is_machine(self.key) else self.key[0]
+
+    def holder(self) -> str:
+        """Return the name under which the check holds a place; see ``fair_queue``."""
+        return counted_as(self.service(), self.plan.timeout_s)
 
     def is_of(self, lease: Lease) -> bool:
         """Tell if this object belongs to the registration of a lease."""

@@ -40,7 +40,7 @@ import structlog
 from registry.catalog.commands import Opinion, ProbeOpinion, Suspect, Suspicion
 from registry.catalog.machine import Listener
 from registry.errors import RegistryError
-from registry.health.fair_queue import CENSUS_EACH_S, FairQueue, Places
+from registry.health.fair_queue import CENSUS_EACH_S, FairQueue, Places, counted_as
 from registry.health.open_ports import OpenPorts, needs_port_probe, port_plan
 from registry.health.plan import CheckSettings, plans_of
 from registry.health.running_check import RunningCheck
@@ -134,7 +134,7 @@ class SecondOpinion:
         # By replica, from its last Opinion.
         self._max_open_of: dict[str, int] = {}
         self._places = Places(context.clock, LEAST_OPEN)
-        self._waiting = FairQueue(RunningCheck.service, self._places)
+        self._waiting = FairQueue(RunningCheck.holder, self._places)
         self._open: dict[RunningCheck, Question] = {}
         self._wake = asyncio.Event()
         # By the time and items of a Suspect in flight.
@@ -236,7 +236,7 @@ class SecondOpinion:
             if (first := self._waiting.first()) is None:
                 break
             self._waiting.discard(checked := first[0])
-            self._places.take(checked, checked.service())
+            self._places.take(checked, checked.holder())
             own = (me,) if checked.fails_here else ()
             self._open[checked] = question = Question(checked, own)
             similar = checked.plan.timeout_s // SIMILAR_TIMEOUT_S
@@ -332,7 +332,7 @@ class _Asked:
     position: int
     leader: str
     at_s: float
-    service: str
+    holder: str
 
 
 class OpinionGiver(Listener):
@@ -359,7 +359,7 @@ class OpinionGiver(Listener):
         # or asked by a former leader, go on.
         self._places = Places(context.clock, self._max_open)
         self._of_checks: FairQueue[_Asked] = FairQueue(
-            attrgetter("service"), self._places
+            attrgetter("holder"), self._places
         )
         self._wake = asyncio.Event()
         self._of_ports = WorkQueue[_AskedId, _Asked](
@@ -384,7 +384,10 @@ class OpinionGiver(Listener):
             registration = self._context.catalog.registration(item.service_id)
             if registration is None:
                 continue
-            asked = _Asked(item, position, command.replica, now_s, registration.name)
+            checks = filter(None, (registration.check, *registration.checks))
+            timeout_s = max([one.timeout_seconds for one in checks], default=0)
+            holder = counted_as(registration.name, timeout_s)
+            asked = _Asked(item, position, command.replica, now_s, holder)
             if needs_port_probe(registration):
                 self._of_ports.put((position, item), asked)
                 continue
@@ -418,7 +421,7 @@ class OpinionGiver(Listener):
             self._wake.set()
 
         self._of_checks.discard(asked)
-        self._places.take(asked, asked.service)
+        self._places.take(asked, asked.holder)
         group.create_task(self._probe(asked)).add_done_callback(end)
 
     async def _probe(self, asked: _Asked) -> None:

@@ -4,7 +4,7 @@ import asyncio
 
 import pytest
 
-from registry.budgets.fair_share import with_reserve
+from registry.catalog.limits import with_reserve
 from registry.health import monitor
 from registry.health.plan import CheckSettings
 from registry.model import Check, Status
@@ -63,6 +63,18 @@ async def test_dead_instance_of_another_service_leaves_in_time(name, at):
         assert prober.max_under_way <= with_reserve(LIMIT)
 
 
+@pytest.mark.parametrize("at", ["abc", "bc"])
+@virtually
+async def test_leak_with_unrelated_names_leaves_some_of_the_reserve(at):
+    world, letters = _world(), str.maketrans("0123456789", "abcdefghij")
+    async with world.leading():
+        await _leak(world, "job", range(2_000, 2_050), at)
+        for port in LEAKED:
+            await _leak(world, str(port)[::-1].translate(letters), [port], at)
+        await asyncio.sleep(20.0)
+        assert await _unlisting_s(world) < 2.4
+
+
 @virtually
 async def test_second_leak_leaves_some_of_the_reserve():
     world = _world()
@@ -106,8 +118,9 @@ async def test_instance_whose_check_waits_does_not_expire():
         tasks = [group.create_task(run()) for run in parts]
         await _leak(world, "job", LEAKED[:20])
         await asyncio.sleep(1.0)
-        await world.register(80, name="job", check=QUICK, ttl_seconds=1.0)
-        await asyncio.sleep(30.0)
+        check = Check(path="/", interval_seconds=1.0, timeout_seconds=11.0, failures=2)
+        await world.register(80, name="job", check=check, ttl_seconds=1.0)
+        await asyncio.sleep(120.0)
         for task in tasks:
             task.cancel()
 
