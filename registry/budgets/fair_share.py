@@ -9,9 +9,7 @@ client with a leak cannot use it up either. A user that holds nothing is refused
 A user is a token's name, a ServiceAccount, or an address without tokens.
 """
 
-from registry.catalog.limits import RESERVE_PCT, with_reserve
-
-__all__ = ["RESERVE_PCT", "WARNING_SHARE", "is_refused", "with_reserve"]
+from registry.catalog.limits import with_reserve
 
 # From this share of a limit on, the doctor and an alert name what fills it.
 WARNING_SHARE = 0.8

@@ -1006,13 +1006,13 @@ def set_policy(state: State, position: int, command: SetPolicy) -> Outcome:
     if policy is None:
         if former is None:
             return Outcome(Code.UNCHANGED)
-        del state.policies.entries[name]
+        state.policies.remove(name)
         generation, after, cause = 0, POLICY_DEFAULT, cause_texts.POLICY_REMOVED
     else:
         most = state.limits_for(command.uses_reserve).policies
         if former is None and len(state.policies.entries) >= most:
             return Outcome(Code.TOO_MANY_POLICIES)
-        state.policies.entries[name] = PolicyRecord(policy, position, command.at_ms)
+        state.policies.put(name, PolicyRecord(policy, position, command.at_ms))
         generation, after = position, POLICY_SET
         cause = cause_texts.POLICY_SET
         if former is not None:

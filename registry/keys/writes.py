@@ -12,6 +12,7 @@ from uuid import UUID
 
 from msgspec.structs import replace
 
+from registry.budgets.holdings import Holdings
 from registry.catalog.limits import with_reserve
 from registry.catalog.outcomes import Code
 from registry.errors import (
@@ -62,6 +63,8 @@ _LIMITS = {
     Code.TOO_MANY_KEY_BYTES: Limit.KEY_BYTES,
     Code.TOO_MANY_SESSIONS: Limit.SESSIONS,
 }
+# Removals of trees and sessions wait as one user. No token or address has this name.
+_REMOVALS = " removals"
 _LITTLE_MEMORY = "delete some, or give the replicas more memory"
 
 
@@ -74,8 +77,8 @@ class KeyWrites(KeysListener):
     def __init__(self, context: ReplicaContext) -> None:
         self._context = context
         self._keys = context.keys
-        self._small = _queued(context, SMALL_UNDER_WAY_BYTES, SMALL_WAITING_BYTES)
-        self._large = _queued(context, LARGE_UNDER_WAY_BYTES, LARGE_WAITING_BYTES)
+        self._small = _Queue(context, SMALL_UNDER_WAY_BYTES, SMALL_WAITING_BYTES)
+        self._large = _Queue(context, LARGE_UNDER_WAY_BYTES, LARGE_WAITING_BYTES)
         self._urgent = CommandGroups(context.proposals)
         # By ticket, while the transaction is on its way.
         self._reports: dict[bytes, Report | None] = {}
@@ -136,11 +139,11 @@ class KeyWrites(KeysListener):
         has_begun, why = False, "other clients keep adding keys"
         try:
             for _ in range(MAX_DELETE_ROUNDS):
-                code = await self._transact(whole, deadline_s())
+                code = await self._transact(whole, deadline_s(), _REMOVALS)
                 if code is not Code.TOO_MANY_TOUCHED:
                     self.within_limits(code)
                     return
-                self.within_limits(await self._transact(some, deadline_s()))
+                self.within_limits(await self._transact(some, deadline_s(), _REMOVALS))
                 has_begun = True
         except NotReplicated as error:  # It would promise that nothing has changed.
             if not has_begun:
@@ -161,13 +164,13 @@ class KeyWrites(KeysListener):
             ends_with_node=ends_with_node,
         )
         quotas, thing = self._context.quotas, session(terms)
-        with quotas.growing(user, thing, len(terms.name) + len(terms.node)):
-            code = await self._propose(command, deadline_s)
+        with quotas.growing(user, thing, terms.extra_bytes):
+            code = await self._propose(command, deadline_s, user)
             if code is Code.TOO_MANY_SESSIONS and quotas.may_use_reserve(
                 Limit.SESSIONS, user, thing
             ):
                 command = replace(command, uses_reserve=True)
-                code = await self._propose(command, deadline_s)
+                code = await self._propose(command, deadline_s, user)
         self._raise_if_full(code, user)
         self.within_limits(code)
         return session_id
@@ -192,7 +195,7 @@ class KeyWrites(KeysListener):
         )
         held = len(self._keys.store.held.get(session_id, ()))
         existed = session_id in self._keys.store.sessions
-        code = await self._propose(command, deadline_s, held)
+        code = await self._propose(command, deadline_s, _REMOVALS, held)
         if code is Code.FOREIGN_SESSION:
             raise NotPermitted(
                 f"the client {client!r} may end the session of another client only if"
@@ -222,7 +225,7 @@ class KeyWrites(KeysListener):
         with (
             quotas.growing(user, thing, more_bytes) if more_bytes > 0 else nullcontext()
         ):
-            code = await self._transact(command, deadline_s)
+            code = await self._transact(command, deadline_s, user)
         if (limit := _LIMITS.get(code)) is not None:
             limits, (thing, more_bytes) = self._keys.store.limits, self._growth(command)
             # Any user can fill the reserve for locks, so the light users' lies beyond.
@@ -234,7 +237,7 @@ class KeyWrites(KeysListener):
             if quotas.may_use_reserve(limit, user, thing, amount, spare):
                 room_pct = with_reserve(command.room_pct) + limits.reserve_pct
                 command = replace(command, room_pct=room_pct)
-                code = await self._transact(command, deadline_s)
+                code = await self._transact(command, deadline_s, user)
             self._raise_if_full(code, user)
         return code
 
@@ -249,38 +252,69 @@ class KeyWrites(KeysListener):
         largest = max(more, key=more.__getitem__, default="")
         return Thing("keys", largest), sum(more.values())
 
-    async def _transact(self, command: Transact, deadline_s: float) -> Code:
+    async def _transact(self, command: Transact, deadline_s: float, user: str) -> Code:
         touched = data_bytes = 0
         for operation in command.operations:
             key = operation.key
             touched += 1 + (operation.verb in ON_TREES and self._keys.store.count(key))
             data_bytes += len(key) + len(operation.value)
-        return await self._propose(command, deadline_s, touched, data_bytes)
+        return await self._propose(command, deadline_s, user, touched, data_bytes)
 
     async def _propose(
         self,
         command: AnyKeyCommand,
         deadline_s: float,
+        user: str,
         touched_keys: int = 0,
         data_bytes: int = 0,
     ) -> Code:
         touched_bytes = TOUCHED_KEY_BYTES * touched_keys
         is_small = data_bytes + touched_bytes <= SMALL_WRITE_BYTES
-        groups = self._small if is_small else self._large
+        queue = self._small if is_small else self._large
         extra_bytes = COMMAND_BYTES + touched_bytes
-        answer, place = groups.add(command, _is_abandoned, deadline_s, extra_bytes)
-        _, failed = await answer
+        return await queue.propose(command, deadline_s, user, data_bytes, extra_bytes)
+
+
+class _Queue:
+    """The waiting writes of one size. When it is full, it refuses the heaviest user."""
+
+    def __init__(
+        self, context: ReplicaContext, under_way_bytes: int, waiting_bytes: int
+    ) -> None:
+        self._limit = under_way_bytes + waiting_bytes
+        self._held: Holdings[object] = Holdings()
+        # Its own bound is for the writes of clients that have gone.
+        self._queue = WriteQueue(
+            context.clock,
+            context.proposals.has_leader,
+            under_way_bytes,
+            waiting_bytes * 5 // 4,
+            unit="bytes of keys",
+        )
+        self._groups = CommandGroups(context.proposals, self._queue, counts_bytes=True)
+
+    async def propose(
+        self,
+        command: AnyKeyCommand,
+        deadline_s: float,
+        user: str,
+        data_bytes: int,
+        extra_bytes: int,
+    ) -> Code:
+        held, write = self._held, object()
+        if why := held.refusal(user, self._limit):
+            raise self._queue.refusal(
+                f"{held.used} bytes of keys are waiting already, and {why}"
+            )
+        answer, place = self._groups.add(
+            command, _is_abandoned, deadline_s, extra_bytes
+        )
+        held.put(user, write, data_bytes + extra_bytes)
+        try:
+            _, failed = await answer
+        finally:
+            held.remove(write)
         return failed.get(place) or Code.OK
-
-
-def _queued(
-    context: ReplicaContext, under_way_bytes: int, waiting_bytes: int
-) -> CommandGroups:
-    clock, has_leader = context.clock, context.proposals.has_leader
-    queue = WriteQueue(
-        clock, has_leader, under_way_bytes, waiting_bytes, unit="bytes of keys"
-    )
-    return CommandGroups(context.proposals, queue, counts_bytes=True)
 
 
 def _is_abandoned() -> bool:

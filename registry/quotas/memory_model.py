@@ -13,9 +13,10 @@ use what the state leaves of it, and ``leases.trimming`` ends them beyond that.
 from registry.catalog import past
 from registry.catalog.commands import Past
 from registry.catalog.instances.footprint import parts_bytes
-from registry.catalog.records import Lease
+from registry.catalog.policies.policies import routes_bytes
+from registry.catalog.records import Lease, PolicyRecord
 from registry.catalog.views import Catalog
-from registry.keys.state.records import Pair
+from registry.keys.state.records import Pair, Session
 from registry.keys.state.store import Store
 
 MIB = 1024 * 1024
@@ -53,6 +54,16 @@ def key_bytes(pair: Pair) -> int:
     return KEY_BYTES + _allocated(pair.size_bytes)
 
 
+def session_bytes(session: Session) -> int:
+    """Return the memory of one session."""
+    return SESSION_BYTES + _allocated(session.terms.extra_bytes)
+
+
+def policy_bytes(record: PolicyRecord) -> int:
+    """Return the memory of one policy."""
+    return POLICY_BYTES + routes_bytes(record.policy.routes)
+
+
 def registrations_bytes(catalog: Catalog) -> int:
     """Return the memory of all registrations, in constant time."""
     instances = catalog.instances
@@ -73,13 +84,19 @@ def keys_bytes(store: Store) -> int:
 def sessions_bytes(store: Store) -> int:
     """Return the memory of all sessions, or of all locks, in constant time."""
     count = len(store.sessions) + len(store.delays)
-    return SESSION_BYTES * count + HELD_BYTES * len(store.held)
+    held_bytes = HELD_BYTES * len(store.held)
+    return SESSION_BYTES * count + _allocated(store.terms_bytes) + held_bytes
+
+
+def policies_bytes(catalog: Catalog) -> int:
+    """Return the memory of all policies, in constant time."""
+    policies = catalog.policies
+    return POLICY_BYTES * len(policies.entries) + policies.routes_bytes
 
 
 def state_bytes(catalog: Catalog, keys: Store, locks: Store) -> int:
     """Return the memory of all state that clients can remove, in constant time."""
-    held = registrations_bytes(catalog) + keys_bytes(keys)
-    held += POLICY_BYTES * len(catalog.policies.entries)
+    held = registrations_bytes(catalog) + keys_bytes(keys) + policies_bytes(catalog)
     return held + sessions_bytes(keys) + sessions_bytes(locks)
 
 

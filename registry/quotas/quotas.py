@@ -20,11 +20,8 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from registry.budgets.cache import Cache
-from registry.budgets.fair_share import (
-    RESERVE_PCT,
-    WARNING_SHARE,
-    is_refused,
-)
+from registry.budgets.fair_share import WARNING_SHARE, is_refused
+from registry.catalog.limits import RESERVE_PCT
 from registry.catalog.views import Catalog
 from registry.errors import MemoryFull
 from registry.keys.state.machine import KeysMachine

@@ -10,11 +10,14 @@ from registry.catalog.views import Catalog
 from registry.keys.state.machine import KeysMachine
 from registry.keys.state.records import Terms
 from registry.locks.state.machine import LocksMachine
+from registry.model import InstanceDescription
 from registry.quotas import memory_model as model
 from registry.wire.limits import FillerKind
 
 # It finds a share to within about 2 %, in some milliseconds.
 SAMPLE_SIZE = 2_000
+# Weighing a large policy takes long.
+POLICIES_SAMPLE_SIZE = 100
 
 T = TypeVar("T")
 
@@ -45,8 +48,18 @@ class Thing(NamedTuple):
 
 
 def service(name: str) -> Thing:
-    """Return a service's registration, drain, policy or expectation."""
+    """Return a service's registration, drain or expectation."""
     return Thing("services", name)
+
+
+def registered(one: InstanceDescription) -> Thing:
+    """Return a registration, which may be the record of a machine."""
+    return Thing("machines", one.machine[0]) if one.is_machine else service(one.name)
+
+
+def policy_of(name: str) -> Thing:
+    """Return a service's policy."""
+    return Thing("policies", name)
 
 
 def session(terms: Terms) -> Thing:
@@ -76,17 +89,21 @@ def measures(
 
     def registrations(total: int, weigh: Callable[..., int] = _one) -> Sample:
         leases = _some(catalog.instances.leases.values())
-        return _scaled(
-            ((service(e.registration.name), weigh(e)) for e in leases), total
-        )
+        return _scaled(((registered(e.registration), weigh(e)) for e in leases), total)
 
     def pairs(total: int, weigh: Callable[..., int] = _one) -> Sample:
         found = _some(keys.store.pairs.values())
         return _scaled(((Thing("keys", one.key), weigh(one)) for one in found), total)
 
-    def sessions(total: int) -> Sample:
+    def sessions(total: int, weigh: Callable[..., int] = _one) -> Sample:
         found = _some(keys.store.sessions.values())
-        return _scaled(((session(one.terms), 1) for one in found), total)
+        return _scaled(((session(one.terms), weigh(one)) for one in found), total)
+
+    def policies(total: int) -> Sample:
+        found = _some(catalog.policies.entries.items(), POLICIES_SAMPLE_SIZE)
+        return _scaled(
+            ((policy_of(name), model.policy_bytes(one)) for name, one in found), total
+        )
 
     def lock_names() -> list[str]:
         return [*locks.store.sessions, *locks.store.delays]
@@ -97,7 +114,8 @@ def measures(
                 model.registrations_bytes(catalog), model.registration_bytes
             ),
             *pairs(model.keys_bytes(keys.store), model.key_bytes),
-            *sessions(model.sessions_bytes(keys.store)),
+            *sessions(model.sessions_bytes(keys.store), model.session_bytes),
+            *policies(model.policies_bytes(catalog)),
             *_named("locks", lock_names(), model.sessions_bytes(locks.store)),
         ]
 
@@ -163,7 +181,7 @@ def measures(
             ),
         ),
         Limit.POLICIES: count_of(
-            "services", lambda: catalog.policies.entries, "policies"
+            "policies", lambda: catalog.policies.entries, "policies"
         ),
         Limit.EXPECTATIONS: count_of(
             "services", lambda: catalog.expectations.by_operator, "expectations"
@@ -176,9 +194,9 @@ def _one(_: object) -> int:
     return 1
 
 
-def _some(items: Collection[T]) -> list[T]:
+def _some(items: Collection[T], count: int = SAMPLE_SIZE) -> list[T]:
     """A seed keeps the estimates steady while nothing changes."""
-    return Random(0).sample(list(items), min(len(items), SAMPLE_SIZE))
+    return Random(0).sample(list(items), min(len(items), count))
 
 
 def _named(kind: FillerKind, names: Collection[str], total: int) -> Sample:

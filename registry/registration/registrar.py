@@ -75,7 +75,7 @@ from registry.names.leader_tag import LEADER, without_leader_tag
 from registry.names.prefix_patterns import matches
 from registry.names.remote_names import is_remote
 from registry.ports import Clock
-from registry.quotas.shared_limits import Limit, service
+from registry.quotas.shared_limits import Limit, registered
 from registry.replication.command_groups import CommandGroups
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import TOOK_EFFECT, encode, with_schema
@@ -379,7 +379,7 @@ class Registrar:
                 raise error
             amount = len(encode(command)) if limit is Limit.REGISTRATION_BYTES else 1
             if command.uses_reserve or not quotas.may_use_reserve(
-                limit, user(), service(command.name), amount
+                limit, user(), registered(command), amount
             ):
                 raise type(error)(error.detail + quotas.advice(limit, user()))
             command = msgspec.structs.replace(command, uses_reserve=True)
@@ -390,16 +390,15 @@ class Registrar:
             len(encode(command)) + len(command.checks) * limits.MAX_OUTPUT_LENGTH
         )
         former = catalog.lease(command.service_id)
+        thing = registered(command)
         if former is not None and size_bytes <= former.size_bytes:
-            self._quotas.note(user, service(name))
+            self._quotas.note(user, thing)
             return nullcontext()
         is_return = catalog.last_holder(command.service_id) is not None or (
             not command.is_separate
             and catalog.count_at((name, canonical_host(command.host), command.port)) > 0
         )
-        return self._quotas.growing(
-            user, service(name), size_bytes, is_return=is_return
-        )
+        return self._quotas.growing(user, thing, size_bytes, is_return=is_return)
 
     def _without_elected_tag(self, request: RegistrationRequest) -> RegistrationRequest:
         """A leader that writes back what it has read must not store the tag."""

@@ -51,7 +51,7 @@ class WriteQueue:
             self._free -= count
             return
         if self._waiting + count > self._max_waiting:
-            raise self._refusal(f"{self._waiting} {self._unit} are waiting already")
+            raise self.refusal(f"{self._waiting} {self._unit} are waiting already")
         turn: asyncio.Future[None] = asyncio.get_running_loop().create_future()
         self._turns[turn] = count
         self._waiting += count
@@ -64,12 +64,13 @@ class WriteQueue:
             self.leave(count if turn.done() and not turn.cancelled() else 0)
             if isinstance(error, TimeoutError):
                 why = "others are still on their way into the log"
-                raise self._refusal(why) from error
+                raise self.refusal(why) from error
             raise
         finally:
             self._waiting -= count
 
-    def _refusal(self, why: str) -> NotReplicated:
+    def refusal(self, why: str) -> NotReplicated:
+        """Return the error for a write that cannot wait here."""
         if self._has_leader():
             return Overloaded(why)
         return NoLeader(f"the cluster has no leader now, and {why}")

@@ -8,8 +8,9 @@ from registry.wire.limits import LimitUse
 from registry.wire.reading import Essential
 
 PurgeKind = Literal[
-    "services", "policies", "expectations", "drains", "keys", "sessions", "locks"
-]
+    "services", "machines", "policies", "expectations", "drains", "keys", "sessions",
+    "locks",
+]  # fmt: skip
 # A filler with a smaller share is no sign of a leak.
 LEAK_SHARE = 0.25
 

@@ -7,7 +7,10 @@ from msgspec import Struct
 from registry.wire.reading import Essential
 
 # What a filler's text names. It is empty if nothing is known to fill the limit.
-FillerKind = Literal["", "services", "keys", "sessions", "locks", "syncs", "address"]
+FillerKind = Literal[
+    "", "services", "machines", "policies", "keys", "sessions", "locks", "syncs",
+    "address",
+]  # fmt: skip
 
 
 class LimitUse(Struct, frozen=True, gc=False):

@@ -1,6 +1,6 @@
 """The policy of each service that has its own. Pure; schema 3."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import ClassVar
 
 from registry.catalog.commands import (
@@ -12,10 +12,22 @@ from registry.catalog.commands import (
 from registry.catalog.limits import Limits
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.policies.policy import DEFAULT, Policy, Route
-from registry.catalog.policies.policy_history import PolicyChange, PolicyHistory
+from registry.catalog.policies.policy_history import (
+    PolicyChange,
+    PolicyHistory,
+    route_size,
+)
 from registry.catalog.records import PolicyRecord
-from registry.catalog.store import Section, Store, free, getter, of_map
+from registry.catalog.store import Section, Store, free, getter
 from registry.model import ServiceName
+
+# The memory of a route or subset, and of a text in it beyond its characters.
+PART_BYTES, TEXT_BYTES = 300, 75
+
+
+def routes_bytes(routes: Iterable[Route | None]) -> int:
+    """Return about the memory of some routes. No command reads it."""
+    return sum([route_size(one, PART_BYTES, TEXT_BYTES) for one in routes if one])
 
 
 class Policies(Store):
@@ -31,6 +43,18 @@ class Policies(Store):
         # first. It outlasts the policy, which the leader may remove between releases.
         self.applied: dict[ServiceName, Route | None] = {}
         self._max_applied = limits.policies
+        # Of ``entries`` and ``applied``, for ``quotas.memory_model``.
+        self.routes_bytes = 0
+
+    def put(self, name: ServiceName, record: PolicyRecord) -> None:
+        """Add or replace a service's policy."""
+        self.routes_bytes += routes_bytes(record.policy.routes)
+        self.routes_bytes -= routes_bytes(self.in_force(name).routes)
+        self.entries[name] = record
+
+    def remove(self, name: ServiceName) -> None:
+        """Remove a policy that is present."""
+        self.routes_bytes -= routes_bytes(self.entries.pop(name).policy.routes)
 
     def in_force(self, name: str) -> Policy:
         """Return a service's own policy, or else the default."""
@@ -53,22 +77,32 @@ class Policies(Store):
         record = self.get(command.name)
         if command.expected not in (-1, record.position if record else 0):
             return Outcome(Code.POLICY_CHANGED)
-        self.applied.pop(command.name, None)
-        self.applied[command.name] = command.route
+        self._drop_applied(command.name)
+        self._add_applied(command.name, command.route)
         if len(self.applied) > self._max_applied:
             # There is such a service, because policies have the same bound.
-            del self.applied[next(n for n in self.applied if n not in self.entries)]
+            self._drop_applied(next(n for n in self.applied if n not in self.entries))
         return Outcome(Code.OK)
+
+    def _add_applied(self, name: ServiceName, route: Route | None) -> None:
+        self.applied[name] = route
+        self.routes_bytes += routes_bytes([route])
+
+    def _drop_applied(self, name: ServiceName) -> None:
+        self.routes_bytes -= routes_bytes([self.applied.pop(name, None)])
 
     HANDLERS: ClassVar = {NoteApplied: note_applied}
 
     def sections(self) -> Iterator[Section]:
         record = tuple[ServiceName, PolicyRecord]
-        yield of_map("policies", record, BREAKERS_AND_POLICIES, self.entries)
+        schema = BREAKERS_AND_POLICIES
+        yield Section("policies", record, schema, self.entries.items, self.put)
         item, past = tuple[ServiceName, tuple[PolicyChange, ...]], self.history
         yield Section("policy_history", item, RELEASES, past.entries.items, past.put)
-        route = tuple[ServiceName, Route | None]
-        yield of_map("applied_routes", route, APPLIED_ROUTES, self.applied)
+        route, applied = tuple[ServiceName, Route | None], self.applied.items
+        yield Section(
+            "applied_routes", route, APPLIED_ROUTES, applied, self._add_applied
+        )
 
     def discard(self, count: int) -> bool:
         return free(count, self.entries, self.applied, *self.history.maps())

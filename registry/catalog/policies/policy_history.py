@@ -75,15 +75,19 @@ def default_route(policy: Policy | None) -> Route | None:
 
 def size_of(change: PolicyChange) -> int:
     """Return about the bytes of a change. Its encoding may differ between versions."""
-    size = CHANGE_BYTES
-    for route in change.policy.routes if change.policy else ():
-        texts = [*route.match, *route.match.values()]
-        subsets = [one.subset for one in route.split] or [route.subset or Subset()]
-        for subset in subsets:
-            texts += [subset.version, subset.zone, *subset.tags, *subset.metadata]
-            texts += map(str, subset.metadata.values())
-        size += PART_BYTES * (1 + len(subsets)) + sum(len(t.encode()) for t in texts)
-    return size
+    routes = change.policy.routes if change.policy else ()
+    return CHANGE_BYTES + sum([route_size(one, PART_BYTES, 0) for one in routes])
+
+
+def route_size(route: Route, part_bytes: int, text_bytes: int) -> int:
+    """Return the size of a route's texts, plus so much for each part and each text."""
+    texts = [*route.match, *route.match.values()]
+    subsets = [one.subset for one in route.split] or [route.subset or Subset()]
+    for subset in subsets:
+        texts += [subset.version, subset.zone, *subset.tags, *subset.metadata]
+        texts += map(str, subset.metadata.values())
+    own_bytes = sum([text_bytes + len(text.encode()) for text in texts if text])
+    return part_bytes * (1 + len(subsets)) + own_bytes
 
 
 class PolicyHistory:

@@ -17,7 +17,9 @@ from registry.wire.leaks import Examples, Purged, PurgeKind, PurgePreview
 TIMEOUT_S = 60.0
 # By kind: what is removed, and what it means that such a thing is in use.
 WORDS = {
-    "services": ("registrations", "they send heartbeats, pass checks or are synced"),
+    "services": ("registrations", "they send heartbeats, pass checks or are synced,"
+        " or their service has callers and they may be alive"),
+    "machines": ("records of machines", "they have instances, or hold a maintenance"),
     "policies": ("policies", "their services have instances"),
     "expectations": ("expectations", "their services have instances"),
     "drains": ("drains", "their instances are registered"),
@@ -43,9 +45,9 @@ def purge(
 ) -> None:  # fmt: skip
     """Remove a leak, after a preview and a question.
 
-    KIND is services (their registrations), policies, expectations, drains, keys,
-    sessions or locks. PATTERN is a name, or a prefix and a star. What is in use stays,
-    such as a registration that sends heartbeats.
+    KIND is services (their registrations), machines, policies, expectations, drains,
+    keys, sessions or locks. PATTERN is a name, or a prefix and a star. What is in use
+    stays, such as a registration that sends heartbeats.
 
     \b
     Examples:

@@ -6,6 +6,9 @@ from msgspec.structs import replace
 from registry.catalog.interning import intern, shared_tags
 from registry.model import ServiceId
 
+# For ``quotas.memory_model``. The usual terms are part of its size of a session.
+_TEXT_BYTES, _TIE_BYTES, _USUAL_TERMS_BYTES = 70, 400, 400
+
 
 class Record(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
@@ -68,6 +71,14 @@ class Terms(Record, frozen=True, gc=False):
     node_checks: tuple[str, ...] = ()
     service_checks: tuple[str, ...] = ()
     checks: tuple[str, ...] = ()
+
+    @property
+    def extra_bytes(self) -> int:
+        """About the memory that these terms take beyond the usual ones."""
+        checks = *self.node_checks, *self.service_checks, *self.checks
+        texts = self.name, self.node, *checks, *(tie.check_id for tie in self.ties)
+        size_bytes = sum([_TEXT_BYTES + len(text.encode()) for text in texts])
+        return max(0, size_bytes + _TIE_BYTES * len(self.ties) - _USUAL_TERMS_BYTES)
 
     def shared(self) -> "Terms":
         """Return equal terms that share the texts which most sessions repeat."""

@@ -225,8 +225,8 @@ class Reader:
                 for folder, position in chunk.items:
                     store.load_stamp(folder, position)
             case _Sessions():
-                sessions = map(self._shared_session, _sessions_in(chunk))
-                store.sessions.update({each.id: each for each in sessions})
+                for session in _sessions_in(chunk):
+                    store.load_session(self._shared_session(session))
             case _Delays():
                 for part in chunk.items:
                     store.load_delay(part)

@@ -46,6 +46,8 @@ class Store:
         self.size_bytes = 0
         # Oldest first.
         self.sessions: dict[str, Session] = {}
+        # The sum of their ``Terms.extra_bytes``. No command reads it.
+        self.terms_bytes = 0
         # The keys that each session holds, if it holds any.
         self.held: dict[str, set[str]] = {}
         self.delays: dict[str, LockDelay] = {}
@@ -150,13 +152,13 @@ class Store:
 
     def open(self, session: Session) -> None:
         """Add a session."""
-        self.sessions[session.id] = session
+        self.load_session(session)
         self.sessions_changed_at = session.created_at
         self.changed_sessions.append(session.id)
 
     def close(self, session_id: str, position: int) -> None:
         """Remove a session that holds no keys."""
-        del self.sessions[session_id]
+        self.terms_bytes -= self.sessions.pop(session_id).terms.extra_bytes
         self.sessions_changed_at = position
         self.changed_sessions.append(session_id)
 
@@ -180,6 +182,11 @@ class Store:
         self.size_bytes += pair.size_bytes
         if pair.session_id:
             self.held.setdefault(pair.session_id, set()).add(pair.key)
+
+    def load_session(self, session: Session) -> None:
+        """Add a session that is absent, without announcing it."""
+        self.sessions[session.id] = session
+        self.terms_bytes += session.terms.extra_bytes
 
     def load_stamp(self, folder: str, position: int) -> None:
         """Set the stamp of a folder."""

@@ -21,7 +21,7 @@ from registry.errors import (
 )
 from registry.model import ServiceName
 from registry.names.remote_names import is_remote
-from registry.quotas.shared_limits import Limit, service
+from registry.quotas.shared_limits import Limit, policy_of
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import encode
 from registry.routing.policies.rules import read
@@ -112,7 +112,7 @@ class Policies:
             release=release,
             restores=restores,
         )
-        thing, is_known = service(name), self.get(name) is not None
+        thing, is_known = policy_of(name), self.get(name) is not None
         growing = self._quotas.growing(
             user, thing, len(encode(command)), is_return=is_known
         )

@@ -20,6 +20,7 @@ from registry.catalog.instances.history import History
 from registry.catalog.instances.name_claims import claims_of
 from registry.catalog.instances.named_checks import shown_status
 from registry.catalog.outages.setbacks import MAX_ADDRESSES
+from registry.catalog.policies.policies import routes_bytes
 from registry.catalog.policies.policy_history import MAX_UNDONE, size_of
 from registry.catalog.records import POSITION_BITS, Lease, SeparateSlot, Service, Slot
 from registry.catalog.state import State
@@ -628,6 +629,10 @@ def _check_counters(state: State) -> None:
 
 
 def _check_policy_history(state: State) -> None:
+    policies = state.policies
+    routes = [route for one in policies.entries.values() for route in one.policy.routes]
+    size_bytes = routes_bytes([*routes, *policies.applied.values()])
+    _demand(policies.routes_bytes == size_bytes, "routes miscounted")
     history = state.policies.history
     _demand(
         state.rules.policy_history or not any(history.maps()),

@@ -21,6 +21,8 @@ def check(store: Store) -> None:
     assert not any(store.delayed & keys for keys in held.values())
     delayed_bytes = sum(len(key) + store.limits.delayed_key_bytes for key in delayed)
     assert store.size_bytes == pair_bytes + sum(map(len, store.stamps)) + delayed_bytes
+    terms = [session.terms for session in store.sessions.values()]
+    assert store.terms_bytes == sum(one.extra_bytes for one in terms)
     assert all(store.count(folder) for folder in store.stamps if folder != ROOT)
     assert max(store.stamps_within(ROOT), default=1) == max(
         store.stamps.values(), default=1

@@ -59,8 +59,8 @@ class LimitsApi(Endpoints):
         """Readers of metrics need no permission for keys, and perhaps no token."""
         config, name = self._context.config, use.filler
         is_public = config.auth.open_metrics and not self._context.gate.is_open
-        is_detail = use.filler_kind == "services" and config.metrics.open_details
-        if is_public and not is_detail:
+        is_service = use.filler_kind in ("services", "policies")
+        if is_public and not (is_service and config.metrics.open_details):
             return ""
         if use.filler_kind in ("keys", "sessions"):
             # Without its last character, not even a key that ends with `/` is whole.
@@ -73,7 +73,7 @@ def _sees_filler(request: web.Request, use: LimitUse) -> bool:
     """A prefix needs the permission for all of its names."""
     name, sees_all = use.filler, may(request, Right.DISCOVER, EVERY)
     match use.filler_kind:
-        case "services":
+        case "services" | "policies":
             return may(request, Right.DISCOVER, name)
         case "keys" if (prefix := prefix_of(name)) is not None:
             return matches_tree(readable_keys(request), prefix)

@@ -13,6 +13,7 @@ from aiohttp import web
 
 from registry.catalog.causes.cause_texts import UNDRAINED
 from registry.catalog.commands import Deregister, Dismiss, Expect, SetPolicy, Undrain
+from registry.catalog.indexes import host_value
 from registry.catalog.records import POSITION_BITS, Lease
 from registry.discovery.reads import CONSISTENT
 from registry.http.access.gate import demand_tree
@@ -22,7 +23,7 @@ from registry.http.guard import judged_grant, may, permit
 from registry.http.reading.parse import SUBJECT
 from registry.keys.state.commands import DestroySession, Operation, Transact, Verb
 from registry.locks.state.commands import BreakLock
-from registry.model import ServiceName, Status
+from registry.model import Status
 from registry.names.addresses import host_port
 from registry.names.prefix_patterns import matches, prefix_of
 from registry.names.remote_names import is_remote
@@ -41,6 +42,8 @@ from registry.wire.states import HealthState
 ROUND_S = 1.0
 # A registration is in use for at least so long after a heartbeat.
 IN_USE_MS = 600_000
+# A younger registration may not have sent its first heartbeat yet.
+NEW_MS = 60_000
 MAX_EXAMPLES = 5
 
 _OF_SERVICES = ("services", "policies", "expectations", "drains")
@@ -126,7 +129,7 @@ class PurgeApi(Endpoints):
                 demand_tree(judged_grant(request), Right.WRITE_KEYS, prefix)
             case "keys":
                 permit(request, Right.WRITE_KEYS, wanted.match)
-            case "locks":
+            case "locks" | "machines":
                 permit(request, Right.ADMIN, EVERY)
             case "sessions":  # Each session is judged by itself.
                 grant = judged_grant(request)
@@ -167,6 +170,8 @@ class PurgeApi(Endpoints):
                 label = f"{r.name} at {host_port(r.host, r.port)}"
                 is_alive = self._is_alive(lease, at_ms)
                 yield _Thing(r.name, label, r.generation, is_alive, removal)
+        elif kind == "machines":
+            yield from self._machines(at_ms)
         elif kind == "policies":
             author = author_of(request)
             for name, record in list(catalog.policies.entries.items()):
@@ -201,6 +206,20 @@ class PurgeApi(Endpoints):
                 is_renewed = held.renewed_at > held.created_at
                 yield _Thing(lock, lock, held.created_at, is_renewed, removal)
 
+    def _machines(self, at_ms: int) -> Iterator[_Thing | None]:
+        catalog = self._context.catalog
+        for lease in list(catalog.instances.leases.values()):
+            if not (r := lease.registration).is_machine:
+                yield None
+                continue
+            is_used = catalog.maintenance(r.service_id) is not None or any(
+                name in catalog.machines.guests.entries
+                or any(catalog.instances.addresses.of_host(name))
+                for name in map(host_value, r.machine)
+            )
+            removal = Deregister(service_id=r.service_id, name=r.name, at_ms=at_ms)
+            yield _Thing(r.machine[0], r.machine[0], r.generation, is_used, removal)
+
     def _sessions(self, request: web.Request) -> Iterator[_Thing | None]:
         grant, store = judged_grant(request), self._context.keys.store
         client = "" if grant is None or grant.is_admin else grant.name
@@ -220,13 +239,17 @@ class PurgeApi(Endpoints):
                 yield None
 
     def _is_alive(self, lease: Lease, now_ms: int) -> bool:
-        """True if it sends heartbeats, passes a check, or is the copy of a sync."""
+        """True if it sends heartbeats, passes a check, or is the copy of a sync.
+
+        In a service with callers, also if it could not have shown that it is alive.
+        """
         r = lease.registration
         is_renewed = lease.renewed_at > r.generation and not lease.expired
         if r.copy or (is_renewed and lease.heartbeat_ms > now_ms - IN_USE_MS):
             return True
         if not r.has_any_check:
-            return False
+            may_be_alive = not r.ttl_seconds or lease.heartbeat_ms > now_ms - NEW_MS
+            return may_be_alive and is_called(self._context.catalog, r.name, now_ms)
         instance = self._context.catalog.instance(r.service_id)
         return instance is not None and instance.status is not Status.UNHEALTHY
 
@@ -235,8 +258,8 @@ class PurgeApi(Endpoints):
         context, catalog = self._context, self._context.catalog
         removed = await self._propose([thing.removal for thing in batch])
         at_ms, dismissals = context.clock.wall_ms(), []
-        ended = {t.name for t in batch if isinstance(t.removal, Deregister)}
-        for name in map(ServiceName, ended):
+        ended = {t.removal.name for t in batch if isinstance(t.removal, Deregister)}
+        for name in filter(None, ended):
             if name not in catalog.instances.services:
                 verdict = verdict_of(catalog, context.versions, name, at_ms)
                 if verdict.health in (HealthState.DOWN, HealthState.DEGRADED):

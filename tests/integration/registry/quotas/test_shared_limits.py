@@ -53,6 +53,11 @@ class Site:
             *{
                 "keys": ("PUT", f"/v1/kv/shared/{user}/{number}", "x"),
                 "sessions": ("PUT", "/v1/session/create", {"Name": name, "TTL": "1h"}),
+                "machines": (
+                    "PUT",
+                    "/v1/catalog/register",
+                    {"Node": name, "Address": "10.0.0.9"},
+                ),
                 "locks": ("PUT", f"/locks/{name}/holder"),
                 "policies": ("PUT", f"/services/{name}/policy", {"timeout_ms": 900}),
                 "expectations": (
@@ -143,14 +148,16 @@ async def test_there_is_no_reserve_before_the_upgrade_is_finalized():
         assert (await site.add("sound", "registrations")).status == 507
 
 
-@pytest.mark.parametrize("leaked", ["services", "keys", "sessions", "locks"])
+@pytest.mark.parametrize(
+    "leaked", ["services", "machines", "policies", "keys", "sessions", "locks"]
+)
 async def test_a_full_memory_refuses_only_the_growth_of_its_heaviest_user(leaked):
     async with site_with(quota_bytes=300_000) as site:
         await site.start("leaky", "shop", 9_000, metadata={"a": "b"})
         await site.send("leaky", "PUT", "/v1/kv/old", "12")
         _, refusal = await site.leak("leaky", leaked)
         assert "memory" in refusal
-        assert "leaky" in refusal
+        assert f"The {leaked} 'leaky" in refusal.replace("shared/", "")
 
         for kind in ("registrations", "keys", "sessions", "locks", "policies"):
             assert (await site.add("leaky", kind)).status == 507, kind

@@ -4,7 +4,7 @@ import resource
 
 import pytest
 
-from registry.budgets.fair_share import with_reserve
+from registry.catalog.limits import with_reserve
 from registry.health.scheduler import MAX_AT_ONCE
 from registry.health.second_opinion import LEAST_OPEN
 from registry.http.connections.open_files import (

@@ -5,8 +5,11 @@ import tracemalloc
 import msgspec
 import pytest
 
-from registry.catalog.commands import SCHEMA, Register
+from registry.catalog.commands import SCHEMA, Register, SetPolicy
+from registry.catalog.policies.policy import Policy, Route, Share, Subset
+from registry.keys.state.commands import OpenSession
 from registry.keys.state.limits import KEY_LIMITS
+from registry.keys.state.records import Terms
 from registry.node.memory import room_for_keys_pct
 from registry.quotas import memory_model as model
 from registry.replication.state_machine import ReplicatedCatalog
@@ -26,18 +29,36 @@ KINDS = {
 }
 
 
+def registering(more):
+    usual = {"name": "leak", "port": 80, "ttl_seconds": 60.0, "at_ms": 1}
+    return lambda n: Register(
+        service_id=f"{n:036}", host=f"{n}.host", **usual | more(n)
+    )
+
+
+def large_policy(n):
+    subsets = [Subset(f"{n}.{i}", metadata={f"k{n}": f"{i:20}"}) for i in range(4)]
+    split = tuple(Share(subset, 25.0) for subset in subsets)
+    routes = tuple(Route({"tenant": f"{n}-{i}"}, split=split) for i in range(8))
+    return SetPolicy(name=f"job-{n}", policy=Policy(routes=routes), at_ms=1)
+
+
+def large_session(n):
+    checks = tuple(f"{n}-{i:100}" for i in range(16))
+    terms = Terms(name=f"{n:500}", node=f"{n:400}", service_checks=checks)
+    return OpenSession(session_id=f"{n:036}", terms=terms, at_ms=1)
+
+
+COMMANDS = {kind: registering(more) for kind, more in KINDS.items()}
+COMMANDS |= {"large policies": large_policy, "large sessions": large_session}
+
+
 @pytest.mark.slow
-@pytest.mark.parametrize("kind", KINDS)
-def test_the_estimate_covers_registrations_without_wasting_memory(kind):
+@pytest.mark.parametrize("kind", COMMANDS)
+def test_the_estimate_covers_the_state_without_wasting_memory(kind):
     machine = ReplicatedCatalog()
     machine.agreed(SCHEMA)
-    usual = {"name": "leak", "port": 80, "ttl_seconds": 60.0, "at_ms": 1}
-    commands = [
-        Register(service_id=f"{n:036}", host=f"{n}.host", **usual | KINDS[kind](n))
-        for n in range(COUNT)
-    ]
-    encoded = list(map(msgspec.msgpack.encode, commands))
-    del commands
+    encoded = [msgspec.msgpack.encode(COMMANDS[kind](n)) for n in range(COUNT)]
 
     tracemalloc.start()
     for index, command in enumerate(encoded, 1):
@@ -50,8 +71,9 @@ def test_the_estimate_covers_registrations_without_wasting_memory(kind):
     own = snapshot.filter_traces([tracemalloc.Filter(False, "*/addresses.py")])
     allocated = sum(trace.size for trace in own.traces)
     catalog = machine.catalog
-    estimate = model.registrations_bytes(catalog)
-    assert len(catalog.instances.leases) == COUNT
+    estimate = model.state_bytes(catalog, machine.keys.store, machine.locks.store)
+    stored = catalog.instances.leases, catalog.policies.entries
+    assert COUNT in map(len, (*stored, machine.keys.store.sessions))
     assert allocated < estimate + sum(model.past_bytes(catalog).values())
     assert estimate < 2.5 * allocated
 

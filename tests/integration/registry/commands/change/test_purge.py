@@ -9,6 +9,7 @@ import pytest
 from tests.support.api.crowds import read, run, serving
 from tests.support.api.harness import Harness
 from tests.support.api.key_store import gate_with, put, session
+from tests.support.api.noted_callers import note_callers
 from tests.support.api.tokens import TOKENS, by
 
 pytestmark = pytest.mark.slow
@@ -41,6 +42,33 @@ async def test_registrations_go_in_rounds_but_live_ones_only_by_force() -> None:
 
         await purge(api, "services job-api --yes --force")
         assert set(services) == {"jobs"}
+
+
+async def test_a_called_service_keeps_what_could_not_show_that_it_is_alive() -> None:
+    async with serving() as api:
+        for name in ("job-db", "job-1"):
+            await api.add(name, 1, ttl_seconds=0)
+            await api.add(name, 2, ttl_seconds=3_000)
+        await note_callers(api, [("shop", "job-db")])
+
+        assert (await purge(api, "services job-* --yes"))["removed"] == 2
+        with mock.patch("registry.protocols.native.endpoints.purge.NEW_MS", -1):
+            assert (await purge(api, "services job-* --yes"))["removed"] == 1
+        assert list(api.context.catalog.instances.leases) == ["job-db-1"]
+
+
+async def test_machines_go_unless_they_have_instances() -> None:
+    async with serving() as api:
+        for n in range(3):
+            body = {"Node": f"pod-{n}", "Address": f"10.0.0.{n}"}
+            await api.request("PUT", "/v1/catalog/register", body=body)
+        await api.add("shop")
+
+        done = await purge(api, "machines pod-* --yes")
+
+        assert (done["removed"], done["in_use"]["examples"]) == (2, ["pod-1"])
+        left = await read(api, "/machines")
+        assert [machine["name"] for machine in left["machines"]] == ["pod-1"]
 
 
 async def test_a_service_that_is_down_is_dismissed_with_its_purge() -> None:
@@ -103,7 +131,8 @@ async def test_a_purge_needs_a_prefix_and_the_permission_for_all_of_it() -> None
         expected = {
             "services?match=": 400, "services?match=*": 400, "services?match=job*": 403,
             "policies?match=job-*": 403, "keys?match=tmp*": 403, "keys?match=a": 403,
-            "locks?match=job-*": 403, "things?match=job-*": 400,
+            "locks?match=job-*": 403, "machines?match=job-*": 403,
+            "things?match=job-*": 400,
         }  # fmt: skip
 
         for query, status in expected.items():

@@ -35,12 +35,12 @@ async def test_the_doctor_prints_a_quoted_command_for_a_leak() -> None:
 async def test_the_advice_depends_on_what_fills_the_limit() -> None:
     advice = {
         LimitUse("memory", 2**61, 2**61, "services", "shop", 0.05): "not like a leak",
-        LimitUse("policies", 8, 10, "services", "a-*", 1): "purge policies 'a-*'",
+        LimitUse("drains", 8, 10, "services", "a-*", 1): "purge drains 'a-*'",
         LimitUse("services", 9, 10, "services", "*", 1): "No prefix",
         LimitUse("novel", 9, 10, "address", "10.0.0.1", 1): "restart that client",
     }
     async with serving() as api:
-        api.context.quotas.add_source(lambda: [*advice, LimitUse("drains", 7, 10)])
+        api.context.quotas.add_source(lambda: [*advice, LimitUse("policies", 7, 10)])
 
         found = await findings(api)
 

@@ -176,6 +176,31 @@ async def test_a_small_write_passes_a_full_queue_of_large_ones(
         assert sorted(await asyncio.gather(small, *large)) == [200, 200, 200, 500]
 
 
+async def test_a_full_queue_of_writes_refuses_only_its_heaviest_user(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr(writes, "LARGE_WAITING_BYTES", 4 * MAX_VALUE_BYTES)
+    async with running_consul() as api:
+        api.consensus.hold()
+
+        def put(key, address):
+            headers = {"X-Forwarded-For": address}
+            sent = api.request(
+                "PUT", f"/v1/kv/{key}", raw=b"x" * 40_000, headers=headers
+            )
+            return asyncio.create_task(sent)
+
+        flood = [put(f"flood/{n}", "10.0.0.1") for n in range(65)]
+        refused = await next(asyncio.as_completed(flood))
+        other = put("other", "10.0.0.2")
+        # It has joined the queue once a later request is answered.
+        assert b"this client holds the most" in (await put("more", "10.0.0.1")).body
+        api.consensus.release()
+
+        assert (refused.status, (await other).status) == (500, 200)
+        await asyncio.gather(*flood)
+
+
 async def test_watchers_of_a_large_value_share_one_rendering(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
