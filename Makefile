@@ -395,7 +395,8 @@ $(VENV)/.created:
 	$(NEEDS_PYTHON)
 	@$(PYTHON) deploy/install.py
 
-$(VENV)/.installed: $(LOCKS)/build.lock $(LOCKS)/runtime.lock $(LOCKS)/grpc.lock $(LOCKS)/hana.lock pyproject.toml
+$(VENV)/.installed: $(LOCKS)/build.lock $(LOCKS)/runtime.lock $(LOCKS)/grpc.lock $(LOCKS)/hana.lock \
+  $(LOCKS)/otel.lock pyproject.toml
 	$(NEEDS_PYTHON)
 	@$(PYTHON) deploy/install.py runtime
 	@touch $@
@@ -443,8 +444,10 @@ lock: $(VENV)/.created
 	$(COMPILE) --extra server --constraint $(LOCKS)/build.lock --output-file $(LOCKS)/runtime.lock pyproject.toml
 	$(EXTRA) grpc | $(COMPILE) --constraint $(LOCKS)/runtime.lock --output-file $(LOCKS)/grpc.lock -
 	$(EXTRA) hana | $(COMPILE) --constraint $(LOCKS)/runtime.lock --output-file $(LOCKS)/hana.lock -
+	$(EXTRA) otel | $(COMPILE) --constraint $(LOCKS)/runtime.lock --output-file $(LOCKS)/otel.lock -
 	$(GROUP) sbom | $(COMPILE) --output-file $(LOCKS)/sbom.lock -
-	$(GROUP) dev | $(COMPILE) --constraint $(LOCKS)/runtime.lock --output-file $(LOCKS)/dev.lock -
+	$(GROUP) dev | $(COMPILE) --constraint $(LOCKS)/runtime.lock --constraint $(LOCKS)/otel.lock \
+	  --output-file $(LOCKS)/dev.lock -
 	$(GROUP) docs | $(COMPILE) --constraint $(LOCKS)/dev.lock --output-file $(LOCKS)/docs.lock -
 
 clean:

@@ -10,13 +10,15 @@ ENV PATH=/opt/venv/bin:$PATH
 WORKDIR /src
 # Only the packages of the lock files, checked by hash, as in `make install`. Layers that change
 # least come first.
-COPY deploy/locks/build.lock deploy/locks/runtime.lock deploy/locks/grpc.lock deploy/locks/hana.lock deploy/locks/sbom.lock ./
+COPY deploy/locks/build.lock deploy/locks/runtime.lock deploy/locks/grpc.lock deploy/locks/hana.lock \
+     deploy/locks/otel.lock deploy/locks/sbom.lock ./
 # The tool that lists the contents of the image does not get into it.
 RUN python -m venv --without-pip /opt/sbom && pip --python /opt/sbom/bin/python install --no-compile --require-hashes -r sbom.lock
 RUN pip install --require-hashes -r build.lock
 RUN pip install --require-hashes --no-build-isolation --use-pep517 -r runtime.lock
 RUN pip install --require-hashes --only-binary :all: -r grpc.lock \
  || echo "WARNING: no grpcio for this platform; all but checks and xDS over gRPC works" >&2
+RUN pip install --require-hashes --only-binary :all: -r otel.lock
 # The licence of SAP's driver forbids redistribution: build an image to publish with
 # --build-arg HDBCLI=0.
 ARG HDBCLI=1

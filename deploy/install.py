@@ -53,6 +53,7 @@ RARELY_USED = (
 OPTIONAL = {
     "grpc": "no grpcio for this platform; all but checks and xDS over gRPC works",
     "hana": "no hdbcli for this platform; all but the HANA sink works",
+    "otel": "no OpenTelemetry in this index; all but `registry proxy --trace` works",
 }
 
 # The versions that the tests pass on, the newest first.

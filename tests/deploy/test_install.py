@@ -67,7 +67,8 @@ def project(tmp_path: Path) -> Path:
     (top / "pyproject.toml").write_text(PROJECT)
     write_wheel(top / "wheels", "project")
     packages = {
-        "build": "", "runtime": "one two", "grpc": "three", "hana": "", "dev": "",
+        "build": "", "runtime": "one two", "grpc": "three", "hana": "", "otel": "",
+        "dev": "",
     }  # fmt: skip
     for group, names in packages.items():
         lines = [write_wheel(top / "wheels", name) for name in names.split()]
