@@ -224,3 +224,18 @@ class TrafficHistory(Struct):
     known_since: Time
     versions: list[VersionSeries]
     marks: list[ChartMark]
+
+
+class TotalHistory(Struct):
+    """The calls of the last hour, of all services that the token may discover.
+
+    The steps are those of a service's history. A value is null if it is not known; a
+    ratio also if there was no call.
+    """
+
+    since: Time
+    step_seconds: int
+    known_since: Time
+    calls_per_second: list[float | None]
+    error_ratio: list[float | None]
+    given_up_ratio: list[float | None]

@@ -12,6 +12,7 @@ from collections import deque
 from collections.abc import Callable, Iterable
 from itertools import chain
 from math import inf
+from operator import add
 
 from msgspec import Struct
 
@@ -21,6 +22,7 @@ from registry.catalog.commands import Key, NoteVersions, ServiceCounts
 from registry.catalog.machine import Listener
 from registry.catalog.outages.setbacks import began_ms
 from registry.catalog.views import is_listed
+from registry.names.hidden_names import Sees
 from registry.names.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.replication.work_queue import wait_for_event
@@ -30,7 +32,7 @@ from registry.traffic.latencies import short
 from registry.traffic.meter import COMPLETE_MS, Counted, per_second
 from registry.traffic.splits import canary_of
 from registry.wire.times import time_of
-from registry.wire.traffic import TrafficHistory, VersionSeries
+from registry.wire.traffic import TotalHistory, TrafficHistory, VersionSeries
 
 LOOK_EACH_MS, FORGET_EACH_MS = 10_000, 300_000
 # The most versions kept for one service, and in total. A canary is always kept.
@@ -248,7 +250,7 @@ class LastHour(Listener):
         present = await self._present(name)
         await self._add_waiting()
         now_ms = self._clock.wall_ms()
-        minutes = range(now_ms // MINUTE_MS - MINUTES + 1, now_ms // MINUTE_MS + 1)
+        minutes = _hour_until(now_ms)
         since_ms = minutes.start * MINUTE_MS
         rounds = self._last_minute.of_versions(name)
         kept = self._services.get(name, {})
@@ -294,6 +296,45 @@ class LastHour(Listener):
             name, since, MINUTE_MS // 1000, known_since, series, marks
         )
 
+    async def total(self, sees: Sees) -> TotalHistory:
+        """Add up the calls of the services that a client may see."""
+        await self._add_waiting()
+        now_ms = self._clock.wall_ms()
+        minutes = _hour_until(now_ms)
+        calls, errors, given_up = sums = [[0.0] * MINUTES for _ in range(3)]
+        # Rounds of the last two minutes may be on their way; see ``_rate``.
+        last_rates = dict.fromkeys(minutes[-2:], 0.0)
+        async for name in self._lane.paced(list(self._services)):
+            if not sees(name):
+                continue
+            rounds = self._last_minute.of_versions(name)
+            for label, version in self._services.get(name, {}).items():
+                if version.calls is None:
+                    continue
+                counts = version.calls.counts_from(minutes.start)
+                for total, own in zip(sums, counts, strict=True):
+                    total[: len(own)] = map(add, total, own)
+                last = rounds.get(label, [])
+                for minute in last_rates:
+                    one = version.calls.of(minute)
+                    if one or minute == minutes[-1]:
+                        count = one.calls if one else 0
+                        last_rates[minute] += self._rate(count, minute, last, now_ms)
+        rates = [
+            short(last_rates.get(minute) or self._rate(count, minute, [], now_ms))
+            if minute >= self._known_ms // MINUTE_MS
+            else None
+            for minute, count in zip(minutes, calls, strict=True)
+        ]
+        return TotalHistory(
+            time_of(minutes.start * MINUTE_MS),
+            MINUTE_MS // 1000,
+            time_of(self._known_ms),
+            rates,
+            _ratios(errors, calls),
+            _ratios(given_up, calls),
+        )
+
     def _knows(self, name: str, minute: int) -> bool:
         if name in self._services:
             return minute > self._unknown_until.get(name, 0)
@@ -315,6 +356,15 @@ class LastHour(Listener):
             window_ms = max(MIN_WINDOW_MS, now_ms - COMPLETE_MS - begin_ms)
             return short(per_second(rounds, now_ms, min(MINUTE_MS, window_ms)))
         return short(1000 * calls / max(1, end_ms - begin_ms))
+
+
+def _hour_until(now_ms: int) -> range:
+    return range(now_ms // MINUTE_MS - MINUTES + 1, now_ms // MINUTE_MS + 1)
+
+
+def _ratios(parts: list[float], calls: list[float]) -> list[float | None]:
+    pairs = zip(parts, calls, strict=True)
+    return [short(part / count) if count else None for part, count in pairs]
 
 
 def _late_ms(one: Counted) -> int:

@@ -73,6 +73,15 @@ class Minutes(msgspec.Struct, gc=False):
         each = zip(BUCKETS, self._values[_HISTOGRAM:], strict=True)
         return percentile_ms({bucket: n for bucket, n in each if n}, 0.95) or 0
 
+    def counts_from(self, minute: int) -> list["array[float]"]:
+        """Return the calls, errors and given-up calls of each minute up to the newest.
+
+        It is much faster than ``of`` for each of them.
+        """
+        slot, count = minute % _SLOTS, max(0, self.newest - minute + 1)
+        rings = (self._values[at : at + _SLOTS] for at in (_CALLS, _ERRORS, _GIVEN_UP))
+        return [(ring[slot:] + ring[:slot])[:count] for ring in rings]
+
     def of(self, minute: int) -> Minute | None:
         """Return the calls of a minute; None if it has none."""
         values, slot = self._values, minute % _SLOTS

@@ -34,6 +34,12 @@ class TrafficApi(Endpoints):
         found = await self._context.versions.summaries(seen_by(request), SHOWN_SERVICES)
         return fast_struct_response(found, headers)
 
+    @handles("GET /traffic/history")
+    async def total_history(self, request: web.Request) -> web.Response:
+        headers = await self._reach(request)
+        found = await self._context.last_hour.total(seen_by(request))
+        return fast_struct_response(found, headers)
+
     @handles("GET /services/{service_name}/traffic")
     async def traffic(self, request: web.Request) -> web.Response:
         context, name = self._context, parameters.ANY_NAME.read(request)

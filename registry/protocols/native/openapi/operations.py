@@ -147,7 +147,12 @@ from registry.wire.tokens import (
     TokensImported,
     TokenWritten,
 )
-from registry.wire.traffic import ServiceTraffic, TrafficHistory, TrafficList
+from registry.wire.traffic import (
+    ServiceTraffic,
+    TotalHistory,
+    TrafficHistory,
+    TrafficList,
+)
 
 # The name of the policy's schema, which is both a body and an answer.
 POLICY = "Policy"
@@ -373,6 +378,12 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
         "GET /traffic": Operation(
             "Calls, errors, latency and the running canary of each service",
             TrafficList,
+            problems.READ,
+            _READ,
+        ),
+        "GET /traffic/history": Operation(
+            "The sum of all services' calls and errors in the last hour",
+            TotalHistory,
             problems.READ,
             _READ,
         ),

@@ -4,6 +4,7 @@ from registry.callers.lookups import DNS
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.eureka.frontend import EurekaFrontend
 from tests.support.api.harness import running
+from tests.support.api.noted_rounds import Called, note_round
 from tests.support.api.outages import Bed, bed
 from tests.support.api.protocols import running_protocol
 from tests.support.api.tokens import by
@@ -73,6 +74,19 @@ async def test_the_list_has_the_calls_and_running_canaries_that_a_token_may_see(
         assert cut.left_out == 1
 
 
+async def test_the_total_history_counts_only_services_that_a_token_may_see():
+    async with bed("ops", "guest") as at:
+        for name, errors in (("cafe", 0), ("shop", 50)):
+            await at.start(name)
+            await note_round(at.api, name, Called("10.0.0.1:80", "", 100, errors))
+
+        whole = await at.get("/traffic/history")
+        narrow = await at.get("/traffic/history", **by("guest"))
+
+        assert any(whole["error_ratio"])
+        assert set(narrow["error_ratio"]) == {None, 0}
+
+
 async def test_before_the_upgrade_is_finalized_nothing_is_written_and_answers_say_why():
     async with running(schema=11) as api:
         at = Bed(api, {})
@@ -89,7 +103,7 @@ async def test_before_the_upgrade_is_finalized_nothing_is_written_and_answers_sa
         assert [d.ways for d in api.context.catalog.callers.entries.values()] == [
             (DNS,)
         ]
-        for path in ("/traffic", TRAFFIC, f"{TRAFFIC}/history"):
+        for path in ("/traffic", "/traffic/history", TRAFFIC, f"{TRAFFIC}/history"):
             assert (await api.get(path)).code == "upgrade_pending"
 
 

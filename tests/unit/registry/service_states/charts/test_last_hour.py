@@ -53,6 +53,39 @@ async def test_the_rate_is_right_at_any_moment_of_a_minute():
     assert v1.p95_ms[-3:] == pytest.approx([100] * 3, rel=0.1)
 
 
+async def test_the_total_adds_up_the_visible_services_at_any_moment_of_a_minute():
+    world = World()
+    calls = steady(world)
+
+    def each_second():
+        calls()
+        world.a.count("v1", 60, 15, name="cart")
+        world.a.count("v2", 40, name="cart")
+        world.a.count("v1", 900, 900, name="hidden")
+
+    await world.run(20, each_second)
+    for _ in range(130):
+        await world.run(1, each_second)
+        total = await world.a.last_hour.total(lambda name: name != "hidden")
+        assert set(total.calls_per_second) == {None, 200}
+
+    assert total.error_ratio[-4:-1] == [None, 0.1, 0.1]
+    assert total.given_up_ratio[-4:] == [None, 0, 0, 0]
+
+
+async def test_the_total_has_zero_for_quiet_minutes_and_no_calls_of_the_hour_before():
+    world = World(replicas="a")
+    await world.run(60, lambda: world.a.count("v1", 100, 100, name="job"), step_s=10)
+    await world.run(3_780, lambda: world.a.count("v1", 60), step_s=60)
+    await world.run(300, step_s=60)
+
+    total = await world.a.last_hour.total(lambda _: True)
+
+    assert set(total.error_ratio) == {0, None}
+    assert set(total.calls_per_second[:50]) == {1}
+    assert total.calls_per_second[-4:] == [0, 0, 0, 0]
+
+
 async def test_a_replica_that_started_later_shows_the_same_for_its_time():
     world = World(replicas="ab")
     await world.start("a", "v1")
