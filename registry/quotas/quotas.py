@@ -41,6 +41,7 @@ MAX_USERS, MAX_WRITES_OF_USER = 1_000, 32
 # large, the first user to touch the reserve would otherwise be the heaviest.
 LEAST_HEAVIEST_SHARE = 0.25
 _MAX_SHOWN_CHARS = 100
+_WHO = ". The clients that hold the most are refused first"
 _NOTHING = Thing("", ""), 0.0
 # Below this share of a limit, the commands on their way cannot fill the rest.
 TIGHT_SHARE = 0.7
@@ -275,9 +276,9 @@ class Quotas:
         thing, weight = quota.largest_of(user)
         share = min(1.0, weight / max(1, quota.measure.used()))
         if share < 0.01:
-            return ". `registry doctor` says what fills this limit"
+            return f"{_WHO}. `registry doctor` says what fills this limit"
         name = thing.name[:_MAX_SHOWN_CHARS]
         return (
-            f". The {thing.kind} {name!r} take about {share:.0%} of this limit;"
+            f"{_WHO}. The {thing.kind} {name!r} take about {share:.0%} of this limit;"
             " `registry doctor` says how to remove them"
         )

@@ -32,7 +32,7 @@ class PurgePreview(Struct):
     """A purge with this `index` would remove the `selected` things.
 
     Those `in_use` match, too, but are selected only with `force`. `unnumbered` are the
-    selected ones without a digit after the prefix. `services` are those that lose
+    selected ones without a number after the prefix. `services` are those that lose
     something, and `called` those of them that have had a caller lately.
     """
 

@@ -33,7 +33,10 @@ WORDS = {
 @click.argument("kind", type=click.Choice(get_args(PurgeKind)), metavar="KIND")
 @click.argument("pattern")
 @click.option(
-    "--numbered", is_flag=True, help="Only names with a digit after the prefix."
+    "--numbered/--all-names",
+    default=None,
+    help="Only names with a number after the prefix, or all. By default, the others"
+    " stay if they are fewer.",
 )
 @click.option("--force", is_flag=True, help="Also remove what is in use.")
 @click.option("--dry-run", is_flag=True, help="Only show what would be removed.")
@@ -41,7 +44,7 @@ WORDS = {
 @target_options
 def purge(
     kind: str, pattern: str, url: str, output: str,
-    *, numbered: bool, force: bool, dry_run: bool, yes: bool,
+    *, numbered: bool | None, force: bool, dry_run: bool, yes: bool,
 ) -> None:  # fmt: skip
     """Remove a leak, after a preview and a question.
 
@@ -57,7 +60,7 @@ def purge(
     if pattern == "*":
         raise WrongSetting("the prefix is empty; is a shell variable unset?")
     urls, noun = parse_urls(url), WORDS[kind][0]
-    query = {"match": pattern, "force": force or None, "numbered": numbered or None}
+    query = {"match": pattern, "force": force or None, "numbered": None}
 
     def ask(method: str, has: str, index: int | None = None) -> JsonAnswer:
         path = path_of("purge", kind, **query, index=index)
@@ -67,7 +70,20 @@ def purge(
 
     answer = ask("GET", "selected")
     found = answer.read(PurgePreview)
-    count, lines = found.selected.count, _preview(kind, pattern, found, force=force)
+    # A leak of generated names often shares its prefix with names that people chose.
+    kept = found.unnumbered
+    if numbered or (numbered is None and 0 < 2 * kept.count < found.selected.count):
+        query["numbered"] = True
+        answer = ask("GET", "selected")
+        found = answer.read(PurgePreview)
+    count, lines = found.selected.count, [*_preview(kind, pattern, found, force=force)]
+    if query["numbered"] and kept.count:
+        lines.append(
+            f"  without a number after the prefix: {_some(kept)}. They stay unless you"
+            " add --all-names"
+        )
+    if not (count or found.in_use.count or kept.count or pattern.endswith("*")):
+        lines.append("  nothing has exactly this name; a prefix ends with *")
     if dry_run or not count:
         return print_result(output, answer.fields() | {"removed": 0}, *lines)
     note(*lines)

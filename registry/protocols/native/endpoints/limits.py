@@ -62,7 +62,10 @@ class LimitsApi(Endpoints):
         is_service = use.filler_kind in ("services", "policies")
         if is_public and not (is_service and config.metrics.open_details):
             return ""
-        if use.filler_kind in ("keys", "sessions"):
+        is_prefix = name.endswith("*") and "/" not in name
+        if use.filler_kind == "keys" or (
+            use.filler_kind == "sessions" and not is_prefix
+        ):
             # Without its last character, not even a key that ends with `/` is whole.
             folders = name[:-1].split("/")[:-1][:MAX_LABEL_FOLDERS]
             name = "/".join((*folders, "*")) if folders else ""

@@ -48,7 +48,8 @@ MAX_EXAMPLES = 5
 
 _OF_SERVICES = ("services", "policies", "expectations", "drains")
 _GROUPS = ("selected", "in_use", "unnumbered", "services", "called")
-_NUMBERED = re.compile(r"[^-_./:@ ]*\d")
+# A part of a name that is one digit, or has two. Words such as `s3` have only one.
+_NUMBERED = re.compile(r"\d(?![^-_./:@ ])|[^-_./:@ \d]*\d[^-_./:@ \d]*\d")
 
 
 class _Thing(NamedTuple):
@@ -283,6 +284,6 @@ class PurgeApi(Endpoints):
 
 
 def _is_numbered(name: str, wanted: options.Wanted) -> bool:
-    """True if the part after the prefix has a digit, as generated names do."""
+    """True if the part after the prefix has a number, as generated names do."""
     prefix = prefix_of(wanted.match)
     return prefix is None or _NUMBERED.match(name, len(prefix)) is not None

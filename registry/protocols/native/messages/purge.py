@@ -15,7 +15,7 @@ MATCH = Option(
     is_required=True,
 )
 FORCE = Option("force", FLAG, "Also remove what is in use")
-NUMBERED = Option("numbered", FLAG, "Only names with a digit after the prefix")
+NUMBERED = Option("numbered", FLAG, "Only names with a number after the prefix")
 INDEX = Option(
     "index",
     whole(0, 2**63 - 1),

@@ -102,6 +102,22 @@ async def test_only_what_the_preview_has_seen_is_removed() -> None:
         assert set(api.context.keys.store.pairs) == {"tmp/billing", "tmp/2", "tmp/3"}
 
 
+async def test_chosen_names_stay_among_generated_ones() -> None:
+    async with serving() as api:
+        chosen = {"app/db-url", "app/s3-bucket", "app/conf/12"}
+        await put(api, *chosen, "app/7", "app/e3f2", "app/0b1", "app/42/x")
+        pairs = api.context.keys.store.pairs
+
+        done = await run(api, "purge", "keys", "app/*", "--yes")
+        assert "prefix: 3 (app/conf/12, app/db-url, app/s3-bucket)" in done.stderr
+        assert set(pairs) == chosen
+        assert "ends with *" in (await run(api, "purge", "keys", "app/")).stdout
+
+        await put(api, *(f"app/{n}" for n in range(5)))
+        await purge(api, "keys app/* --yes --all-names")
+        assert not pairs
+
+
 async def test_each_other_kind_is_removed() -> None:
     async with serving() as api:
         for name in ("job-1", "job-2"):

@@ -53,6 +53,7 @@ async def test_a_filler_is_shown_only_to_those_who_may_see_it() -> None:
     fillers = {
         ("services", "job-*"): "job-*", ("services", "job*"): "",
         ("keys", "tmp/a/b/c"): "tmp/a/b/c", ("keys", "top/"): "",
+        ("sessions", "job-*"): "job-*",
         ("sessions", "worker"): "worker", ("locks", "nightly"): "",
         ("locks", "leader:job-1"): "leader:job-1", ("address", "10.0.0.1"): "",
     }  # fmt: skip
@@ -67,6 +68,6 @@ async def test_a_filler_is_shown_only_to_those_who_may_see_it() -> None:
     assert [one["filler"] for one in shown[-len(uses) :]] == list(fillers.values())
     for labels in (
         '"job-*",kind="services"', '"tmp/a/*",kind="keys"', '"",kind="keys"',
-        '"",kind="sessions"',
+        '"",kind="sessions"', '"job-*",kind="sessions"',
     ):  # fmt: skip
         assert f"registry_limit_filler_ratio{{filler={labels}," in metrics
