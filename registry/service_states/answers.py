@@ -12,6 +12,7 @@ from registry.names.remote_names import datacenter_of
 from registry.replication.context import ReplicaContext
 from registry.service_states import wording
 from registry.service_states.dependencies import Dependencies
+from registry.service_states.likely_causes import LikelyCauses
 from registry.service_states.survey import since_ms, survey_of, together
 from registry.service_states.verdict import Problem, ServiceVerdict, verdict_of
 from registry.wire.states import (
@@ -38,6 +39,7 @@ class States:
         self._versions = versions
         self._sees = sees
         self._dependencies = Dependencies(context, versions, sees)
+        self._causes = LikelyCauses(context.catalog, versions, context.clock.wall_ms())
 
     async def unwell(self, limit: int) -> HealthList:
         """Return the first services that are not healthy, and count all."""
@@ -85,6 +87,7 @@ class States:
             notes=self._notes(name),
             failed_over_to=verdict.failed_over_to or None,
             retired=verdict.retired,
+            likely_cause=self._causes.of(verdict, self._sees),
         )
 
     def _problem(self, problem: Problem, verdict: ServiceVerdict) -> ServiceProblem:

@@ -17,9 +17,11 @@ from registry.canaries.versions import Versions
 from registry.catalog.outages.declarations import NO_CONTACT
 from registry.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.model import ServiceName
+from registry.names.hidden_names import sees_all
 from registry.names.remote_names import is_remote, link_name, plain_name
 from registry.replication.context import ReplicaContext
 from registry.service_states.answers import link_in
+from registry.service_states.likely_causes import LikelyCauses
 from registry.service_states.standby import is_called, only_there
 from registry.service_states.survey import (
     TOGETHER_MS,
@@ -102,6 +104,7 @@ class ServiceSeries:
             **await self._totals(survey, verdicts),
             **await self._harm(survey),
             **await self._needed_links(),
+            **await self._causes(shown, with_details=with_details),
         }
         async for verdict in self._lane.paced(verdicts):
             of_contact = self._of_contact(verdict.name) if with_details else ()
@@ -110,6 +113,19 @@ class ServiceSeries:
             for metric, labels, value in each:
                 found.setdefault(metric, {})[verdict.name, *labels] = value
         return found | await self._of_versions(verdicts) if with_details else found
+
+    async def _causes(
+        self, shown: dict[str, ServiceVerdict], *, with_details: bool
+    ) -> Samples:
+        """Without details, a cause is named only if it has series of its own."""
+        now_ms = self._context.clock.wall_ms()
+        causes = LikelyCauses(self._catalog, self._versions, now_ms)
+        found: dict[tuple[str, ...], float] = {}
+        async for verdict in self._lane.paced(shown.values()):
+            cause = causes.of(verdict, sees_all)
+            if cause and (with_details or cause.service_name in shown):
+                found[verdict.name, cause.service_name] = 1
+        return {"registry_service_likely_cause": found}
 
     async def _of_versions(self, verdicts: list[ServiceVerdict]) -> Samples:
         """Sample the versions of called services; services with several go first."""

@@ -86,6 +86,8 @@ GROUPS: dict[str, dict[str, Row]] = {
             "service_name"),
         "registry_service_latency_seconds": (GAUGE, "Latency of a service at"
             " percentiles 50, 95 and 99, within 10%", "service_name percentile"),
+        "registry_service_likely_cause": (GAUGE, "1 if a service with a problem"
+            " probably fails because the service `cause` does", "service_name cause"),
         "registry_service_contact": (GAUGE, "1 if a service names an owner or a"
             " runbook; `runbook_url` is set for http(s) links",
             "service_name owner runbook runbook_url"),
@@ -136,7 +138,7 @@ GROUPS: dict[str, dict[str, Row]] = {
             " refused", "limit"),
         "registry_limit_filler_ratio": (GAUGE, "From 80% of a limit on, the share of"
             " the name or prefix that takes a quarter or more. `filler` has at most two"
-            " folders of a key's or session's name, and is empty with"
+            " folders of a key, is never a session's whole name, and is empty with"
             " `auth.open_metrics`", "limit kind filler"),
     },
     "Keys and sessions": {

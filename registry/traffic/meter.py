@@ -27,9 +27,11 @@ from registry.traffic.failing_calls import FailingCalls
 from registry.traffic.latencies import (
     add_latencies,
     add_sample,
+    bucket_of,
     percentile_ms,
     short,
 )
+from registry.traffic.onsets import Onsets
 from registry.wire.traffic import Traffic
 
 WINDOW_MS = 60_000
@@ -41,6 +43,11 @@ RESTS_S = 0.5
 MAX_COMMANDS, MAX_KEPT = 4, 250
 # A service, and the counts of one caller in one round, take about so much memory.
 SERVICE_BYTES, COUNTED_BYTES = 350, 800
+# A call that takes this long can make its caller's caller give up.
+SLOW_MS = 1_000
+_SLOW_BUCKET = bucket_of(SLOW_MS)
+# A dependency works if so many of its calls did, and at most this share failed.
+MIN_WORKING_CALLS, WORKING_SHARE = 10, 0.05
 
 
 class Calls(NamedTuple):
@@ -61,6 +68,26 @@ class Calls(NamedTuple):
     def mostly_hang(self) -> bool:
         """True if most bad calls got no response in time."""
         return 2 * (self.hung + self.timeouts) > self.bad
+
+
+class BadCalls(NamedTuple):
+    """The calls of a dependency since the onset of its trouble, for up to a minute."""
+
+    # 0 if the onset is older than what this replica has heard.
+    since_ms: int
+    total: int
+    bad: float
+    # The bad calls were only slow; or most of them got no response in time; or 5xx.
+    are_slow: bool = False
+    hang: bool = False
+    are_answered: bool = False
+    # Most bad calls took long, in whatever way they ended.
+    wait: bool = True
+
+    @property
+    def share(self) -> float:
+        """The share of the bad calls."""
+        return min(1.0, self.bad / self.total)
 
 
 class Counted(NamedTuple):
@@ -92,6 +119,9 @@ class TrafficMeter(Listener):
         # The errors and hung calls in ``_heard``, by service. No entry is 0.
         self._errors: dict[str, int] = {}
         self.failing = FailingCalls()
+        self._failed, self._slow = Onsets(), Onsets()
+        # Rounds up to this time may have been missed.
+        self._missed_ms = 0
         context.listen(self)
 
     def add(
@@ -168,10 +198,14 @@ class TrafficMeter(Listener):
         self._kept_counts = 0
         self._heard.clear()
         self._errors.clear()
+        if self._context.catalog.callers.entries:
+            self._missed_ms = self._clock.wall_ms()
 
     def counted(self, command: NoteTraffic) -> None:
         recent = recent_ms(self._clock.wall_ms())
         if command.at_ms not in recent:
+            if command.at_ms < recent.start:
+                self._missed_ms = max(self._missed_ms, command.at_ms)
             return
         added = []
         for counts in command.items:
@@ -180,6 +214,10 @@ class TrafficMeter(Listener):
             rounds.append(Counted(command.at_ms, counts))
             if bad := counts.errors + counts.hung:
                 self._add_errors(counts.key[0], bad)
+            if bad or counts.key in self._failed.levels:
+                self._failed.add(command.at_ms, counts, bad)
+            if (slow := _slow_in(counts)) or counts.key in self._slow.levels:
+                self._slow.add(command.at_ms, counts, slow)
         self._kept.append((command.at_ms, added))
         self._kept_counts += len(added)
         while len(self._kept) > MAX_KEPT or self._kept[0][0] not in recent:
@@ -249,6 +287,53 @@ class TrafficMeter(Listener):
             sum([c.timeouts for c in found]),
         )
 
+    def callers_of(self, service: str) -> list[DependencyKey]:
+        """Return the dependencies on a service that have reported calls lately."""
+        recent = recent_ms(self._clock.wall_ms())
+        callers = self._heard.get(service, {}).items()
+        return [key for key, rounds in callers if rounds[-1].at_ms in recent]
+
+    def failed_calls(self, key: DependencyKey) -> BadCalls | None:
+        """Return the calls of a dependency that fail or hang; None if none do."""
+        since_ms, c = self._since_onset(self._failed, key)
+        if not (bad := c.errors + c.hung):
+            return None
+        hang = 2 * (c.hung + c.timeouts) > bad
+        wait = hang or 2 * _slow_in(c) > bad
+        are_answered = 2 * c.server_errors > bad
+        return BadCalls(since_ms, c.calls, bad, False, hang, are_answered, wait)
+
+    def slow_calls(self, key: DependencyKey) -> BadCalls | None:
+        """Return the slow calls of a dependency; None if it has none."""
+        since_ms, counts = self._since_onset(self._slow, key)
+        slow = _slow_in(counts)
+        return BadCalls(since_ms, counts.calls, slow, are_slow=True) if slow else None
+
+    def works(self, key: DependencyKey, since_ms: int) -> bool:
+        """True if a dependency's calls have worked after an onset's first round."""
+        c = self._sum(key, since_ms + COMPLETE_MS)
+        bad = c.errors + c.given_up + _slow_in(c)
+        return c.calls >= MIN_WORKING_CALLS and bad <= WORKING_SHARE * c.calls
+
+    def _since_onset(
+        self, onsets: Onsets, key: DependencyKey
+    ) -> tuple[int, CallCounts]:
+        if (level := onsets.levels.get(key)) is None:
+            return 0, CallCounts(key)
+        is_known = level.since_ms > self._missed_ms + COMPLETE_MS
+        # The first round also has the good calls from before the onset.
+        later = self._sum(key, level.since_ms + COMPLETE_MS)
+        counts = later if later.calls else self._sum(key, level.since_ms)
+        return level.since_ms * is_known, counts
+
+    def _sum(self, key: DependencyKey, since_ms: int) -> CallCounts:
+        """Add up the recent rounds of a dependency that have ended after a time."""
+        total = CallCounts(key)
+        for at_ms, counts in self._found(key[0], [key]):
+            if at_ms > since_ms:
+                _add_to(total, counts)
+        return total
+
     def _found(
         self, service: str, keys: Iterable[DependencyKey] | None
     ) -> list[Counted]:
@@ -265,6 +350,12 @@ class TrafficMeter(Listener):
     ) -> Traffic | None:
         """Return the traffic of a service, or of some of its callers; None: unknown."""
         return summed(self._found(service, keys), self._clock.wall_ms())
+
+
+def _slow_in(counts: CallCounts) -> float:
+    if max(counts.latencies, default=0) < _SLOW_BUCKET:
+        return 0.0
+    return sum([n for bucket, n in counts.latencies.items() if bucket >= _SLOW_BUCKET])
 
 
 def recent_ms(now_ms: int) -> range:

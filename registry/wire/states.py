@@ -88,6 +88,20 @@ class LastChange(Struct):
     address: str
 
 
+class LikelyCause(Struct):
+    """The service whose failure probably makes this one fail, judged by reported calls.
+
+    `chain` leads from this service's own dependency to `service_name`. `change` says
+    what changed there just before, and may be empty. Services that the client may not
+    discover are left out, so `service_name` may be empty, too.
+    """
+
+    service_name: Essential[str]
+    text: Essential[str]
+    chain: list[str]
+    change: str
+
+
 class ServiceHealth(Struct, omit_defaults=True):
     """The state of a service. If it is down, the first of its `problems` says why.
 
@@ -124,6 +138,7 @@ class ServiceHealth(Struct, omit_defaults=True):
     notes: list[str]
     failed_over_to: str | None
     retired: int = 0
+    likely_cause: LikelyCause | None = None
 
     @property
     def others(self) -> int:

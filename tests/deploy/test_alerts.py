@@ -40,7 +40,8 @@ def test_an_alert_says_what_happened_and_what_to_do(name: str) -> None:
     assert set(rule) <= {"alert", "expr", "for", "labels", "annotations"}
     assert rule["labels"]["severity"] in {"page", "ticket"}
     of_service = {"service_runbook", "runbook_url"} if "owner" in rule["expr"] else ()
-    assert set(rule["annotations"]) == {"summary", "try", "runbook", *of_service}
+    annotations = set(rule["annotations"]) - {"likely_cause"}
+    assert annotations == {"summary", "try", "runbook", *of_service}
 
 
 @pytest.mark.parametrize(("name", "code"), SAME_ADVICE.items())

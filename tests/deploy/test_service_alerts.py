@@ -4,7 +4,14 @@ from functools import partial
 
 import pytest
 
-from registry.catalog.commands import SetMaintenance, SetPolicy
+from registry.catalog.commands import (
+    CallCounts,
+    Dependency,
+    NoteCallers,
+    NoteTraffic,
+    SetMaintenance,
+    SetPolicy,
+)
 from registry.catalog.policies.policy import (
     BreakerSettings,
     Policy,
@@ -91,7 +98,7 @@ class Night(Platform):
             "registry_raft_contact_age_seconds": 60 * (fault == "cut off"),
         }
 
-    def says(self, alert, summary, advice, owner="", runbook="", url=""):
+    def says(self, alert, summary, advice, owner="", runbook="", url="", cause=""):
         """Expect this text of the only such alert, at the last scrape."""
         labels = {"job": JOB, "service_name": "shop", "owner": owner}
         labels["severity"] = "page" if alert in (DOWN, NO_LEADER) else "ticket"
@@ -101,6 +108,8 @@ class Night(Platform):
         anchor = section.get(alert, "calls-to-a-service-fail")
         notes = {"summary": summary, "try": advice, "service_runbook": runbook}
         notes |= {"runbook": f"docs/operations/on-call.md#{anchor}", "runbook_url": url}
+        if alert in (DOWN, DEGRADED, CALLS_FAIL):
+            notes["likely_cause"] = cause
         expected = {
             "exp_labels": {name: value for name, value in labels.items() if value},
             "exp_annotations": notes,
@@ -600,4 +609,28 @@ async def test_a_failover_of_cut_off_instances_pages_only_with_a_silent_link(at)
     await at.passes(5 * MINUTE, fires=[], each=at.link)
     await at.passes(2 * MINUTE)
     await at.passes(SCRAPE_S, fires=[DOWN, FAILED_OVER])
+    at.check()
+
+
+async def test_a_victim_still_pages_and_names_its_likely_cause(at):
+    at.up(), at.up("stock")
+    key = "stock", "itself", "shop"
+    noted = (Dependency(key, "", ("watch",), 1),)
+    at.apply(
+        NoteCallers(replica="a", expected=0, steady_ms=0, dependencies=noted, at_ms=1)
+    )
+    at.lose("stock")
+
+    def fail():
+        at.call(100, 100, server_errors=100)
+        counts = CallCounts(key, STEP_S * 1_000, 100, 100)
+        at.apply(NoteTraffic(items=(counts,), at_ms=at.clock.wall_ms()))
+
+    await at.passes(3 * MINUTE, each=fail)
+    at.says(
+        DOWN,
+        "The service shop is down: its instances are listed, but nearly all calls fail",
+        f"Its likely cause is the service stock. {WHY}",
+        cause="stock",
+    )
     at.check()

@@ -44,13 +44,13 @@ class Platform(CatalogDriver):
             self.machine, consensus, self.clock, None, view=lambda: self.view
         )
         self._traffic = TrafficMeter(self.context)
-        self._versions = Versions(self.context, self._traffic, "round_robin")
+        self.versions = Versions(self.context, self._traffic, "round_robin")
         self._positions = []
         self.restart()
 
     def restart(self, *, caught_up=True):
         self.view = replace(LEADING, caught_up=caught_up)
-        self._series = ServiceSeries(self.context, self._versions, self.max_services)
+        self._series = ServiceSeries(self.context, self.versions, self.max_services)
 
     async def scrape(self, *, with_details=True):
         """Return the values by series."""

@@ -281,9 +281,13 @@ groups:
             is down: callers get no instance
             {{- end }}
           try: >-
-            {{ range query (printf "topk(1, registry_service_down_together{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
+            {{ range query (printf "topk(1, registry_service_likely_cause{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
+            Its likely cause is the service {{ .Labels.cause }}.
+            {{ end }}{{ range query (printf "topk(1, registry_service_down_together{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
             {{ .Value }} services went down within one minute: `registry doctor` looks for a common cause.
             {{ end }}`registry why {{ $labels.service_name }}` says since when, why, and who calls it.
+          likely_cause: >-
+            {{ range query (printf "topk(1, registry_service_likely_cause{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.cause }}{{ end }}
           runbook: docs/operations/on-call.md#a-service-is-down
           service_runbook: >-
             {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook }}{{ end }}
@@ -342,7 +346,12 @@ groups:
             : {{ humanizePercentage .Value }} in the last minute{{ end }}
             {{- range query (printf "topk(1, registry_service_given_up_ratio{job=%q, service_name=%q} >= 0.05 and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
             , and callers give up another {{ humanizePercentage .Value }}{{ end }}
-          try: "`registry why {{ $labels.service_name }}` names the callers with the most errors."
+          try: >-
+            {{ range query (printf "topk(1, registry_service_likely_cause{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
+            Its likely cause is the service {{ .Labels.cause }}.
+            {{ end }}`registry why {{ $labels.service_name }}` names the callers with the most errors.
+          likely_cause: >-
+            {{ range query (printf "topk(1, registry_service_likely_cause{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.cause }}{{ end }}
           runbook: docs/operations/on-call.md#calls-to-a-service-fail
           service_runbook: >-
             {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook }}{{ end }}
@@ -377,7 +386,12 @@ groups:
             The service {{ $labels.service_name }} is degraded
             {{- range $place, $one := query (printf "max by (problem) (registry_service_problem{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) | sortByLabel "problem" -}}
             {{ if $place }},{{ else }}:{{ end }} {{ $one.Labels.problem | reReplaceAll "_" " " }}{{ end }}
-          try: "`registry why {{ $labels.service_name }}` says what is wrong, and what to do."
+          try: >-
+            {{ range query (printf "topk(1, registry_service_likely_cause{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) -}}
+            Its likely cause is the service {{ .Labels.cause }}.
+            {{ end }}`registry why {{ $labels.service_name }}` says what is wrong, and what to do.
+          likely_cause: >-
+            {{ range query (printf "topk(1, registry_service_likely_cause{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.cause }}{{ end }}
           runbook: docs/operations/on-call.md#a-service-is-degraded
           service_runbook: >-
             {{ range query (printf "topk(1, registry_service_contact{job=%q, service_name=%q} and on (job, instance) registry:chosen_replica)" $labels.job $labels.service_name) }}{{ .Labels.runbook }}{{ end }}

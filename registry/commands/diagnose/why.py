@@ -27,8 +27,10 @@ from registry.commands.failures import (
 )
 from registry.commands.look.outages import say_problem, some_of
 from registry.commands.look.states import (
+    causes_first,
     colour_of,
     descriptions,
+    say_causes,
     state_lines,
     status_word,
 )
@@ -103,7 +105,8 @@ def why(query: str, url: str, output: str) -> None:
         raise all_silent(silent)
     # States have ages in their texts, so those of several replicas cannot be merged.
     newest = max(answers.values(), key=lambda a: (a.replica.index, bool(a.states)))
-    states = _states_in(newest)
+    states = causes_first(_states_in(newest))
+    say_causes(_with_causes([newest, *answers.values()]))
     if is_terminal():
         _say_states(states, newest, with_advice=not _causes(answers))
     else:
@@ -125,6 +128,15 @@ def _states_in(answer: Why) -> list[ServiceHealth]:
     return sorted(
         states, key=lambda s: (s.health != down, not s.problems, not s.caller_count)
     )
+
+
+def _with_causes(answers: Iterable[Why]) -> list[ServiceHealth]:
+    """A replica that has started lately may not know a cause that the others know."""
+    found: dict[str, ServiceHealth] = {}
+    for one in (state for answer in answers for state in answer.states or ()):
+        if one.likely_cause:
+            found.setdefault(one.service_name, one)
+    return list(found.values())
 
 
 def _say_states(

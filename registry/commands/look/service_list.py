@@ -24,10 +24,12 @@ from registry.commands.look.outages import (
 from registry.commands.look.states import (
     COLOURS,
     ask_states,
+    causes_first,
     colour_of,
     count_line,
     descriptions,
     details_of,
+    say_causes,
 )
 from registry.commands.printing.output import (
     is_terminal,
@@ -188,11 +190,11 @@ def _show_states(
 
     ``listed`` is None if the token may not list all services.
     """
+    say_causes(states.services)
     if states.together:
         say(together_line(states.together), colour="red")
-    first = descriptions(
-        [one for one in states.services if one.problems], MAX_DESCRIBED
-    )
+    troubled = [one for one in states.services if one.problems]
+    first = descriptions(causes_first(troubled), MAX_DESCRIBED)
     for one in first:
         say_problem(one.lines(), colour_of(one.state), err=False)
     _say_unknown_names(outages, limit)
@@ -265,6 +267,7 @@ def _print_counts(listed: Sequence[ServiceCounts]) -> None:
 
 def _say_outages(found: _Problems, limit: int) -> None:
     outages = found.outages
+    say_causes(found.states.services if found.states else ())
     if outages.together:
         say_problem([together_line(outages.together)])
     for one in outages.down[:limit]:

@@ -4,6 +4,7 @@ Older replicas know no states, and a token may not be allowed to ask. Commands t
 what `outages` knows.
 """
 
+import shlex
 from collections import Counter
 from collections.abc import Container, Iterator, Sequence
 from contextlib import suppress
@@ -34,11 +35,13 @@ from registry.commands.look.outages import (
 from registry.commands.printing.output import is_terminal, plain
 from registry.model import CUT_OFF, Status
 from registry.wire.outages import OutageList
-from registry.wire.states import HealthList, HealthState, ServiceHealth
+from registry.wire.states import HealthList, HealthState, LikelyCause, ServiceHealth
 from registry.wording.phrases import ago
 
 # If so many services get equal problems within this time, only the first is described.
 MIN_ALIKE, ALIKE_WITHIN_S = 5, 60
+# So many likely causes are said, those with the most victims first.
+MAX_CAUSES = 5
 COLOURS = {"down": "red", "degraded": "yellow", "healthy": "green"}
 
 
@@ -205,6 +208,32 @@ def _label(state: ServiceHealth) -> str:
     return f"{state.service_name} (failed over to {there}{link})"
 
 
+def say_causes(states: Sequence[ServiceHealth]) -> None:
+    """Begin with the likely causes of these states; in a pipe, on stderr."""
+    victims: dict[str, list[tuple[ServiceHealth, LikelyCause]]] = {}
+    for one in states:
+        if cause := one.likely_cause:
+            victims.setdefault(cause.service_name, []).append((one, cause))
+    for found in sorted(victims.values(), key=len, reverse=True)[:MAX_CAUSES]:
+        (_, cause), *others = sorted(found, key=lambda pair: len(pair[1].chain))
+        lines = [cause.text]
+        if cause.change:
+            lines.append(f"  just before: {cause.change}")
+        if names := [one.service_name for one, _ in others]:
+            lines.append(f"  also affected: {some_of(names, len(names))}")
+        if cause.service_name:
+            lines.append(f"  try: `registry why {shlex.quote(cause.service_name)}`")
+        say_problem(lines, err=not is_terminal())
+
+
+def causes_first(states: Sequence[ServiceHealth]) -> list[ServiceHealth]:
+    """Move the likely causes to the front for people. A pipe keeps its order."""
+    causes = {one.likely_cause.service_name for one in states if one.likely_cause}
+    if not is_terminal():
+        return list(states)
+    return sorted(states, key=lambda one: one.service_name not in causes)
+
+
 class Description(NamedTuple):
     """A service that is described, and the names of those with the same problems."""
 
@@ -269,6 +298,7 @@ def _began_s(state: ServiceHealth) -> float:
 
 def say_state(state: ServiceHealth, *, with_callers: bool = True) -> None:
     """Describe a service above a command's result; in a pipe, on stderr."""
+    say_causes([state])
     lines = state_lines(state, with_callers=with_callers)
     say_problem(lines, colour_of(state), err=not is_terminal())
 

@@ -36,6 +36,7 @@ from registry.commands.diagnose.doctor.services import (
     Services,
     services_of,
 )
+from registry.commands.look.states import say_causes
 from registry.commands.printing.output import is_terminal, plain, print_json, say
 from registry.diagnosis.client_troubles import CODES
 from registry.diagnosis.refused_tokens import TOKEN_REFUSED
@@ -151,6 +152,7 @@ def doctor(context: click.Context, url: str, output: str, *, permitted: bool) ->
             report.excused,
             for_people=is_terminal(),
         )
+        say_causes(report.states.services if report.states else ())
         say(*_lines(state, findings, services, report))
     if not is_well:
         context.exit(FOUND)

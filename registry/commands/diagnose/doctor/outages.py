@@ -34,7 +34,7 @@ from registry.commands.look.outages import (
     unknown_lines,
     unknown_text,
 )
-from registry.commands.look.states import ask_states, descriptions
+from registry.commands.look.states import ask_states, causes_first, descriptions
 from registry.wire.machines import Failures, FailureSummary
 from registry.wire.outages import DownService, OutageList, UnknownName
 from registry.wire.states import MAX_STATES, HealthList, HealthState, ServiceHealth
@@ -98,13 +98,19 @@ class OutageReport:
         found = self.outages or NO_OUTAGES
         summary = self.failures.read(Failures).summary if self.failures else None
         place = _place_note(summary) if summary else None
+        degraded = self._note(HealthState.DEGRADED)
+        first = causes_first(self.states.services)[:1] if self.states else []
+        is_cause = first and first[0].health == HealthState.DEGRADED
+        if degraded and is_cause and self._count(HealthState.DOWN):
+            yield degraded
+            degraded = None
         if down := self._note(HealthState.DOWN):
             above = [together_line(found.together)] if found.together else []
             above += [f"{place.text}; try {place.advice}"] if place else []
             yield replace(down, services=(*above, *down.services))
         elif place:
             yield place
-        if degraded := self._note(HealthState.DEGRADED):
+        if degraded:
             yield degraded
         if count := found.unknown_count:
             text = f"callers ask for {count} unknown name{'s' * (count != 1)}"
@@ -127,7 +133,9 @@ class OutageReport:
             lines = _described(self.outages.down, count, down_lines)
             advice = _advice(self.outages.names[0], is_gone=True)
         else:
-            found = self.states.having(health)
+            found = [
+                s for s in causes_first(self.states.services) if s.health == health
+            ]
             lines = _of_states(found, count)
             if found:
                 is_gone = health == HealthState.DOWN and not found[0].listed
