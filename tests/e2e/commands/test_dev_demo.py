@@ -75,6 +75,26 @@ def test_each_key_does_what_it_says(tmp_path: Path) -> None:
         )
 
 
+def test_one_command_finds_the_service_that_hangs(tmp_path: Path) -> None:
+    data, shell = tmp_path / "demo", Shell(tmp_path)
+
+    def typed(command: str, *, has_stderr: bool = True) -> str:
+        errors = "&1" if has_stderr else "/dev/null"
+        return shell.run(f"source {data}/env; {command} 2>{errors}")
+
+    with demo(data, "--secure") as running:
+        running.wait_for("succeeded, 0 failed")
+        running.press("s", "stock hangs", "web is degraded")
+
+        found = "web probably fails because stock hangs"
+        wait_until(
+            lambda: typed("registry why web").startswith(found), found, deadline_s=60
+        )
+        assert "because stock hangs" in typed("registry doctor").splitlines()[0]
+        assert "because" not in typed("registry why web", has_stderr=False)
+        running.press("r", "Everything is back", "succeeded, 0 failed")
+
+
 @pytest.mark.parametrize("ending", ["q", "\x03", signal.SIGTERM])
 def test_terminal_takes_single_keys_and_is_restored(
     tmp_path: Path, ending: str | signal.Signals

@@ -21,6 +21,7 @@ from registry.commands.get_started.dev.demo.layout import (
     CANARY_VERSION,
     ELECTING,
     ELECTION_TTL_S,
+    HANGING,
     LEASE_S,
     POLICY,
     WITH_BAD_VERSION,
@@ -130,6 +131,13 @@ class Demo:
             f" See: registry why {gone[0] if gone else host}",
         )
 
+    def hang(self) -> Action:
+        self._processes.hangs = True
+        yield Message(
+            f"{HANGING} hangs, but still sends heartbeats. Its callers time out.",
+            "Find the cause in about a minute. See: registry why web",
+        )
+
     def kill_registry_leader(self) -> Action:
         yield from _until(lambda: bool(leader_of(self.replicas)), ANSWER_S)
         former = leader_of(self.replicas)
@@ -212,10 +220,11 @@ class Demo:
     def restore(self) -> Action:
         bad, release = self._bad, self._release
         self._bad = self._release = None
+        hung, self._processes.hangs = self._processes.hangs, False
         replicas = self._cluster.restart_exited()
         missing = [one for one in self._instances if not self._is_running(one)]
         self._processes.start([*missing, Customers()])
-        if not (replicas or missing or bad):
+        if not (replicas or missing or bad or hung):
             yield self._when_back("Everything is running.")
             return
         yield Message("Bringing everything back …")
@@ -291,6 +300,7 @@ QUIT = "q"
 KEYS = {
     "i": Key("kill an instance", Demo.kill_instance),
     "h": Key("kill a host", Demo.kill_host),
+    "s": Key(f"make {HANGING} hang", Demo.hang),
     "b": Key("release a bad version", Demo.release_bad_version),
     "l": Key("kill the registry's leader", Demo.kill_registry_leader),
     "e": Key(f"kill the {ELECTING}'s leader", Demo.kill_elected),

@@ -38,9 +38,11 @@ class Launcher:
         self._watched, self._lifeline = os.pipe()
         # The customers' failed and successful requests, in memory that forks share.
         self._counts = memoryview(mmap.mmap(-1, 2 * _COUNTER_BYTES)).cast("Q")
+        self._hangs = mmap.mmap(-1, 1)
 
     def obey(self, order: Order) -> Running:
         """No signal hits another process, as a pid is not reused before we reap it."""
+        self._hangs[0] = order.hangs
         for name in order.stop:
             if name in self._pids:
                 os.kill(self._pids[name], signal.SIGTERM)
@@ -78,7 +80,7 @@ class Launcher:
 
     def _run(self, program: Program) -> None:
         if isinstance(program, Instance):
-            asyncio.run(programs.serve(program))
+            asyncio.run(programs.serve(program, lambda: bool(self._hangs[0])))
         elif isinstance(program, Customers):
             asyncio.run(programs.shop(self._count))
         else:

@@ -61,6 +61,9 @@ WITH_CANARY, CANARY_VERSION, CANARY_PCT = "shop", "2.1.0", 10
 # The service that gets a bad version. One service can have only one release at a time.
 WITH_BAD_VERSION, BAD_FAILURE_RATIO = "catalog", 0.3
 
+# The service that can be made to hang. It is at the end of two chains.
+HANGING = "stock"
+
 
 class Instance(Struct, frozen=True, tag=True):
     """One process of a service. The system chooses its port."""

@@ -28,6 +28,8 @@ class Order(msgspec.Struct, frozen=True):
     start: tuple[Program, ...] = ()
     stop: tuple[str, ...] = ()
     kill: tuple[str, ...] = ()
+    # Each order says whether the service ``HANGING`` is to hang.
+    hangs: bool = False
 
 
 class Running(msgspec.Struct, frozen=True):
@@ -43,6 +45,8 @@ class Processes:
 
     def __init__(self, settings: Mapping[str, str], log: Path) -> None:
         self.running = Running()
+        # The next order passes it on.
+        self.hangs = False
         self._log = log
         with log.open("wb") as output:
             self._launcher = subprocess.Popen(
@@ -87,7 +91,7 @@ class Processes:
         orders, answers = self._launcher.stdin, self._launcher.stdout
         assert orders is not None
         assert answers is not None
-        line = b""
+        order, line = msgspec.structs.replace(order, hangs=self.hangs), b""
         with suppress(BrokenPipeError):
             os.write(orders.fileno(), msgspec.json.encode(order) + b"\n")
             if select.select([answers], [], [], ANSWER_TIMEOUT_S)[0]:

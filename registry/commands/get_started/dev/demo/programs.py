@@ -19,6 +19,7 @@ from registry.client.integrations.aiohttp import ServiceSession
 from registry.commands.get_started.dev.demo.layout import (
     ELECTING,
     ELECTION_TTL_S,
+    HANGING,
     LEASE_S,
     SERVICES,
     WITH_CANARY,
@@ -63,8 +64,11 @@ async def _succeeds(services: ServiceSession, url: str) -> bool:
 class _Server:
     """Answers a request by calling the services that its path needs."""
 
-    def __init__(self, instance: Instance, services: ServiceSession) -> None:
+    def __init__(
+        self, instance: Instance, services: ServiceSession, hangs: Callable[[], bool]
+    ) -> None:
         self._instance = instance
+        self._hangs = hangs
         self._services = services
         self.is_follower = instance.service == ELECTING
         # Failures are spread evenly. Random ones would sometimes cluster, and open the
@@ -80,6 +84,8 @@ class _Server:
         needed = SERVICES[self._instance.service].paths.get(path)
         if needed is None:
             return HTTPStatus.NOT_FOUND
+        if self._instance.service == HANGING and self._hangs():
+            await asyncio.sleep(2 * CALL_TIMEOUT_S)
         if self.is_follower:
             return HTTPStatus.MISDIRECTED_REQUEST
         self._failures_due += self._instance.failure_ratio
@@ -92,13 +98,13 @@ class _Server:
         return HTTPStatus.OK
 
 
-async def serve(instance: Instance) -> None:
-    """Run an instance until its process ends."""
+async def serve(instance: Instance, hangs: Callable[[], bool]) -> None:
+    """Run an instance until its process ends. ``hangs`` tells if `s` was pressed."""
     service = SERVICES[instance.service]
     expected = len(service.hosts) + (instance.service == WITH_CANARY)
     listener = socket.create_server((address_of(instance.host), 0))
     async with AsyncRegistry() as registry, _session(registry) as services:
-        server = _Server(instance, services)
+        server = _Server(instance, services, hangs)
         runner = web.ServerRunner(web.Server(server.answer, access_log=None))
         await runner.setup()
         await web.SockSite(runner, listener).start()

@@ -33,7 +33,7 @@ TITLE = "service-registry, a demo shop on three replicas   "
 RECENT_S = 5
 MEANINGS = {key: one.meaning for key, one in KEYS.items()} | {QUIT: "quit"}
 # The keys as the screen arranges them.
-KEY_COLUMNS = ("ih", "le", "br")
+KEY_COLUMNS = ("ihs", "le", "br")
 
 
 class Calls(NamedTuple):
@@ -200,6 +200,6 @@ def _keys() -> list[Text]:
     for column in KEY_COLUMNS:
         width = max(len(MEANINGS[key]) for key in column)
         gap = "" if column == KEY_COLUMNS[0] else "   "
-        for line, key in zip(lines, column, strict=True):
+        for line, key in zip(lines, column, strict=False):
             line.append(gap + key, "bold cyan").append(f" {MEANINGS[key]:{width}}")
     return lines
