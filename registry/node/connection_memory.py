@@ -1,15 +1,21 @@
-"""Keeps the connections of the HTTP port within the memory that is really left.
+"""Keeps the connections of HTTP and xDS within the memory that is really left.
 
 A process hardly shrinks when connections close, but new ones use that memory again. So
 its size alone does not say that connections must go. They go when the process *grows*
 beyond the ceiling, whether by connections or by the replicated state.
+
+The two ports share that memory, and the port with the heaviest user gives way: the
+other one may also count on what that user holds more than its own heaviest. Everything
+is counted in HTTP connections.
 """
 
 import asyncio
+from collections.abc import Iterator
 from math import inf
 
 from registry.http.server import ApiServer
 from registry.node.memory_keeper import resident_bytes, return_free_memory
+from registry.protocols.frontend import MemoryPool
 from registry.replication.context import ReplicaContext
 
 # The memory beyond the ceiling must take what a flood of connections adds in this time.
@@ -17,7 +23,7 @@ LOOK_EACH_S = 0.1
 TRIM_EACH_S = 1.0
 # Caches and figures have given way before the process gets here (``memory_budget``).
 CEILING_SHARE = 0.93
-# Connections may always take this share: closing more would save too little.
+# Each port may always take this share: closing more would save too little.
 LEAST_SHARE = 1 / 16
 # Less growth than this is noise.
 GROWTH_BYTES = 1024**2
@@ -46,7 +52,9 @@ class ConnectionMemory:
         before, self._outgrown_bytes = self._outgrown_bytes, resident_bytes() or 0
         return self._outgrown_bytes > max(self._ceiling_bytes, before)
 
-    async def run(self, context: ReplicaContext, api: ApiServer) -> None:
+    async def run(
+        self, context: ReplicaContext, api: ApiServer, xds: MemoryPool | None
+    ) -> None:
         """Close what does not fit, until cancelled."""
         lane, trimmed_s = context.pacer.lane("connections"), -inf
         has_closed = False
@@ -56,16 +64,32 @@ class ConnectionMemory:
                 has_closed, trimmed_s = False, context.clock.now_s()
                 return_free_memory()  # Otherwise the state could not use it.
             if (size_bytes := resident_bytes()) is not None:
-                fitting = self.fitting(size_bytes, api.connections)
-                async for _ in lane.paced(api.shed(fitting)):
+                async for _ in lane.paced(self.shed(size_bytes, api, xds)):
                     has_closed = True
 
-    def fitting(self, resident_bytes: int, count: int) -> int:
+    def shed(
+        self, resident_bytes: int, api: ApiServer, xds: MemoryPool | None
+    ) -> Iterator[None]:
+        """Tell each port how much fits, and close the rest in steps."""
+        if xds is None:
+            yield from api.shed(self.fitting(resident_bytes, api.connections))
+            return
+        each_bytes, held = self._each_bytes, api._connections.held
+        of_http, of_xds = api.connections, xds.memory.used / each_bytes
+        count, sockets = of_http + of_xds, of_http + xds.connections.used
+        room = self.fitting(resident_bytes, count, sockets) - count
+        xds_lead = xds.memory.held_by(xds.memory.heaviest()) / each_bytes
+        xds_lead -= held.held_by(held.heaviest())
+        for_xds = max(self._least, of_xds + room + max(0, -xds_lead))
+        yield from xds.shed(int(for_xds * each_bytes))
+        yield from api.shed(int(max(self._least, of_http + room + max(0, xds_lead))))
+
+    def fitting(self, resident_bytes: int, count: float, sockets: int = 0) -> int:
         """Return how many connections fit, given that ``count`` are open now."""
         returned_bytes = max(0, self._resident_bytes - resident_bytes)
         self._resident_bytes = resident_bytes
         self._paid_for = max(count, self._paid_for - returned_bytes / self._each_bytes)
-        used_bytes = resident_bytes + count * KERNEL_BYTES
+        used_bytes = resident_bytes + int(sockets or count) * KERNEL_BYTES
         room = (self._ceiling_bytes - used_bytes) / self._each_bytes
         self._mark_bytes = min(self._mark_bytes, used_bytes)
         if room < 0 and used_bytes >= self._mark_bytes + GROWTH_BYTES:

@@ -71,7 +71,7 @@ from registry.node.signals import Signals
 from registry.node.tls_and_tokens import CHECK_CA_INVALID, Protection
 from registry.ports import ClusterView
 from registry.protocols import PROTOCOLS, known_ids
-from registry.protocols.frontend import CannotListen, Context
+from registry.protocols.frontend import CannotListen, Context, MemoryPool
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.native.endpoints.status import all_degraded
 from registry.quotas.quotas import Quotas
@@ -440,13 +440,17 @@ class RegistryNode:
             log.critical("A background task failed; this replica stops", exc_info=True)
         end_process("a background task ended")
 
+    def _xds_pool(self) -> MemoryPool | None:
+        return next((one.pool for one in self.frontends if one.pool), None)
+
     def _connections_bytes(self) -> int:
-        has_tls = self.protection.certificates is not None
-        return self.api.connections * (TLS_BYTES if has_tls else PLAIN_BYTES)
+        has_tls, xds = self.protection.certificates is not None, self._xds_pool()
+        http_bytes = self.api.connections * (TLS_BYTES if has_tls else PLAIN_BYTES)
+        return http_bytes + (xds.memory.used if xds else 0)
 
     async def _observe(self) -> None:
         """No answer depends on these tasks, so a defect in them stops no replica."""
-        context = self._context
+        context, xds = self._context, self._xds_pool()
         connections = ConnectionMemory(
             self.replication.memory_limit_bytes,
             has_tls=self.protection.certificates is not None,
@@ -454,7 +458,7 @@ class RegistryNode:
         context.watchers.is_outgrowing = connections.is_outgrowing
         tasks: dict[str, Callable[[], Awaitable[None]]] = {
             "memory": self._memory.run,
-            "connections": partial(connections.run, context, self.api),
+            "connections": partial(connections.run, context, self.api, xds),
             "activity": context.activity.run,
             "callers": self._callers.run,
             "token use": self._token_use.run,

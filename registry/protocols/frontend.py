@@ -1,9 +1,11 @@
 """What a protocol gets from its replica, and what the replica asks of it."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property, lru_cache, partial
+from typing import Any, Protocol
 
+from registry.budgets.holdings import Holdings
 from registry.callers.lookups import PICK
 from registry.callers.naming import Client
 from registry.canaries.versions import Versions
@@ -143,12 +145,25 @@ def _traffic_of(context: Context, client: Client) -> AddTraffic:
     return add
 
 
+class MemoryPool(Protocol):
+    """The clients of a protocol's own port, which must fit into the memory."""
+
+    connections: Holdings[Any]
+    # In estimated bytes.
+    memory: Holdings[Any]
+
+    def shed(self, fitting_bytes: int) -> Iterator[None]:
+        """Keep to this size from now on; drop the rest in steps."""
+
+
 class Frontend:
     """One protocol on one replica. Subclasses leave out what they do not need."""
 
     # The connections at the protocol's own ports. HTTP gets so many fewer, because all
     # ports share the limit of open files.
     max_connections = 0
+    # It is set by ``start``. Only xDS has one.
+    pool: MemoryPool | None = None
 
     def __init__(self, context: Context) -> None:
         self._context = context

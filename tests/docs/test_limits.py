@@ -384,7 +384,9 @@ BOUNDS = {
     "time for the first": f"{STREAMS.first_request_s:g} s",
     "time for a client to acknowledge": f"{STREAMS.answer_s:g} s",
     "time for a handshake": f"{_grpc_s('server_handshake_timeout'):g} s",
-    "time without a stream": f"{_grpc_s('max_connection_idle'):g} s",
+    "time without a stream": "{:g} to {:g} s".format(
+        *(n * _grpc_s("max_connection_idle") for n in (1, 2))
+    ),
     "time to answer a ping": f"{_grpc_s('keepalive_timeout'):g} s",
     "pings of a client": (
         f"{1 / _grpc_s('http2.min_ping_interval_without_data'):g} a second"

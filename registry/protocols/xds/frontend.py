@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 import structlog
 
+from registry.catalog.limits import with_reserve
 from registry.config.settings import Config
 from registry.http.connections.open_files import for_xds, read_limit
 from registry.http.mounts import Mount
@@ -28,7 +29,12 @@ log = structlog.get_logger()
 
 
 class XdsFrontend(Frontend):
-    def __init__(self, context: Context, bounds: "Bounds | None" = None) -> None:
+    def __init__(
+        self,
+        context: Context,
+        bounds: "Bounds | None" = None,
+        connections_limit: int | None = None,
+    ) -> None:
         self._context = context
         self._bounds = bounds
         self._cache = ResourceCache(context)
@@ -37,8 +43,9 @@ class XdsFrontend(Frontend):
         # The port of gRPC, once it listens.
         self.port = 0
         context.metrics.register_families(self._rejections.families)
+        self._connections_limit = connections_limit or for_xds(read_limit()[0])
         if context.config.xds.bind_address is not None:
-            self.max_connections = for_xds(read_limit()[0])
+            self.max_connections = with_reserve(self._connections_limit)
 
     def mount(self) -> Mount:
         rest = RestDiscovery(self._context, self._cache, self._rejections).mount()
@@ -59,9 +66,10 @@ class XdsFrontend(Frontend):
             self._context,
             self._cache,
             self._rejections,
-            self.max_connections,
+            self._connections_limit,
             self._bounds,
         )
+        self.pool = self._grpc.pool
         self.port = await self._grpc.server.listen(
             where, max_connections=self.max_connections
         )

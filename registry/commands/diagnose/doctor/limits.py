@@ -80,7 +80,7 @@ def _finding(where: str, use: LimitUse, degraded: Sequence[str]) -> Finding:
     if use.limit == "connections" and CONNECTIONS_LOW in degraded:
         code = CONNECTIONS_LOW
     amount = f"{use.used:,} of {use.maximum:,} {name}"
-    if use.limit in _IN_BYTES:
+    if use.limit in (*_IN_BYTES, "xds_memory"):
         amount = f"{use.used // MIB:,} of {use.maximum // MIB:,} MiB"
     state = "nearly reached"
     if is_full:

@@ -13,6 +13,7 @@ import structlog
 from registry.errors import NotCaughtUp
 from registry.protocols.frontend import CannotListen, Context
 from registry.protocols.xds.grpc.access_logs import AccessLogs
+from registry.protocols.xds.grpc.pool import Pool
 from registry.protocols.xds.grpc.server import Server
 from registry.protocols.xds.grpc.stream import CUT_OFF, Bounds, Shared
 from registry.protocols.xds.grpc.streams import Streams
@@ -32,12 +33,14 @@ class GrpcDiscovery:
         max_connections: int,
         bounds: Bounds | None = None,
     ) -> None:
-        self._shared = Shared(context, cache, rejections, bounds or Bounds())
+        self.pool = Pool(max_connections, has_tls=context.certificates is not None)
+        self._shared = Shared(context, cache, rejections, bounds or Bounds(), self.pool)
         self.streams = Streams(self._shared)
         # Each stream of logs has its own connection. Discovery keeps the other half.
         self.logs = AccessLogs(self._shared, max_connections // 2)
         self.server = Server(self.streams, self.logs, context.certificates)
         cache.on_change.append(self.streams.changed)
+        context.quotas.add_source(self.pool.uses)
         context.metrics.register_families(self._families)
         context.metrics.register_source(self._counters)
 

@@ -18,6 +18,7 @@ from registry.names.addresses import canonical_host
 from registry.protocols import listening
 from registry.protocols.frontend import CannotListen
 from registry.protocols.xds.grpc.access_logs import AccessLogs
+from registry.protocols.xds.grpc.pool import LINGERS_S
 from registry.protocols.xds.grpc.stream import Call
 from registry.protocols.xds.grpc.streams import OpenStreams, Streams
 from registry.protocols.xds.resources import ResourceType
@@ -34,7 +35,8 @@ OPTIONS = {
     # Otherwise gRPC buffers megabytes for each stream that sends faster than we read.
     "grpc.http2.bdp_probe": 0,
     "grpc.server_handshake_timeout_ms": 10_000,
-    "grpc.max_connection_idle_ms": 60_000,
+    # A refused client must not keep its connection. gRPC waits once or twice as long.
+    "grpc.max_connection_idle_ms": int(1_000 * LINGERS_S / 2),
     # After a restart all clients come at once. By default 1,000 of them may wait.
     "grpc.server.max_pending_requests": MAX_CALLS,
     "grpc.server.max_pending_requests_hard_limit": MAX_CALLS,
@@ -168,6 +170,7 @@ class Server:
             is_delta=method.startswith("Delta"),
             kind=kind,
             caller=_caller(context),
+            peer=context.peer(),
             authorization=sent.get("x-registry-token") or sent.get("authorization", ""),
         )
         try:

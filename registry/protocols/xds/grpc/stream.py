@@ -42,6 +42,7 @@ from registry.protocols.xds.endpoints import without_endpoints
 from registry.protocols.xds.grpc import ejection_lease
 from registry.protocols.xds.grpc.conversation import Conversation
 from registry.protocols.xds.grpc.encoding import Encoded, Encoder, response_bytes
+from registry.protocols.xds.grpc.pool import NAME_BYTES, Pool
 from registry.protocols.xds.grpc.subscription import Subscription
 from registry.protocols.xds.grpc.transitions import Transitions
 from registry.protocols.xds.rejections import Rejections
@@ -65,6 +66,8 @@ _KINDS = {kind.value: kind for kind in ResourceType}
 _INDEX = re.compile(r"[0-9]{1,20}")
 _MAX_UNKNOWN_TYPES = 32
 _SHOWN_CHARS = 200
+# A larger response counts as the stream's memory until the client has read it.
+_SMALL_RESPONSE_BYTES = 16 * 1024
 # A request notes so many look-ups. The reporter finds the others within seconds.
 _NOTED_AT_ONCE = 100
 # A stream is admitted again so often, so that its token counts as in use.
@@ -118,6 +121,8 @@ class Call:
     # None: ADS, where each request names its type.
     kind: ResourceType | None
     caller: Caller
+    # The client's address and port.
+    peer: str
     authorization: str = field(repr=False)
 
 
@@ -130,11 +135,13 @@ class Shared:
         cache: ResourceCache,
         rejections: Rejections,
         bounds: Bounds,
+        pool: Pool,
     ) -> None:
         self.context = context
         self.cache = cache
         self.rejections = rejections
         self.bounds = bounds
+        self.pool = pool
         self.lane = cache.lane
         self.encoder = Encoder(self.lane)
         self.responses: Counter[ResourceType] = Counter()
@@ -427,6 +434,7 @@ class Stream:
                     "grpc",
                 )
         self._take_names(kind, request, subscription)
+        self._count_names()  # Many streams may take names before one has looked up.
         if is_first and has_state:
             self._resume(kind, has_state if is_delta else request.resource_names)
         if kind is ResourceType.ROUTE and not is_delta:
@@ -549,9 +557,16 @@ class Stream:
             self._versions[kind] = version
             self._sent_s[kind] = shared.context.clock.now_s()
             shared.responses[kind] += 1
-            await self._wire.write(
+            await self._write(
                 response_bytes(kind, response, version, is_delta=self._call.is_delta)
             )
+
+    async def _write(self, message: bytes) -> None:
+        if len(message) > _SMALL_RESPONSE_BYTES:
+            self._count_memory(2 * len(message))  # gRPC makes a copy.
+        await self._wire.write(message)
+        if len(message) > _SMALL_RESPONSE_BYTES:
+            self._count_memory()
 
     async def _look_up(
         self, kind: ResourceType, subscription: Subscription[Encoded]
@@ -619,3 +634,9 @@ class Stream:
                 f"the streams of this replica follow {limit} resources already, and"
                 f" {why}; ask another replica"
             )
+        self._count_memory()
+
+    def _count_memory(self, unsent_bytes: int = 0) -> None:
+        assert self._access is not None
+        size_bytes = self._names * NAME_BYTES + unsent_bytes
+        self._shared.pool.claim(self, self._access.user, size_bytes)

@@ -3,6 +3,7 @@
 import asyncio
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterator
+from functools import partial
 from typing import Generic, Protocol, TypeVar
 
 from registry.budgets.holdings import Holdings
@@ -15,6 +16,7 @@ from registry.errors import (
     TooManyWatchers,
 )
 from registry.http.fillers import use_of
+from registry.protocols.xds.grpc.pool import Peer
 from registry.protocols.xds.grpc.stream import Call, Shared, Stream, Wire
 from registry.wire.limits import LimitUse
 
@@ -61,7 +63,11 @@ class OpenStreams(ABC, Generic[S]):
             raise Stopping(_STOPPING)
         if not shared.context.view().caught_up:
             raise NotCaughtUp("this replica has not caught up; ask another one")
-        stream = self._new(call, wire)
+        stream, peer = self._new(call, wire), Peer(call.caller.address, call.peer)
+        with shared.pool.holding(stream, peer, partial(self._end, stream)):
+            await self._run(stream, call)
+
+    async def _run(self, stream: S, call: Call) -> None:
         self._claim(stream, call.caller.address)
         self._open[stream] = task = asyncio.create_task(stream.run())
         try:
@@ -82,6 +88,7 @@ class OpenStreams(ABC, Generic[S]):
                 f"this replica has {self._max_streams} streams, and {why}; ask another"
                 " replica"
             )
+        self._shared.pool.claim(stream, user)
         self._held.put(user, stream)
 
     def stop(self) -> None:

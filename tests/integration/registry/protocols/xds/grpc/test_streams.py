@@ -292,16 +292,6 @@ async def test_wrong_request_ends_its_stream(message: bytes, code: str) -> None:
         assert await asyncio.to_thread(send, xds.frontend.port) == code
 
 
-async def test_connection_beyond_the_limit_is_closed() -> None:
-    async with serving(max_connections=1) as xds:
-        first = xds.stream()
-        await first.ask(ResourceType.CLUSTER)
-        await first.take()
-        target = f"{LOOPBACK}:{xds.frontend.port}"
-        async with grpc.aio.insecure_channel(target, OPTIONS) as channel:
-            assert (await XdsStream(channel).end())[0] == "UNAVAILABLE"
-
-
 @pytest.mark.slow
 async def test_client_that_does_not_read_is_cut_off() -> None:
     small_window = (("grpc.http2.bdp_probe", 0), ("grpc.http2.lookahead_bytes", 1024))
