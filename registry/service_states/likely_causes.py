@@ -51,7 +51,7 @@ MIN_BAD, MOST_SHARE = 10, 0.5
 # long after they began to fail.
 UNREPORTED_MS = 1_800_000
 # A search looks at so many symptoms, services, and dependencies of each service.
-MAX_SYMPTOMS, MAX_VISITED, MAX_CALLED = 3, 100, 500
+MAX_SYMPTOMS, MAX_VISITED, MAX_DEPENDENCIES = 3, 30, 200
 # The dependencies that rule 4 compares, and the services in between that a text names.
 MAX_COMPARED, MAX_NAMED = 50, 4
 
@@ -111,7 +111,7 @@ class LikelyCauses:
     def _keys_of(self, caller: str) -> list[DependencyKey]:
         keys = self._catalog.callers.of_caller.get(caller, ())
         own = (key for key in keys if key[1] != ADDRESS and key[0] != caller)
-        return list(islice(own, MAX_CALLED))
+        return list(islice(own, MAX_DEPENDENCIES))
 
     def _bad_calls(self, key: DependencyKey) -> Iterator[BadCalls]:
         both = self._traffic.failed_calls(key), self._traffic.slow_calls(key)
@@ -119,7 +119,8 @@ class LikelyCauses:
 
     def _bad_calls_to(self, service: str) -> list[BadCalls]:
         """Return the bad calls of each caller: failed ones first, then the most."""
-        found = chain(*map(self._bad_calls, self._traffic.callers_of(service)))
+        keys = self._traffic.callers_of(service)[:MAX_DEPENDENCIES]
+        found = chain(*map(self._bad_calls, keys))
         return sorted(found, key=lambda one: (one.are_slow, -one.bad))
 
     def _bad_calls_by(self, caller: str) -> list[_Step]:
@@ -139,21 +140,15 @@ class LikelyCauses:
                 found.setdefault(one.service, one)
         if not symptom.since_ms and len(found) > 1:
             return []  # Without onsets, an optional dependency looks like any other.
-        if (
-            sum(one.calls.bad for one in found.values())
-            >= EXPLAINED_SHARE * symptom.bad
-        ):
-            return [
-                o for o in found.values() if o.calls.bad >= PART_SHARE * symptom.bad
-            ]
-        return [
-            one
-            for one in found.values()
-            if symptom.since_ms and _are_most(one.calls)
-            if not any(
-                _fits(own.calls, one.calls) for own in self._made_by(one.service)
-            )
-        ]
+        steps = list(found.values())
+        if sum(one.calls.bad for one in steps) >= EXPLAINED_SHARE * symptom.bad:
+            return [one for one in steps if one.calls.bad >= PART_SHARE * symptom.bad]
+        few = (one for one in steps if symptom.since_ms and _are_most(one.calls))
+        return [one for one in few if self._ends_chain(one)]
+
+    def _ends_chain(self, step: _Step) -> bool:
+        made = self._made_by(step.service)
+        return not any(_fits(one.calls, step.calls) for one in made)
 
     def _credible(self, service: str, symptom: BadCalls) -> list[_Step]:
         """Apply all rules. The last calls of a service that is gone explain nothing."""
@@ -186,7 +181,8 @@ class LikelyCauses:
             seen.add(step.service)
             symptom = step.calls
             if step.before:
-                symptom = _pooled(self._got_by(step.service), step.calls)
+                pooled = _pooled(self._got_by(step.service), symptom)
+                symptom = pooled if pooled.bad > symptom.bad else symptom
             if not (further := self._explanations(step.service, symptom)):
                 return step
             for one in further:

@@ -327,11 +327,13 @@ class TrafficMeter(Listener):
         return level.since_ms * is_known, counts
 
     def _sum(self, key: DependencyKey, since_ms: int) -> CallCounts:
-        """Add up the recent rounds of a dependency that have ended after a time."""
-        total = CallCounts(key)
+        """Add up a dependency's recent rounds after a time; of latencies, the slow."""
+        total, slow = CallCounts(key), 0.0
         for at_ms, counts in self._found(key[0], [key]):
             if at_ms > since_ms:
-                _add_to(total, counts)
+                _add_counts(total, counts)
+                slow += _slow_in(counts)
+        total.latencies[_SLOW_BUCKET] = slow
         return total
 
     def _found(
@@ -381,13 +383,17 @@ def traffic_of(rate: float, total: CallCounts) -> Traffic:
 
 
 def _add_to(total: CallCounts, counts: CallCounts) -> None:
+    _add_counts(total, counts)
+    add_latencies(total.latencies, counts.latencies)
+
+
+def _add_counts(total: CallCounts, counts: CallCounts) -> None:
     total.calls += counts.calls
     total.errors += counts.errors
     total.server_errors += counts.server_errors
     total.given_up += counts.given_up
     total.hung += counts.hung
     total.timeouts += counts.timeouts
-    add_latencies(total.latencies, counts.latencies)
 
 
 def per_second(found: list[Counted], now_ms: int, window_ms: int = WINDOW_MS) -> float:
