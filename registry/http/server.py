@@ -273,6 +273,12 @@ class ApiServer:
         """How many connections are open."""
         return len(self._connections)
 
+    @property
+    def most_connections(self) -> int:
+        """How many connections the heaviest user has."""
+        held = self._connections.held
+        return held.held_by(held.heaviest())
+
     def shed(self, fitting: int) -> Iterator[None]:
         """Keep to the connections that fit into the memory; close the rest in steps."""
         self._context.watchers.fitting = fitting

@@ -74,12 +74,12 @@ class ConnectionMemory:
         if xds is None:
             yield from api.shed(self.fitting(resident_bytes, api.connections))
             return
-        each_bytes, held = self._each_bytes, api._connections.held
+        each_bytes = self._each_bytes
         of_http, of_xds = api.connections, xds.memory.used / each_bytes
         count, sockets = of_http + of_xds, of_http + xds.connections.used
         room = self.fitting(resident_bytes, count, sockets) - count
         xds_lead = xds.memory.held_by(xds.memory.heaviest()) / each_bytes
-        xds_lead -= held.held_by(held.heaviest())
+        xds_lead -= api.most_connections
         for_xds = max(self._least, of_xds + room + max(0, -xds_lead))
         yield from xds.shed(int(for_xds * each_bytes))
         yield from api.shed(int(max(self._least, of_http + room + max(0, xds_lead))))

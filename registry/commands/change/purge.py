@@ -11,6 +11,7 @@ from registry.commands.asking.answer import JsonAnswer
 from registry.commands.asking.replicas import ask_upgraded, parse_urls, target_options
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.printing.output import note, print_result
+from registry.names.prefix_patterns import prefix_of
 from registry.wire.leaks import Examples, Purged, PurgeKind, PurgePreview
 
 # A preview reads all things of a kind, while a busy replica serves others first.
@@ -82,7 +83,7 @@ def purge(
             f"  without a number after the prefix: {_some(kept)}. They stay unless you"
             " add --all-names"
         )
-    if not (count or found.in_use.count or kept.count or pattern.endswith("*")):
+    if not (count or found.in_use.count or kept.count or prefix_of(pattern)):
         lines.append("  nothing has exactly this name; a prefix ends with *")
     if dry_run or not count:
         return print_result(output, answer.fields() | {"removed": 0}, *lines)

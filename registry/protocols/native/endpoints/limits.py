@@ -62,7 +62,7 @@ class LimitsApi(Endpoints):
         is_service = use.filler_kind in ("services", "policies")
         if is_public and not (is_service and config.metrics.open_details):
             return ""
-        is_prefix = name.endswith("*") and "/" not in name
+        is_prefix = prefix_of(name) is not None and "/" not in name
         if use.filler_kind == "keys" or (
             use.filler_kind == "sessions" and not is_prefix
         ):
