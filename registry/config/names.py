@@ -28,6 +28,7 @@ OTHER_ENV: frozenset[str] = frozenset(
         "SERVICE_REGISTRY_CALLER",
         "SERVICE_REGISTRY_LEARN_REPLICAS",
         "SERVICE_REGISTRY_REGISTER",
+        "SERVICE_REGISTRY_PROXY_ACCESS_LOG",
         "SERVICE_REGISTRY_PROXY_CACHE_DIR",
         "SERVICE_REGISTRY_PROXY_CACHE_MAX_AGE",
         "SERVICE_REGISTRY_PROXY_GRACE",
@@ -38,6 +39,7 @@ OTHER_ENV: frozenset[str] = frozenset(
         "SERVICE_REGISTRY_PROXY_SERVICE",
         "SERVICE_REGISTRY_PROXY_TCP",
         "SERVICE_REGISTRY_PROXY_TIMEOUT",
+        "SERVICE_REGISTRY_PROXY_TRACE",
         "SERVICE_REGISTRY_PROXY_ZONE",
         # `registry lock` and `registry run` set these for their programs.
         "SERVICE_REGISTRY_LOCK_NAME",

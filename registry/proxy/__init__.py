@@ -2,5 +2,6 @@
 
     connections -> addressing -> services -> relay -> exchange -> pool
 
-The library picks, retries and reports. This package only moves the bytes.
+The library picks, retries and reports. This package only moves the bytes, and
+keeps a record of each call (``records``) for its metrics, access log and traces.
 """

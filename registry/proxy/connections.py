@@ -30,7 +30,14 @@ log = structlog.get_logger()
 class CallerConnections:
     """The open connections of all ports."""
 
-    def __init__(self, most: int, counters: ProxyCounters) -> None:
+    def __init__(
+        self,
+        most: int,
+        counters: ProxyCounters,
+        on_refusal: Callable[[ProxyError], None] = lambda _: None,
+    ) -> None:
+        """``on_refusal`` gets the errors of HTTP calls that reach no handler."""
+        self.on_refusal = on_refusal
         self.most = most
         self.counters = counters
         self.reads = ReadBudget()
@@ -140,6 +147,8 @@ class _CallerProtocol(web.RequestHandler):
     def _refuse(self, error: ProxyError, answer: bytes = b"") -> None:
         connections, own = self._connections, self._own
         connections.counters.failed(error)
+        if self._current_request is None:
+            connections.on_refusal(error)
         self._is_refused = True
         own.write(answer or _unasked_answer(error))
         if len(connections.refused) < connections.most:
@@ -176,6 +185,8 @@ class _CallerProtocol(web.RequestHandler):
             log.error("Proxy had an internal error", exc_info=exc)
             error = ProxyError("internal_error", "see the proxy's log")
         self._connections.counters.failed(error)
+        if status < 500:
+            self._connections.on_refusal(error)
         if request.writer.output_size > 0:
             raise ConnectionError("the answer has begun, so no error can be sent")
         response = error.response()

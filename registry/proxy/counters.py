@@ -1,14 +1,21 @@
 """Counts the proxy's work, and logs its errors."""
 
 import time
+from bisect import bisect_left
 from collections import Counter
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 
 import structlog
 
+from registry.client.watching.view import View
 from registry.proxy.errors import ProxyError
 
 LOG_EVERY_S = 10.0
+MAX_LABELED_SERVICES = 200
+# No service's name has brackets.
+OTHER = "(other)"
+BUCKETS_S = (0.001, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10, 30)
 
 log = structlog.get_logger()
 
@@ -33,3 +40,40 @@ class ProxyCounters:
             self._next_line_s[code] = now_s + LOG_EVERY_S
             total = self.errors[code]
             log.warning("Call failed", code=code, cause=error.detail, total=total)
+
+
+class ServiceCalls:
+    """The calls to one service."""
+
+    def __init__(self) -> None:
+        # With the zeros, so that Prometheus sees the first error as an increase.
+        self.statuses = Counter(dict.fromkeys(("2xx", "4xx", "5xx", "none"), 0))
+        # Not cumulative. The last one has no upper bound.
+        self.buckets = [0] * (len(BUCKETS_S) + 1)
+        self.sum_s = 0.0
+
+
+class ServiceCounters:
+    """The calls by service. Callers can invent names, so those get no label."""
+
+    def __init__(self, configured: Iterable[str] = ()) -> None:
+        self.by_label = {name: ServiceCalls() for name in (OTHER, *configured)}
+
+    def known(self, view: View | None, name: str) -> str:
+        """Return the name of a service that has a label or instances; else nothing."""
+        if view is not None:
+            name = view.name
+        return name if name in self.by_label or (view and view.entries) else ""
+
+    def add(self, view: View | None, name: str, status: str, took_s: float) -> None:
+        """Count a call. ``view`` is None if the look-up of ``name`` has failed."""
+        label = self.known(view, name) or OTHER
+        calls = self.by_label.get(label)
+        if calls is None:
+            has_room = len(self.by_label) <= MAX_LABELED_SERVICES
+            calls = self.by_label.setdefault(
+                label if has_room else OTHER, ServiceCalls()
+            )
+        calls.statuses[status] += 1
+        calls.buckets[bisect_left(BUCKETS_S, took_s)] += 1
+        calls.sum_s += took_s

@@ -5,7 +5,7 @@ drop bytes that are not UTF-8, such as those of a Latin-1 file name.
 """
 
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 
 from aiohttp import web
 from aiohttp.http import RawResponseMessage
@@ -40,7 +40,12 @@ def is_websocket(request: web.BaseRequest) -> bool:
 
 
 def request_head(
-    request: web.BaseRequest, target: Target, instance: Instance, *, has_stream: bool
+    request: web.BaseRequest,
+    target: Target,
+    instance: Instance,
+    *,
+    has_stream: bool,
+    replaced: Mapping[str, str] | None = None,
 ) -> bytes:
     """Return the head for an instance. ``has_stream``: the body is not read yet."""
     headers, host = request.headers, host_header(instance.netloc)
@@ -50,6 +55,9 @@ def request_head(
     dropped = _dropped(_NOT_IN_REQUESTS, headers.getall("Connection", ()))
     if "Expect" in headers and not has_stream:
         dropped |= {b"expect"}
+    if replaced:
+        dropped |= {_raw(name.lower()) for name in replaced}
+        head += _raw("".join(f"{k}: {v}\r\n" for k, v in replaced.items()))
     if is_websocket(request):
         head += UPGRADE
         # Many servers take a WebSocket only if its origin is their `Host`.

@@ -28,6 +28,7 @@ from registry.proxy.heads import (
     request_head,
 )
 from registry.proxy.pool import InstancePool, connect_error, refuse_own_port
+from registry.proxy.records import CallRecord
 from registry.proxy.services import Services
 from registry.proxy.websockets import relay_websocket
 
@@ -79,10 +80,11 @@ class HttpRelay:
     is_stopping: bool = False
 
     async def call(
-        self, request: web.BaseRequest, target: Target
+        self, request: web.BaseRequest, target: Target, record: CallRecord
     ) -> web.StreamResponse:
         """Relay one request. Raises ProxyError, but only before an answer has begun."""
         view = await self.services.view(target.name, has_port=target.has_port)
+        record.view = view
         body = await self._kept_body(request) if request.body_exists else b""
         attempts = Attempts(
             self.services.calls,
@@ -100,7 +102,7 @@ class HttpRelay:
         try:
             async with attempts:
                 while True:
-                    sent = await self._try(request, target, body, attempts)
+                    sent = await self._try(request, target, body, attempts, record)
                     if sent is not None:
                         return sent
                     self.counters.retries += 1
@@ -128,10 +130,15 @@ class HttpRelay:
         target: Target,
         body: bytes | None,
         attempts: Attempts,
+        record: CallRecord,
     ) -> _Sent | None:
         """Make the present try; return None if another one has begun."""
         call = attempts.call
-        head = request_head(request, target, call.instance, has_stream=body is None)
+        record.tries.append(call)
+        traced = record.trace_headers(call)
+        head = request_head(
+            request, target, call.instance, has_stream=body is None, replaced=traced
+        )
         limit_s = attempts.answer_s(self.timeout_s) or 0.0
         try:
             if target.has_port:
@@ -143,7 +150,7 @@ class HttpRelay:
                 await exchange.send(request, head, body)
                 if attempts.answered(exchange.answer.code):
                     return None
-                return await self._answer(request, target, exchange, attempts)
+                return await self._answer(request, target, exchange, attempts, record)
         except ProxyError as error:
             retry_or_raise(attempts, error)
             return None
@@ -154,6 +161,7 @@ class HttpRelay:
         target: Target,
         exchange: Exchange,
         attempts: Attempts,
+        record: CallRecord,
     ) -> _Sent:
         call, answer = attempts.call, exchange.answer
         is_upgraded = answer.code == HTTPStatus.SWITCHING_PROTOCOLS
@@ -162,6 +170,7 @@ class HttpRelay:
         if request.version < (1, 1) and codings(answer):
             raise ProxyError("bad_request", "its Transfer-Encoding needs HTTP/1.1")
         self.counters.answers[answer.code // 100] += 1
+        record.responded(answer.code)
         head = answer_head(answer, request, target, call.instance)
         kind = answer.headers.get("Content-Type", "")
         attempts.expect_body(answer.headers)
@@ -177,13 +186,13 @@ class HttpRelay:
             await request.writer.write(head + UPGRADE + b"\r\n")
             await relay_websocket(request, exchange)
         except ClientPayloadError:
-            call.outcome = RESET
+            call.outcome = record.error = RESET
             call.read_ended()
             detail = f"{call.service} at {call.instance.address}: the answer broke off"
             self.counters.failed(ProxyError(RESET, detail))
             _reset(request)
         except ConnectionError:  # The caller has hung up.
-            pass
+            record.error = CANCELLED
         finally:
             if trial is not None:
                 trial.cancel()

@@ -7,6 +7,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
 from functools import partial
+from typing import TYPE_CHECKING
 
 import structlog
 from aiohttp import web
@@ -16,16 +17,21 @@ from registry.client.calling.names import UrlName
 from registry.client.integrations.target import Options
 from registry.http.connections.sockets import detect_dead_peers
 from registry.names.addresses import host_port, is_loopback
+from registry.proxy.access_log import AccessLog
 from registry.proxy.addressing import OWN_PREFIX, target_of, with_advice
 from registry.proxy.buffers import BUFFER_BYTES
 from registry.proxy.connections import CallerConnections
-from registry.proxy.counters import ProxyCounters
+from registry.proxy.counters import ProxyCounters, ServiceCounters
 from registry.proxy.errors import ProxyError
 from registry.proxy.pool import InstancePool
+from registry.proxy.records import CallRecord, Recorder
 from registry.proxy.relay import HttpRelay
 from registry.proxy.services import Services
 from registry.proxy.status import ProxyStatus
 from registry.proxy.tcp import TcpRelay
+
+if TYPE_CHECKING:
+    from registry.proxy.tracing import Tracing
 
 BACKLOG = 1_024
 
@@ -48,6 +54,8 @@ class ProxySettings:
     zone: str = ""
     instance_tls: ssl.SSLContext | None = None
     status_listener: socket.socket | None = None
+    access_log: AccessLog | None = None
+    tracing: "Tracing | None" = None
 
 
 async def serve(
@@ -57,25 +65,37 @@ async def serve(
     loop = asyncio.get_running_loop()
     counters = ProxyCounters()
     services = Services(registry.calls, settings.offered)
-    connections = CallerConnections(settings.max_connections, counters)
-    status = ProxyStatus(services, connections)
+    for name in (*settings.http_ports.values(), *settings.tcp_ports.values()):
+        services.follow(name)
+    by_service = ServiceCounters(name.name for name in services.missing)
+    recorder = Recorder(by_service, settings.access_log, settings.tracing)
+    registry.calls.span_kind = "CLIENT"
+    connections = CallerConnections(
+        settings.max_connections, counters, recorder.refused
+    )
+    lines = settings.access_log.lines if settings.access_log else None
+    status = ProxyStatus(services, connections, by_service, lines)
     pool = InstancePool(settings.instance_tls)
     options = Options(zone=settings.zone)
     relay = HttpRelay(services, pool, counters, options, settings.timeout_s)
-    tcp = TcpRelay(services, connections, options)
-    for name in (*settings.http_ports.values(), *settings.tcp_ports.values()):
-        services.follow(name)
+    tcp = TcpRelay(services, connections, options, recorder)
 
     async def handle(
         only: UrlName | None, is_local: bool, request: web.BaseRequest
     ) -> web.StreamResponse:
-        target = target_of(
-            request, is_local=is_local, by_host=settings.by_host, only=only
-        )
+        try:
+            target = target_of(
+                request, is_local=is_local, by_host=settings.by_host, only=only
+            )
+        except ProxyError as error:
+            recorder.refused(error, request)
+            raise
         if target.prefix == OWN_PREFIX:
             return status.answer(OWN_PREFIX + target.path)
+        record = CallRecord(recorder, "http", target.name.name, request, target.path)
         try:
-            return await relay.call(request, target)
+            with record:
+                return await relay.call(request, target, record)
         except ProxyError as error:
             raise with_advice(error, target) from None
 

@@ -1,24 +1,22 @@
-"""The proxy's own routes: ``/-/ready`` and ``/-/metrics``.
-
-No label names a service, as callers choose those names. The replicas have the figures
-of each service, from the proxy's reports.
-"""
+"""The proxy's own routes: ``/-/ready`` and ``/-/metrics``."""
 
 import asyncio
 import socket
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
+from itertools import accumulate
 
 from aiohttp import web
 
 from registry.client.calling.outcomes import GIVEN_UP, HUNG
 from registry.http.connections.sockets import detect_dead_peers
 from registry.proxy.connections import CallerConnections
-from registry.proxy.counters import ProxyCounters
+from registry.proxy.counters import BUCKETS_S, ProxyCounters, ServiceCounters
 from registry.proxy.errors import STATUSES, ProxyError
 from registry.proxy.services import Services
-from registry.telemetry.process_metrics import metric, metric_by
+from registry.telemetry.log_writer import LineWriter
+from registry.telemetry.process_metrics import metric, metric_by, metric_head
 
 MAX_STATUS_CONNECTIONS = 32
 _PREFIX = "registry_proxy_"
@@ -30,6 +28,8 @@ class ProxyStatus:
 
     services: Services
     connections: CallerConnections
+    by_service: ServiceCounters
+    access_lines: LineWriter | None
     is_stopping: bool = False
 
     def answer(self, path: str) -> web.Response:
@@ -71,6 +71,7 @@ class ProxyStatus:
         views, abandoned = self.services.calls.views, self.services.calls.abandoned
         age_s = max((view.age_s for view in views), default=0.0)
         avoided = sum(view.count_avoided() for view in views)
+        dropped = self.access_lines.dropped if self.access_lines else 0
         plain = (
             ("retries_total", "Tries after a call's first.", counters.retries),
             ("given_up_calls_total", "Given up, but not hung.", abandoned[GIVEN_UP]),
@@ -81,6 +82,7 @@ class ProxyStatus:
             ("max_connections", "The bound of those connections.", connections.most),
             ("followed_services", "Services whose lists it keeps.", len(views)),
             ("list_age_seconds", "How old these lists may be.", round(age_s, 3)),
+            ("access_log_dropped_lines_total", "Lines that were lost.", dropped),
         )
         # With the zeros, so that Prometheus sees the first error as an increase.
         calls = {
@@ -91,5 +93,22 @@ class ProxyStatus:
             metric_by("status", f"{_PREFIX}calls_total", "Answers passed on.", calls),
             metric_by("code", f"{_PREFIX}errors_total", "Its own errors.", errors),
             *(metric(_PREFIX + name, about, value) for name, about, value in plain),
+            *self._service_metrics(),
         ]
         return "".join(parts)
+
+    def _service_metrics(self) -> Iterator[str]:
+        by_label = self.by_service.by_label.items()
+        name = f"{_PREFIX}service_calls_total"
+        yield metric_head(name, "Calls, by what the caller got.", "counter")
+        for service, calls in by_label:
+            for status, count in calls.statuses.items():
+                yield f'{name}{{service="{service}",status="{status}"}} {count}\n'
+        name = f"{_PREFIX}service_response_seconds"
+        yield metric_head(name, "Time to the headers, with all tries.", "histogram")
+        for service, calls in by_label:
+            counts = accumulate(calls.buckets)
+            for bound, count in zip((*BUCKETS_S, "+Inf"), counts, strict=True):
+                yield f'{name}_bucket{{service="{service}",le="{bound}"}} {count}\n'
+            yield f'{name}_sum{{service="{service}"}} {calls.sum_s:.6f}\n'
+            yield f'{name}_count{{service="{service}"}} {sum(calls.buckets)}\n'

@@ -30,6 +30,7 @@ from registry.proxy.buffers import BUFFER_BYTES, MAX_READ_BYTES
 from registry.proxy.connections import CallerConnections
 from registry.proxy.errors import ProxyError
 from registry.proxy.pool import connect_error, refuse_own_port
+from registry.proxy.records import CallRecord, Recorder
 from registry.proxy.relay import CONNECT_S, connected, retry_or_raise
 from registry.proxy.services import Services
 from registry.selection.routes import ordinary_split
@@ -48,8 +49,13 @@ class TcpRelay:
     """Relays the connections of all TCP ports."""
 
     def __init__(
-        self, services: Services, connections: CallerConnections, options: Options
+        self,
+        services: Services,
+        connections: CallerConnections,
+        options: Options,
+        recorder: Recorder,
     ) -> None:
+        self._recorder = recorder
         self._services = services
         self._connections = connections
         self._counters = connections.counters
@@ -73,12 +79,14 @@ class TcpRelay:
         await asyncio.gather(*self._tasks, return_exceptions=True)
 
     async def _serve(self, name: UrlName, caller: _Side) -> None:
-        with suppress(OSError), _owned(caller) as transport:
+        record = CallRecord(self._recorder, "tcp", name.name)
+        with suppress(OSError), record, _owned(caller) as transport:
             try:
                 self._connections.admit(transport, lambda: True)
+                record.view = view = await self._services.look_up(name)
                 async with Attempts(
                     self._services.calls,
-                    await self._services.look_up(name),
+                    view,
                     self._options,
                     "CONNECT",
                     {},
@@ -86,18 +94,23 @@ class TcpRelay:
                     answer_s=None,
                     tags=name.tags,
                 ) as attempts:
-                    while not await self._try(caller, attempts, name.tags):
+                    while not await self._try(caller, attempts, name.tags, record):
                         self._counters.retries += 1
             except NoInstance as error:
                 self._counters.failed(ProxyError("no_instance", error.detail))
+                record.error = "no_instance"
             except ProxyError as error:
+                record.failed(error)
                 self._counters.failed(error)
             finally:
                 self._connections.open.pop(transport, None)
 
-    async def _try(self, caller: _Side, attempts: Attempts, tags: Tags) -> bool:
+    async def _try(
+        self, caller: _Side, attempts: Attempts, tags: Tags, record: CallRecord
+    ) -> bool:
         """Connect, and relay to the end; return False if another try has begun."""
         call = attempts.call
+        record.tries.append(call)
         tags = _needed_tags(call, tags)
         with self._while_tagged(call, tags) if tags else nullcontext():
             try:
@@ -107,6 +120,7 @@ class TcpRelay:
                 retry_or_raise(attempts, error)
                 return False
             attempts.report_now()
+            record.responded(0)
             self._counters.tcp_connections += 1
             with _owned(callee) as transport:
                 self._connections.reads.limit(transport)
@@ -133,7 +147,7 @@ class TcpRelay:
         holders = cache(partial(_holders, view))
         for task, (key, tags) in tagged.items():
             if key not in holders(tags) and not task.cancelling():
-                task.cancel()
+                task.cancel("tag_lost")
                 detail = f"{view.name} at {key} has lost the tag {', '.join(tags)}"
                 self._counters.failed(ProxyError("tag_lost", detail))
 

@@ -18,5 +18,9 @@ def metric_by(label: str, name: str, about: str, values: Mapping[str, int]) -> s
 
 
 def _head(name: str, about: str) -> str:
-    kind = "counter" if name.endswith("_total") else "gauge"
+    return metric_head(name, about, "counter" if name.endswith("_total") else "gauge")
+
+
+def metric_head(name: str, about: str, kind: str) -> str:
+    """Return the lines before a metric's samples."""
     return f"# HELP {name} {about}\n# TYPE {name} {kind}\n"

@@ -5,6 +5,7 @@ import shlex
 import ssl
 import subprocess
 import sys
+from collections.abc import Sequence
 from contextlib import ExitStack, chdir, closing
 from pathlib import Path
 
@@ -137,10 +138,13 @@ class Site:
         with chdir(self.folder):
             return CliRunner().invoke(envoy_config, shlex.split(line))
 
-    def envoy(self, name: str, options: str, token: str = "named") -> Envoy:
+    def envoy(
+        self, name: str, options: str, token: str = "named", own: Sequence[str] = ()
+    ) -> Envoy:
+        """``options`` are those of envoy-config, and ``own`` are Envoy's."""
         result = self.command(f"{options} --admin-port 1", token)
         assert result.exit_code == 0, result.output
-        envoy = Envoy(name, self.folder, self.ports, json.loads(result.stdout))
+        envoy = Envoy(name, self.folder, self.ports, json.loads(result.stdout), own)
         self.stack.callback(envoy.kill)
         wait_until(lambda: envoy.admin("/ready"), "Envoy's start")
         return envoy

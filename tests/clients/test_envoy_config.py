@@ -100,6 +100,46 @@ def test_removed_header_chooses_no_route(site: Site) -> None:
 
 
 @pytest.mark.gate
+@pytest.mark.parametrize("route", ["", "--route shop/cart=shop"])
+def test_access_log_has_one_line_with_the_proxys_names(site: Site, route: str) -> None:
+    name, trace_id = f"logging-{len(route)}", "12" * 16
+    options = f"{route} --caller 50% --access-log {name}.jsonl"
+    flush = ("--file-flush-interval-msec", "20")
+    envoy = site.envoy(name, options, "all", flush)
+    wait_until(lambda: "LIVE" in envoy.admin("/ready"), "a ready Envoy")
+    url = envoy.url
+    headers = {"Host": "shop", "traceparent": f"00-{trace_id}-{'ab' * 8}-01"}
+
+    def lines(path: str) -> list[dict[str, object]]:
+        text = (site.folder / f"{name}.jsonl").read_text()
+        whole = map(json.loads, text.split("\n")[:-1])
+        return [line for line in whole if line["path"] == path]
+
+    wait_until(lambda: site.http.get(f"{url}/cart", headers=headers).is_success, "shop")
+    site.http.get(f"{url}/cart/1?secret", headers=headers)
+    refusal = site.http.get(f"{url}/none", headers={"Host": "unknown"})
+    wait_until(lambda: lines("/none") and lines("/cart/1"), "both lines")
+
+    (line,) = lines("/cart/1")
+    assert [one["status"] for one in lines("/none")] == [refusal.status_code]
+    assert all(isinstance(line.pop(key), int) for key in ("response_ms", "duration_ms"))
+    assert all(line.pop(key) for key in ("timestamp", "request_id"))
+    assert line == {
+        "caller": "50%",
+        "service": "shop",
+        "protocol": "http",
+        "method": "GET",
+        "path": "/cart/1",
+        "status": 200,
+        "error": "-",
+        "instance": f"{LOOPBACK}:{site.one}",
+        "try_count": 1,
+        "tried_instances": f"{LOOPBACK}:{site.one}",
+        "trace_id": trace_id,
+    }
+
+
+@pytest.mark.gate
 def test_sent_post_is_not_repeated(site: Site) -> None:
     headers = {"Host": HOST, "x-envoy-retry-on": "reset"}
     reply = site.http.post(f"{site.url}/api/once?break", headers=headers)

@@ -3,6 +3,7 @@
 import re
 
 import pytest
+from opentelemetry.sdk.trace.export import _DEFAULT_MAX_QUEUE_SIZE
 
 from cluster.config import Limits
 from cluster.raft import compaction, disk_room, node
@@ -118,6 +119,9 @@ from registry.protocols.xds import (
 )
 from registry.protocols.xds.grpc import access_logs, log_blame, log_sums, stream
 from registry.protocols.xds.grpc import server as grpc_server
+from registry.proxy import access_log, tracing
+from registry.proxy.counters import MAX_LABELED_SERVICES
+from registry.proxy.records import MAX_PATH_CHARS
 from registry.quotas.memory_model import quota_bytes
 from registry.replication import write_queue
 from registry.routing.outcomes import attribution, pending
@@ -481,6 +485,17 @@ BOUNDS = {
     "time for an answer": f"{adapter.ANSWER_S:g} s",
     "time for Eureka's": f"{eureka.LIST_S:g} s",
     "reads, and writes": f"{adapter.CONCURRENT_QUESTIONS}",
+    # The proxy
+    "lines that wait for the access": (
+        f"{log_writer.MAX_LINES:,} ({_size(log_writer.MAX_BYTES)})"
+    ),
+    "characters of a logged path": f"{MAX_PATH_CHARS:,}",
+    "characters of a logged request": f"{access_log.MAX_WORD_CHARS}",
+    "services with a label in": f"{MAX_LABELED_SERVICES}",
+    "spans that wait": f"{_DEFAULT_MAX_QUEUE_SIZE:,}, or `OTEL_BSP_MAX_QUEUE_SIZE`",
+    "wait of a stopping proxy": (
+        f"{access_log.FLUSH_S:g} s for lines, {tracing.FLUSH_S:g} s for spans"
+    ),
     # Caches
     "[fast requests": _size(MAX_KNOWN_BYTES),
     "fast requests: permitted": _size(MAX_READS_BYTES),

@@ -151,6 +151,7 @@ OWNERS = {
     "hdbcli": "registry/telemetry/sinks/",
     "jwt": "registry/http/access/",
     "lark": "registry/copying/sync/files/hcl.py",
+    "opentelemetry": "registry/proxy/tracing.py",
     "prometheus_client": "registry/telemetry/",
     "pysyncobj": "cluster/raft/library.py",
     "re2": "registry/protocols/consul/reading/filtering/",

@@ -8,6 +8,7 @@ Only the time in which a call waits for its instance counts against that instanc
 """
 
 import time
+from typing import Any
 
 from registry.client.calling.outcomes import NOT_CONNECTED, SUCCESS
 from registry.client.instance import Instance
@@ -27,6 +28,10 @@ class CallState:
     # The path and query of an HTTP request; empty for a ``with`` block.
     path = ""
     outcome, status = "", 0
+    # Why it got no response, also if the instance is not to blame.
+    failure = ""
+    # Its span, if a trace is being recorded; see ``spans``.
+    span: Any = None
     answered_s = 0.0
     # True while the instance waits for more of the request.
     waits_for_caller = False
@@ -48,6 +53,8 @@ class CallState:
 
     # These are set at its end.
     meaning: Meaning = "ignored"
+    # The last value of ``took_s``.
+    response_s = 0.0
     is_slow = False
     has_hung = False
     # True if its routing key or an overload is to blame for its failure.
@@ -111,6 +118,12 @@ class CallState:
     def took_s(self) -> float:
         """How long the caller has waited for the answer."""
         return (self.answered_s or time.monotonic()) - self.began_s
+
+    @property
+    def result(self) -> str:
+        """The status, as in ``"503"``, or else the outcome. For logs and spans."""
+        outcome = self.failure or self.outcome or SUCCESS
+        return str(self.status) if self.status and outcome == SUCCESS else outcome
 
     @property
     def is_reached(self) -> bool:

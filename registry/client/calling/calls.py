@@ -38,6 +38,7 @@ from registry.client.calling.picking import (
     addresses_of,
 )
 from registry.client.calling.reporter import FirstTry, Reporter, name_of
+from registry.client.calling.spans import begin_span, end_span
 from registry.client.calling.trials import Permit, Trials
 from registry.client.errors import NoInstance, Refused, Unavailable
 from registry.client.instance import Instance
@@ -128,6 +129,8 @@ class Calls:
         self._kept: set[str] = set()
         # With so many empty views, an unknown name in a URL gets none.
         self.max_empty_views = MAX_VIEWS
+        # In an application, the HTTP library's instrumentation makes the CLIENT span.
+        self.span_kind = "INTERNAL"
         self._retries = ExpectedRetries()
         # The calls that began within ``HANGS_S``, and when to look for older ones.
         self._running: dict[Call, bool] = {}
@@ -389,6 +392,7 @@ class Calls:
         view.began(instance, call)
         has_waited = False
         try:
+            begin_span(call, view.name, self.span_kind)
             yield call
         except BaseException as error:
             has_waited = ends_a_wait(error) and not call.waits_for_caller
@@ -397,6 +401,8 @@ class Calls:
             raise
         finally:
             self._end(call, permit, choice.get("slow_s"), has_waited=has_waited)
+            if call.span is not None:
+                end_span(call)
 
     def _end(
         self,
@@ -419,7 +425,7 @@ class Calls:
         meaning = meaning_of(outcome, status, took_s * 1_000 * has_waited, settings)
         if call.stalled_s and call.must_end and meaning in PASSED:
             meaning = meaning_of(CANCELLED, 0, call.stalled_s * 1_000, settings)
-        call.meaning = meaning
+        call.meaning, call.response_s = meaning, took_s
         call.is_slow = took_s > (settings.slow_ms / 1_000 if slow_s is None else slow_s)
         is_reached = None if outcome == CANCELLED else call.is_reached
         view.ended(instance, call, is_reached=is_reached)

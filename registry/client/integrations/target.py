@@ -243,7 +243,7 @@ class Attempts:
 
     def failed(self, outcome: str, *, reported_as: str = "") -> bool:
         """Record a try without an answer; return True if another one has begun."""
-        self.call.outcome = reported_as or outcome
+        self.call.failure, self.call.outcome = outcome, reported_as or outcome
         return outcome in self._retried and self._try_again()
 
     def answered(self, status: int) -> bool:

@@ -2,11 +2,13 @@
 
 import asyncio
 import logging
+import os
 import re
 import signal
 import socket
 import sys
 from collections.abc import Callable
+from contextlib import ExitStack
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
@@ -14,6 +16,7 @@ import click
 from click.core import ParameterSource
 
 from registry.catalog import limits
+from registry.client.asking.caller import CALLER_SETTING
 from registry.client.authorities import trusting_setting
 from registry.client.calling.names import UrlName, check_name, url_name
 from registry.client.errors import InvalidRequest
@@ -32,7 +35,9 @@ from registry.names.remote_names import plain_name
 
 if TYPE_CHECKING:
     from registry.client import AsyncRegistry
+    from registry.proxy.access_log import AccessLog
     from registry.proxy.server import ProxySettings
+    from registry.proxy.tracing import Tracing
 
 # A caller's connection, the one to its instance, and an idle one.
 FILES_PER_CONNECTION = 3
@@ -138,6 +143,18 @@ def _setting(option: str, *names: str, **details: Any) -> Callable[[F], F]:
     help="Start with such a list only this long after a replica last confirmed it.",
 )
 @_setting("--no-cache", is_flag=True, help="Keep no lists on disk.")
+@_setting(
+    "--access-log",
+    default="",
+    metavar="FILE",
+    help="Append one JSON line for each call to this file; - is stdout.",
+)
+@_setting(
+    "--trace",
+    is_flag=True,
+    help="Send OpenTelemetry spans of each call and its tries, as the variables OTEL_*"
+    " say. Needs the extra [otel].",
+)
 @target_options
 def proxy(
     *,
@@ -155,6 +172,8 @@ def proxy(
     cache_dir: str,
     cache_max_age_s: float,
     no_cache: bool,
+    access_log: str,
+    trace: bool,
     **given: Any,
 ) -> None:
     """Let a program in any language call services through a local URL.
@@ -200,6 +219,9 @@ def proxy(
             " name each service that it offers with --service"
         )
     status = listen_address(status_listen, "--status-listen") if status_listen else None
+    caller = (caller or os.environ.get(CALLER_SETTING, "")).strip()
+    given["access_log"] = _access_log(access_log, caller) if access_log else None
+    given["tracing"] = _tracing(caller) if trace else None
     tcp_ports = dict(_own_port("--tcp", text) for text in tcp)
     http_ports = dict(_own_port("--http", text) for text in http)
     listener = None
@@ -224,11 +246,36 @@ def proxy(
         logging.getLogger("registry.client").warning(
             "Lists cannot be kept on disk: there is no home folder, so set --cache-dir"
         )
-    try:
+    with ExitStack() as at_end:
+        at_end.callback(logs.flush, timeout_s=2.0)
+        for sink in (settings.tracing, settings.access_log):
+            if sink is not None:
+                at_end.callback(sink.close)
         with asyncio.Runner(loop_factory=new_event_loop) as runner:
             runner.run(_serve(settings, registry, is_under_run=under_run is not None))
-    finally:
-        logs.flush(timeout_s=2.0)
+
+
+def _access_log(path: str, caller: str) -> "AccessLog":
+    from registry.proxy.access_log import AccessLog
+
+    try:
+        return AccessLog(path, caller)
+    except OSError as error:
+        raise WrongSetting(f"--access-log {path}: {error.strerror}") from None
+
+
+def _tracing(caller: str) -> "Tracing":
+    try:
+        from registry.proxy.tracing import Tracing
+
+        return Tracing(caller)
+    except ImportError:
+        from registry.wording.extras import install_advice
+
+        advice = install_advice("server,otel")
+        raise WrongSetting(f"--trace needs OpenTelemetry; {advice}") from None
+    except (OSError, ValueError) as error:
+        raise WrongSetting(f"--trace: {error}") from None
 
 
 def _import_structlog_alone() -> None:

@@ -11,6 +11,7 @@ called, and the token needs no other service. Envoy cannot nest route configurat
 import ipaddress
 from importlib.resources import files
 
+from registry.commands.connect.envoy.call_log import HOST, call_log, refusal_log
 from registry.commands.connect.envoy.settings import KeyPair, Route, Settings
 from registry.config.settings import Address
 from registry.protocols.xds.clusters import ADS, UNLIMITED, http_options
@@ -239,6 +240,7 @@ def _edge(settings: Settings) -> Document:
         route_config=routes,
         xff_num_trusted_hops=settings.trusted_proxies,
         **_EDGE,
+        **({"access_log": refusal_log(settings)} if settings.access_log else {}),
     )
 
 
@@ -302,11 +304,12 @@ def _renaming(old: str, new: str, source: str) -> list[Document]:
 def _calling(routes: str, settings: Settings, *filters: Document) -> Document:
     """Return a filter chain that follows the registry's routes, and reports calls."""
     registry = _grpc_service(settings)
+    service = HOST if routes == ALL_ROUTES else routes
     return _http(
         "services",
         router_logs(registry),
         *filters,
-        access_log=access_log(registry),
+        access_log=[*access_log(registry), *call_log(settings, service)],
         rds={"route_config_name": routes, "config_source": ADS},
         http2_protocol_options={"max_concurrent_streams": UNLIMITED},
         stream_idle_timeout="0s",

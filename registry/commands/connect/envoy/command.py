@@ -96,13 +96,19 @@ _CERTIFICATE = re.compile("-+BEGIN CERTIFICATE-+[^-]+-+END CERTIFICATE-+")
     default=2048,
     help="A gateway refuses calls when its heap nears this size. Default: 2048.",
 )
+@click.option(
+    "--access-log",
+    default="",
+    metavar="FILE",
+    help="Let Envoy append one JSON line for each call to this file; - is its stdout.",
+)
 @target_options
 def envoy_config(
     *, route: tuple[str, ...], listen: str | None, caller: str | None, zone: str,
     certificate: tuple[str, str] | None, sds_file: str | None, trusted_proxies: int,
     admin_port: int | None, xds: str | None, client_certificate: tuple[str, str] | None,
     instance_ca_file: str, max_memory_mb: int, remove_header: tuple[str, ...],
-    url: str, output: str,
+    access_log: str, url: str, output: str,
 ) -> None:  # fmt: skip
     """Print a bootstrap file for Envoy, as JSON.
 
@@ -155,6 +161,7 @@ def envoy_config(
         trusted_proxies=trusted_proxies,
         removed_headers=remove_header,
         max_memory_mb=max_memory_mb,
+        access_log=access_log if access_log in ("", "-") else _absolute(access_log),
         certificate=_key_pair("--certificate", certificate),
         sds_file=sds_file and _absolute(sds_file),
         replicas=replicas,

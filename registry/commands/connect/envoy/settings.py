@@ -54,6 +54,8 @@ class Settings:
     trusted_proxies: int
     removed_headers: tuple[str, ...]
     max_memory_mb: int
+    # A path on Envoy's machine, or "-" for its stdout. Empty: no access log.
+    access_log: str
     certificate: KeyPair | None
     sds_file: str | None
     replicas: Replicas

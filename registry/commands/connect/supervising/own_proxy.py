@@ -22,6 +22,7 @@ from registry.commands.failures import CommandFailed
 from registry.commands.module_command import module_command
 
 PROXY_SETTING = "SERVICE_REGISTRY_PROXY"
+_ACCESS_LOG_SETTING = f"{PROXY_SETTING}_ACCESS_LOG"
 START_AGAIN_S = 0.5
 # How long a proxy has for its last calls, and until it is killed.
 GRACE_S, END_S = 1.0, 5.0
@@ -132,7 +133,7 @@ def _spawn(
             [*command, TOKEN_OPTION, file] if file else command,
             env=environ,
             stdin=link.fileno(),
-            stdout=subprocess.DEVNULL,
+            stdout=None if environ.get(_ACCESS_LOG_SETTING) else subprocess.DEVNULL,
             pass_fds=descriptors,
             start_new_session=True,  # Signals of the terminal are for the program.
         )

@@ -7,6 +7,7 @@ from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass
 
 import h11
+from prometheus_client.parser import text_string_to_metric_families
 
 from bench.launchers.ports import LOOPBACK
 from registry.client import AsyncRegistry
@@ -66,6 +67,15 @@ class Proxy:
         headers = (headers or {}) | ({"Content-Length": len(body)} if body else {})
         async with self.connection(self.head(line, headers) + body) as (reader, _):
             return await read_answer(reader)
+
+
+async def scrape(proxy):
+    text = (await proxy.ask("GET /-/metrics?any")).body.decode()
+    return {
+        " ".join([name.removeprefix("registry_proxy_"), *labels.values()]): value
+        for family in text_string_to_metric_families(text)
+        for name, labels, value, *_ in family.samples
+    }
 
 
 async def read_message(parser, reader):

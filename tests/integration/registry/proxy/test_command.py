@@ -31,6 +31,7 @@ def test_wrong_options_are_named():
             (("--service", ""), 2, "--service"),
             (("--http", "9000"), 2, "--http"),
             (("--instance-ca-file", "missing.pem"), 2, "missing.pem"),
+            (("--access-log", "/"), 2, "--access-log /: Is a directory"),
         ]:
             result = run(unused_url(), "proxy", "--listen", port, *options)
             assert (result.exit_code, words in result.output) == (code, True), options

@@ -1,29 +1,20 @@
 """The proxy's readiness and metrics, and their second port."""
 
 import asyncio
+import re
 import socket
 from dataclasses import replace
 
 import pytest
-from prometheus_client.parser import text_string_to_metric_families
 from structlog.testing import capture_logs
 
 from bench.launchers.ports import LOOPBACK
-from tests.integration.registry.proxy.bed import proxying, raw_instance, says
+from tests.integration.registry.proxy.bed import proxying, raw_instance, says, scrape
 from tests.support.pages import TOP
 from tests.support.services.calling import publish, service
 from tests.support.until import until
 
 pytestmark = pytest.mark.slow
-
-
-async def scrape(proxy):
-    text = (await proxy.ask("GET /-/metrics?any")).body.decode()
-    return {
-        " ".join([name.removeprefix("registry_proxy_"), *labels.values()]): value
-        for family in text_string_to_metric_families(text)
-        for name, labels, value, *_ in family.samples
-    }
 
 
 async def readiness(proxy, text):
@@ -44,14 +35,36 @@ async def test_metrics_count_calls_and_callers_add_no_series():
             await proxy.ask(f"GET /{name}/")
         after = await scrape(proxy)
 
-    assert before.keys() == after.keys()
+    assert {name.split()[1] for name in after.keys() - before.keys()} == {"shop"}
+    assert after["service_calls_total shop 2xx"] == 2
+    assert after["service_calls_total (other) 4xx"] == 1
+    assert after["service_response_seconds_bucket shop +Inf"] == 2
+    assert after["service_response_seconds_count shop"] == 2
+    assert after["service_response_seconds_sum shop"] > 0
     assert after["calls_total 2xx"] == 2
     assert after["errors_total invalid_name"] == 1
     assert after["retries_total"] in (1, 2)
     assert (before["followed_services"], after["followed_services"]) == (0, 1)
     assert (before["connections"], before["max_connections"]) == (1, 100)
     page = (TOP / "docs/reference/proxy.md").read_text()
-    assert [name for name in after if f"_{name.split()[0]}`" not in page] == []
+    names = {re.sub("_(bucket|sum|count)$", "", name.split()[0]) for name in after}
+    assert [name for name in names if f"_{name}`" not in page] == []
+
+
+async def test_only_so_many_real_services_get_a_label(monkeypatch):
+    monkeypatch.setattr("registry.proxy.counters.MAX_LABELED_SERVICES", 1)
+    async with service() as one, proxying(one) as proxy:
+        publish(proxy.registry, "invented")
+        publish(proxy.registry, "second", one)
+        for name in ("invented", "shop", "second", "shop"):
+            await proxy.ask(f"GET /{name}/")
+        metrics = await scrape(proxy)
+
+    assert {k: n for k, n in metrics.items() if n and "service_calls" in k} == {
+        "service_calls_total (other) 5xx": 1,
+        "service_calls_total (other) 2xx": 1,
+        "service_calls_total shop 2xx": 2,
+    }
 
 
 async def test_proxy_stays_ready_while_its_lists_grow_old():

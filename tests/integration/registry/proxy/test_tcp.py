@@ -13,6 +13,7 @@ from registry.client.instance import Instance
 from registry.client.watching.listing import Entry, Routing, listed_in
 from registry.http.connections.sockets import reset_at_close
 from registry.proxy import tcp
+from registry.proxy.access_log import AccessLog
 from tests.integration.registry.proxy.bed import proxying, raw_instance
 from tests.support.services.calling import Service, reported
 from tests.support.until import until
@@ -173,6 +174,20 @@ async def test_connection_closes_only_when_its_instance_loses_the_tag(
         show(proxy, entry(new, **others), *([] if own is None else [entry(old, **own)]))
 
         assert await port_of(connection) == (old.port if stays else None)
+
+
+async def test_access_log_names_a_lost_tag(tmp_path):
+    file = tmp_path / "calls.jsonl"
+    given = {"name": "shop;tag=leader", "access_log": AccessLog(str(file), "")}
+    async with (
+        raw_instance(tell_port) as one,
+        tcp_port(one, **given) as (proxy, connect),
+    ):
+        show(proxy, entry(one, **LEADS))
+        assert await port_of(await connect()) == one.port
+        show(proxy, entry(one))
+
+        await until(lambda: '"error":"tag_lost"' in file.read_text())
 
 
 async def test_connection_waits_for_the_next_leader():

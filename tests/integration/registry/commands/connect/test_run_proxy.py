@@ -1,6 +1,7 @@
 """`registry run --proxy` as a process."""
 
 import asyncio
+import json
 import os
 import re
 import signal
@@ -65,6 +66,17 @@ def proxy_of(process):
         for pid in pids
         if "--under-run" in Path(f"/proc/{pid}/cmdline").read_text()
     )
+
+
+async def test_access_log_can_go_to_the_output_of_run():
+    settings = {"SERVICE_REGISTRY_PROXY_ACCESS_LOG": "-"}
+    async with checkout(SERVICE_REGISTRY_REGISTER="false", **settings) as (run, *_):
+        await said(run)
+        os.killpg(run.pid, signal.SIGINT)
+        output, _ = await run.communicate()
+
+    (call,) = [json.loads(one) for one in output.splitlines() if b'"tries"' in one]
+    assert (call["caller"], call["path"], call["status"]) == ("checkout", "/last", 200)
 
 
 async def test_proxy_is_started_again_and_ends_after_the_program():

@@ -1,0 +1,51 @@
+"""Shows each try as a span in the application's trace.
+
+This never imports OpenTelemetry, and begins no trace: a try gets a span only inside a
+span that is being recorded. That span does not become the current one, because a try
+may end in another task or thread, and after the next try has begun.
+"""
+
+import sys
+from functools import cache
+from typing import Any
+
+from registry.client.calling.call_state import CallState
+from registry.client.calling.outcomes import SUCCESS
+
+_API = "opentelemetry.trace"
+
+
+def begin_span(call: CallState, service: str, kind: str) -> None:
+    """Set ``call.span`` if a trace is being recorded. ``kind`` names a SpanKind."""
+    trace = sys.modules.get(_API)
+    # Another thread may be in the middle of its import.
+    if trace is None or not hasattr(trace, "use_span"):
+        return
+    if trace.get_current_span().is_recording():
+        attributes = {
+            "registry.service": service,
+            "registry.instance.id": call.instance.service_id,
+            "server.address": call.instance.host,
+            "server.port": call.instance.port,
+        }
+        call.span = _tracer().start_span(
+            f"try {service}", kind=trace.SpanKind[kind], attributes=attributes
+        )
+
+
+def end_span(call: CallState) -> None:
+    """End the span of a try that has ended."""
+    span = call.span
+    span.set_attribute("registry.result", call.result)
+    if call.status:
+        span.set_attribute("http.response.status_code", call.status)
+    if call.status >= 400 or call.outcome not in ("", SUCCESS):
+        span.set_attribute("error.type", call.result)
+        span.set_status(sys.modules[_API].StatusCode.ERROR)
+    span.end()
+
+
+@cache
+def _tracer() -> Any:
+    """It follows a provider that the application sets later."""
+    return sys.modules[_API].get_tracer("registry")

@@ -1,0 +1,126 @@
+"""What happens to one call, for the metrics, the access log and the trace."""
+
+import asyncio
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass
+from http import HTTPStatus
+from typing import TYPE_CHECKING, Protocol, Self
+
+from aiohttp import web
+
+from registry.client.calling.calls import Call
+from registry.client.calling.outcomes import CANCELLED, RESET
+from registry.client.watching.view import View
+from registry.names.remote_names import is_remote
+from registry.proxy.counters import ServiceCounters
+from registry.proxy.errors import STATUSES, ProxyError
+from registry.telemetry.log_format import safe_text
+
+if TYPE_CHECKING:
+    from registry.proxy.tracing import ProxySpan, Tracing
+
+MAX_PATH_CHARS = 1_024
+
+
+class CallLog(Protocol):
+    def write(self, record: "CallRecord") -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class Recorder:
+    """Where the records of calls go."""
+
+    services: ServiceCounters
+    log: CallLog | None = None
+    tracing: "Tracing | None" = None
+
+    def refused(
+        self, error: ProxyError, request: web.BaseRequest | None = None
+    ) -> None:
+        """Record an HTTP call that fails before it has named a service."""
+        path = request.rel_url.raw_path if request is not None else ""
+        with CallRecord(self, "http", "", request, path) as record:
+            record.failed(error)
+
+
+class CallRecord:
+    """One call. A ``with`` block spans it, and sees the error that ends it."""
+
+    view: View | None = None
+    status, error = 0, ""
+    # How long the caller has waited for the response headers, or in vain.
+    response_s: float | None = None
+    span: "ProxySpan | None" = None
+
+    def __init__(
+        self,
+        recorder: Recorder,
+        protocol: str,
+        name: str,
+        request: web.BaseRequest | None = None,
+        path: str = "",
+    ) -> None:
+        """``name`` and ``path`` are as the caller wrote them."""
+        self._recorder = recorder
+        self.protocol, self.name = protocol, name
+        self.request, self._path = request, path
+        self.tries: list[Call] = []
+        self.began_s = time.monotonic()
+
+    def __enter__(self) -> Self:
+        if self._recorder.tracing and self.request is not None:
+            self.span = self._recorder.tracing.begin(self.request)
+        return self
+
+    def __exit__(self, _kind: object, error: BaseException | None, _at: object) -> None:
+        if isinstance(error, ProxyError):
+            self.failed(error)
+        elif isinstance(error, OSError) and self.protocol == "tcp":
+            self.error = RESET
+        elif isinstance(error, asyncio.CancelledError | OSError | EOFError):
+            if error.args == ("tag_lost",):
+                self.error = "tag_lost"
+            elif self.status != HTTPStatus.SWITCHING_PROTOCOLS:  # Its usual end.
+                self.error = self.error or CANCELLED
+        elif error is not None:
+            self.failed(ProxyError("internal_error", ""))
+        self._count("none")
+        if self.span is not None:
+            known = self._recorder.services.known(self.view, self.name)
+            self.span.end(known, self.path, self.status, self.error)
+        if self._recorder.log is not None:
+            self._recorder.log.write(self)
+
+    @property
+    def service(self) -> str:
+        """The registered name; else the caller's, unless that may hold a password."""
+        if self.view is not None:
+            return self.view.name
+        # The host of http://user:password@host/ looks like a remote service's name.
+        return "" if ":" in self.name and is_remote(self.name) else self.name
+
+    @property
+    def path(self) -> str:
+        """The path without its query, shortened, and fit for UTF-8."""
+        return safe_text(self._path.partition("?")[0].partition("#")[0], MAX_PATH_CHARS)
+
+    def trace_headers(self, call: Call) -> Mapping[str, str] | None:
+        """Return the headers that pass the trace on to a try's instance."""
+        return None if self.span is None else self.span.headers(call)
+
+    def responded(self, status: int) -> None:
+        """Count the call now, as its body may last for days. 0: a TCP connection."""
+        self.status = status
+        self._count(f"{status // 100}xx" if status else "connected")
+
+    def failed(self, error: ProxyError) -> None:
+        """Record one of the proxy's own errors."""
+        self.error = error.code
+        if self.protocol == "http" and not self.status:
+            self.responded(STATUSES[error.code])
+
+    def _count(self, status: str) -> None:
+        if self.response_s is None:
+            self.response_s = time.monotonic() - self.began_s
+            self._recorder.services.add(self.view, self.name, status, self.response_s)

@@ -1,0 +1,125 @@
+"""`--trace`: a span for each HTTP call. Only that option imports this module.
+
+The call's span is the current one while the call runs, so the library adds a span for
+each try (``registry/client/calling/spans.py``). The SDK sends them from its own thread.
+"""
+
+import logging
+import os
+import threading
+from importlib.metadata import entry_points
+
+from aiohttp import web
+from opentelemetry import context, propagate, trace
+from opentelemetry.sdk.resources import SERVICE_NAME, Resource
+from opentelemetry.sdk.trace import TracerProvider
+from opentelemetry.sdk.trace.export import BatchSpanProcessor, SpanExporter
+
+from registry.client.calling.calls import Call
+from registry.telemetry.log_format import safe_text
+
+# How long a stopping proxy waits for the collector.
+FLUSH_S = 2.0
+_JSON_EXPORTER = "otlp_json_http"
+# These quote each invalid header of a caller.
+_NOISY_LOGGERS = ("opentelemetry.trace.span", "opentelemetry.baggage.propagation")
+
+
+class Tracing:
+    """The SDK, set up by its standard variables."""
+
+    def __init__(self, caller: str) -> None:
+        """Raises ValueError if a variable is wrong."""
+        resource = Resource.create({"registry.caller": caller} if caller else {})
+        if str(resource.attributes[SERVICE_NAME]).startswith("unknown_service"):
+            name = f"{caller or 'registry'}-proxy"
+            resource = resource.merge(Resource({SERVICE_NAME: name}))
+        self._provider = TracerProvider(resource=resource, shutdown_on_exit=False)
+        for exporter in _exporters():
+            self._provider.add_span_processor(BatchSpanProcessor(exporter))
+        trace.set_tracer_provider(self._provider)
+        self._tracer = self._provider.get_tracer("registry")
+        for name in _NOISY_LOGGERS:
+            logging.getLogger(name).setLevel(logging.ERROR)
+
+    def begin(self, request: web.BaseRequest) -> "ProxySpan":
+        """Continue the caller's trace in the running task, or begin one."""
+        headers = request.headers
+        carrier = {
+            name: [one for one in headers.getall(name) if one.isascii()]
+            for name in propagate.get_global_textmap().fields
+            if name in headers
+        }
+        parent = propagate.extract(carrier, context.Context())
+        method = safe_text(request.method, 32)
+        span = self._tracer.start_span(
+            method, parent, trace.SpanKind.SERVER, {"http.request.method": method}
+        )
+        return ProxySpan(span, method)
+
+    def close(self) -> None:
+        """Send the last spans. The SDK alone would wait 30 s for a dead collector."""
+        closing = threading.Thread(target=self._provider.shutdown, daemon=True)
+        closing.start()
+        closing.join(FLUSH_S)
+
+
+class ProxySpan:
+    """The span of one call."""
+
+    def __init__(self, span: trace.Span, method: str) -> None:
+        self._span, self._method = span, method
+        self._token = context.attach(trace.set_span_in_context(span))
+
+    @property
+    def trace_id(self) -> str:
+        """Empty if the SDK is turned off."""
+        number = self._span.get_span_context().trace_id
+        return trace.format_trace_id(number) if number else ""
+
+    def headers(self, call: Call) -> dict[str, str]:
+        """Return a try's headers. They have no baggage, so the caller's stays as is."""
+        headers: dict[str, str] = {}
+        own = trace.set_span_in_context(call.span or self._span, context.Context())
+        propagate.inject(headers, own)
+        return headers
+
+    def end(self, service: str, path: str, status: int, error: str) -> None:
+        """``service``: only a registered name, as backends index the names of spans."""
+        span = self._span
+        context.detach(self._token)
+        span.set_attribute("url.path", path)
+        if service:
+            span.update_name(f"{self._method} {service}")
+            span.set_attribute("registry.service", service)
+        if status:
+            span.set_attribute("http.response.status_code", status)
+        if error or status >= 500:
+            span.set_attribute("error.type", error or str(status))
+            span.set_status(trace.StatusCode.ERROR)
+        span.end()
+
+
+def _exporters() -> list[SpanExporter]:
+    """OTLP over HTTP is sent as JSON, which goes to the same URL as protobuf."""
+    installed = entry_points(group="opentelemetry_traces_exporter")
+    protocol = os.environ.get("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL") or os.environ.get(
+        "OTEL_EXPORTER_OTLP_PROTOCOL", ""
+    )
+    names = (os.environ.get("OTEL_TRACES_EXPORTER") or "otlp").replace(",", " ").split()
+    exporters = []
+    for name in names:
+        if name == "otlp" and protocol.strip() == "grpc":
+            raise ValueError(
+                "it sends OTLP only over HTTP: set OTEL_EXPORTER_OTLP_PROTOCOL to"
+                " http/protobuf or http/json, and use the collector's HTTP port"
+            )
+        if (entry := _JSON_EXPORTER if name == "otlp" else name) in installed.names:
+            exporters.append(installed[entry].load()())
+        elif name == "otlp":
+            raise ModuleNotFoundError(name="opentelemetry.exporter")
+        elif name != "none":
+            raise ValueError(
+                f"OTEL_TRACES_EXPORTER names {name}, which is not installed"
+            )
+    return exporters

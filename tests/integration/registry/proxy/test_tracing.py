@@ -1,0 +1,204 @@
+"""`registry proxy --trace` and `--access-log -`, and the library's spans, as processes.
+
+OpenTelemetry has global state, so no test sets it up in pytest's process.
+"""
+
+import asyncio
+import json
+import os
+import sys
+from contextlib import asynccontextmanager
+
+import aiohttp
+import pytest
+
+from registry.proxy.tracing import FLUSH_S
+from tests.integration.registry.proxy.bed import raw_instance, says
+from tests.support.command_line import unused_url
+from tests.support.fakes.scripted_registry import scripted_registry
+from tests.support.otlp import spans_at
+from tests.support.services.calling import publish, service
+from tests.support.until import until
+
+pytestmark = pytest.mark.slow
+TRACE_ID, PARENT_ID = "4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7"
+TRACED = {
+    "traceparent": f"00-{TRACE_ID}-{PARENT_ID}-01",
+    "tracestate": "vendor=1",
+    "baggage": "user=a%20b;kept",
+}
+INTERNAL, SERVER, CLIENT = 1, 2, 3
+ERROR = 2
+PROXY = ("-m", "registry", "proxy", "--listen", "0", "--no-cache")
+APPLICATION = """
+import sys, httpx
+from registry.client import Registry
+from registry.client.integrations.httpx import RegistryTransport
+
+with Registry(sys.argv[1]) as registry:
+    with registry.call("shop", zone="2"):
+        assert "opentelemetry" not in sys.modules
+
+    from opentelemetry import trace
+    from opentelemetry.exporter.otlp.json.http.trace_exporter import OTLPSpanExporter
+    from opentelemetry.sdk.trace import TracerProvider, export
+
+    provider = TracerProvider()
+    provider.add_span_processor(export.BatchSpanProcessor(OTLPSpanExporter()))
+    trace.set_tracer_provider(provider)
+    with registry.call("shop", zone="2"):  # Outside a trace.
+        pass
+    http = httpx.Client(transport=RegistryTransport(registry, zone="1"), timeout=60)
+    with http, trace.get_tracer("app").start_as_current_span("order"):
+        http.get("registry://shop/")
+        with registry.call("shop", zone="2"):
+            pass
+"""
+
+
+@asynccontextmanager
+async def python(*words, collector_url, **settings):
+    kept = {k: v for k, v in os.environ.items() if not k.startswith("OTEL_")}
+    env = kept | {"OTEL_EXPORTER_OTLP_ENDPOINT": collector_url} | settings
+    pipe = asyncio.subprocess.PIPE
+    process = await asyncio.create_subprocess_exec(
+        sys.executable, *words, env=env, stdout=pipe, stderr=pipe
+    )
+    try:
+        yield process
+    finally:
+        if process.returncode is None:
+            process.kill()
+        await process.communicate()
+
+
+@asynccontextmanager
+async def running_proxy(collector, *instances, options=(), **settings):
+    """Yield the process, and a session whose calls go to it."""
+    async with scripted_registry() as registry:
+        publish(registry, "shop", *instances)
+        options = ("--url", registry.url, "--zone", "1", "--trace", *options)
+        settings["collector_url"] = f"http://{collector.address}"
+        async with python(*PROXY, *options, **settings) as process:
+            url = json.loads(await process.stderr.readline())["url"]
+            async with aiohttp.ClientSession(url) as session:
+                yield process, session
+
+
+async def test_proxy_continues_the_trace_with_a_span_for_each_try():
+    options = ("--caller", "checkout", "--access-log", "-")
+    unsampled = {"traceparent": f"00-{'1' * 32}-{PARENT_ID}-00"}
+    async with (
+        service() as collector,
+        raw_instance(says(b"")) as broken,
+        service() as good,
+        running_proxy(collector, broken, good, options=options) as (process, session),
+    ):
+        for headers in (TRACED, unsampled, {"traceparent": "wrong"}):
+            async with session.get("/shop/cart?secret", headers=headers) as response:
+                assert response.status == 200
+        process.terminate()
+        output, _ = await process.communicate()
+
+    spans = list(spans_at(collector))
+    first, second, (call, of_call) = [
+        one for one in spans if one[0].trace_id.hex() == TRACE_ID
+    ]
+    assert (call.name, call.kind) == ("GET shop", SERVER)
+    assert call.parent_span_id.hex() == PARENT_ID
+    assert (of_call["service.name"], of_call["url.path"]) == ("checkout-proxy", "/cart")
+    assert [
+        (span.kind, span.parent_span_id, its["server.port"], its["registry.result"])
+        for span, its in (first, second)
+    ] == [
+        (CLIENT, call.span_id, broken.port, "reset"),
+        (CLIENT, call.span_id, good.port, "200"),
+    ]
+    assert [one[0].status.code == ERROR for one in (first, second)] == [True, False]
+    assert not any(b"secret" in seen.body for seen in collector.seen)
+
+    got, of_unsampled, of_new = (seen.headers for seen in good.seen)
+    parent = f"00-{TRACE_ID}-{second[0].span_id.hex()}-01"
+    assert {name: got.getall(name) for name in TRACED} == {
+        name: [value] for name, value in (TRACED | {"traceparent": parent}).items()
+    }
+    assert of_unsampled["traceparent"].endswith("-00")
+    new_id = of_new["traceparent"].split("-")[1]
+    assert {span.trace_id.hex() for span, _ in spans} == {TRACE_ID, new_id}
+    logged = [json.loads(line)["trace_id"] for line in output.splitlines()]
+    assert logged == [TRACE_ID, "1" * 32, new_id]
+
+
+async def test_collector_that_hangs_delays_neither_calls_nor_the_stop():
+    """The SDK would wait for an hour, and so would this test."""
+    exports = []
+
+    async def hang(reader, _writer):
+        exports.append(await reader.readline())
+        await reader.read()
+
+    settings = {"OTEL_BSP_SCHEDULE_DELAY": "1", "OTEL_EXPORTER_OTLP_TIMEOUT": "3600"}
+    async with (
+        raw_instance(hang) as collector,
+        service() as shop,
+        running_proxy(collector, shop, **settings) as (process, session),
+    ):
+        for _ in range(20):
+            async with session.get("/shop/") as response:
+                assert response.status == 200
+            await until(lambda: bool(exports))
+        process.terminate()
+
+        # The SDK's own limit is 30 s.
+        assert await asyncio.wait_for(process.wait(), FLUSH_S + 25) == 0
+
+
+async def test_proxy_without_the_option_loads_nothing_of_opentelemetry():
+    words = ("-X", "importtime", *PROXY, "--url", unused_url())
+    async with python(*words, collector_url=unused_url()) as process:
+        imports = b""
+        while b"Proxy is listening" not in imports:
+            imports += await process.stderr.readuntil(b"\n")
+
+    assert b"registry.proxy.records" in imports
+    assert b"opentelemetry" not in imports
+
+
+@pytest.mark.parametrize(
+    ("before", "settings", "advice"),
+    [
+        ("sys.modules['opentelemetry'] = None", {}, b"[server,otel]"),
+        ("", {"OTEL_EXPORTER_OTLP_PROTOCOL": "grpc"}, b"the collector's HTTP port"),
+    ],
+)
+async def test_refusal_names_the_fix(before, settings, advice):
+    code = f"import sys\n{before}\nfrom registry.cli import main\nmain()"
+    words = ("-c", code, *PROXY[2:], "--url", unused_url(), "--trace")
+    async with python(*words, collector_url=unused_url(), **settings) as process:
+        _, errors = await process.communicate()
+
+    assert (process.returncode, advice in errors) == (2, True), errors
+
+
+async def test_librarys_tries_are_children_of_the_applications_span():
+    async with (
+        scripted_registry() as registry,
+        service() as collector,
+        raw_instance(says(b"")) as broken,
+        service() as good,
+    ):
+        publish(registry, "shop", broken, good)
+        url = f"http://{collector.address}"
+        async with python("-c", APPLICATION, registry.url, collector_url=url) as app:
+            _, errors = await app.communicate()
+
+    assert app.returncode == 0, errors
+    *tries, (order, _) = spans_at(collector)
+    assert [(its["server.port"], its["registry.result"]) for _, its in tries] == [
+        (broken.port, "reset"),
+        (good.port, "200"),
+        (good.port, "success"),
+    ]
+    assert {(span.name, span.kind, span.parent_span_id) for span, _ in tries} == {
+        ("try shop", INTERNAL, order.span_id)
+    }
