@@ -129,12 +129,13 @@ from registry.routing.outcomes.reports import MAX_KEYED
 from registry.routing.picks import leases
 from registry.routing.picks.leases import ENDED_KEPT
 from registry.routing.policies import preview, rules
+from registry.service_states import likely_causes
 from registry.service_states.charts import last_hour, marks
 from registry.service_states.series import MAX_DOWN, MAX_VERSIONS
 from registry.syncs.coordinator import MAX_RIGHTS_BYTES, MAX_WITH_METRICS
 from registry.telemetry import log_writer
 from registry.telemetry.metric_table import METRICS
-from registry.traffic import counter
+from registry.traffic import counter, onsets
 from registry.wire.states import MAX_NAMED_CALLERS
 from tests.support.pages import TOP
 
@@ -514,6 +515,8 @@ BOUNDS = {
     "states: routed services": f"{reach.MAX_KEPT:,}",
     "failing addresses": f"{limits.MAX_SETBACKS:,}",
     "services with failing calls": f"{limits.MAX_SETBACKS:,}",
+    "dependencies whose onset": f"{onsets.MAX_ONSETS:,} each",
+    "services that the search for a likely": f"{likely_causes.MAX_VISITED}",
     "xDS: built resources": _size(resource_cache.MAX_CACHED_BYTES),
 }
 # What clients hear at a bound that is not one of a field.

@@ -46,6 +46,7 @@ MAY_BE_EMPTY = {
     "registry_limit_filler_ratio",
     "registry_link_services_needed",
     "registry_opinions_total",
+    "registry_service_likely_cause",
     "registry_tokens_differ",
     "registry_raft_peer_lag",
     "registry_raft_peer_up",
