@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Renews the JavaScript libraries of the console from npm. They are files of the package, so that
-# nobody who runs the registry needs npm. Usage: deploy/page-libraries.sh [VERSION of preact] [of htm] [of dagre]
+# nobody who runs the registry needs npm. Usage: deploy/page-libraries.sh [VERSION of preact] [of htm] [of dagre] [of uplot]
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../registry/console/assets/libraries"
 
@@ -25,13 +25,18 @@ version() { sed -n 's/^ *"version": "\(.*\)",$/\1/p' "$folder/$1/package.json"; 
 take preact "${1:-latest}"
 take htm "${2:-latest}"
 take @dagrejs/dagre "${3:-latest}"
+take uplot "${4:-latest}"
 preact="Preact $(version preact), https://preactjs.com, MIT licence: see LICENSES.txt"
 htm="htm $(version htm), https://github.com/developit/htm, Apache-2.0 licence: see LICENSES.txt"
 dagre="dagre $(version @dagrejs/dagre), https://github.com/dagrejs/dagre, MIT licence: see LICENSES.txt"
+uplot="uPlot $(version uplot), https://github.com/leeoniya/uPlot, MIT licence: see LICENSES.txt"
 write "$preact" preact/dist/preact.mjs > preact.js
 write "$preact" preact/hooks/dist/hooks.mjs > preact-hooks.js
 write "$htm" htm/dist/htm.mjs > htm.js
 write "$dagre" @dagrejs/dagre/dist/dagre.esm.js > dagre.js
+# Its own module is not minified, and three times as large.
+{ write "$uplot" uplot/dist/uPlot.iife.min.js; echo 'export default uPlot;'; } > uplot.js
+{ echo "/* $uplot */"; cat "$folder/uplot/dist/uPlot.min.css"; } > uplot.css
 {
   printf 'Preact, https://preactjs.com\n\n'
   cat "$folder/preact/LICENSE"
@@ -39,4 +44,6 @@ write "$dagre" @dagrejs/dagre/dist/dagre.esm.js > dagre.js
   cat "$folder/htm/LICENSE"
   printf '\n\ndagre, with its graphlib, https://github.com/dagrejs/dagre\n\n'
   cat "$folder/@dagrejs/dagre/LICENSE"
+  printf '\n\nuPlot, https://github.com/leeoniya/uPlot\n\n'
+  cat "$folder/uplot/LICENSE"
 } > LICENSES.txt

@@ -24,6 +24,7 @@ import { formerScrollY, link, replace, route, useRoute } from "./router.js";
 import { Service } from "./service.js";
 import { Services } from "./services.js";
 import { entered, may, maySeeAny, pageRefusal, session, useSession } from "./session.js";
+import { states } from "./states.js";
 import { Tokens } from "./tokens.js";
 import { plural, clock, some } from "./words.js";
 
@@ -56,7 +57,7 @@ const ICON_COLOURS = { down: "c0262d", unknown: "8a94a0" };
 // replica does not give them; then the outages stand in.
 function alarm() {
   const [down, first] = catalog.knowsStates && !document.hidden
-    ? [catalog.grouped().counts.down, catalog.sorted()[0]] : [outages.failure || catalog.lag ? 0 : outages.downCount, outages.firstDown];
+    ? [catalog.grouped().counts.down, catalog.sorted().find((name) => states.unwell.get(name)?.health === "down")] : [outages.failure || catalog.lag ? 0 : outages.downCount, outages.firstDown];
   if (down) return ["down", `🔴 ${down === 1 ? `${first} is` : `${plural(down, "service")} are`} down`];
   return (document.hidden ? outages.failure || catalog.lag : catalog.trouble) ? ["unknown", "States unknown"] : [];
 }

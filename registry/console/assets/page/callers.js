@@ -8,7 +8,7 @@ import { plainName } from "./remotenames.js";
 import { link } from "./router.js";
 import { levelOf, states } from "./states.js";
 import { countsText } from "./verdicts.js";
-import { Mark, Since, latency, perSecond, percent, plural, some } from "./words.js";
+import { Fraction, Mark, Since, latency, perSecond, percent, plural, some } from "./words.js";
 
 export const ASK_EACH_MS = 5_000;
 const MAX_NAMES = 8; // in a sentence
@@ -37,6 +37,17 @@ export function healthOf(name, told) {
   if (told === undefined) return ["calm", "caller", ""];
   if (!told || !catalog.knowsStates) return ["calm", "unknown", ""];
   return told === "unknown" ? ["warn", "unknown name", ""] : [levelOf(told), told, ""];
+}
+
+// How many instances a service lists, of those that it has, has lost or should have.
+// state: from GET /states, if that names the service. instances: see describe().
+export function Listed({ state, instances }) {
+  const own = state ? state.listed + state.unhealthy + state.cut_off + state.starting + state.drained + state.lost : instances.total;
+  const listed = state ? state.listed : instances.listed - instances.standIns;
+  const retired = (state?.expected && state.retired) || 0; // these do not count for an expectation
+  return html`
+    <${Fraction} part=${listed - retired} whole=${Math.max(own - retired, state?.expected ?? 0)} sentence=${state?.summary ?? countsText(instances)} />
+    ${instances.standIns > 0 && html`<small class="dim"> + ${instances.standIns.toLocaleString("en")} remote</small>`}`;
 }
 
 // -- reported calls
@@ -156,7 +167,8 @@ export function Calls({ usage }) {
   const rows = [...usage.calls].sort((a, b) => isBad(b) - isBad(a) || alphabetically(a.service_name, b.service_name));
   const cells = (one) => {
     const [level, word, details] = healthOf(one.service_name, one.health ?? null);
-    return [html`<${ServiceLink} name=${one.service_name} />`, html`<${Mark} level=${level}>${word}<//> <span class="dim">${details}</span>`];
+    const listed = details && html`<${Listed} state=${states.unwell.get(one.service_name)} instances=${catalog.instancesOf(one.service_name)} />`;
+    return [html`<${ServiceLink} name=${one.service_name} />`, html`<${Mark} level=${level}>${word}<//> ${listed}`];
   };
   return html`
     <section class="card" aria-label="What it calls">

@@ -154,7 +154,8 @@ class Catalog {
   grouped() {
     if (this.groups) return this.groups;
     this.names ??= [...this.picture.services.keys()].sort();
-    const names = [...states.unwell.keys(), ...this.names.filter((name) => !states.unwell.has(name))];
+    const first = states.order.filter((name) => states.unwell.has(name) || this.picture.services.has(name));
+    const names = [...new Set([...first, ...this.names])];
     const counts = Object.fromEntries(HEALTHS.map((health) => [health, this.chosen.length ? 0 : states.counts?.[health] ?? 0]));
     // The registry counts all services, not only those that the page's address has chosen.
     if (this.chosen.length && states.counts) {
@@ -168,7 +169,7 @@ class Catalog {
     return this.groups;
   }
 
-  // Names of services: those that are down, then degraded, then idle, then the rest.
+  // Names of services: those that are down, then degraded, then idle, then the rest. A cause comes before its victims.
   sorted() {
     return this.grouped().names;
   }

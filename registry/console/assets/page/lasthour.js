@@ -1,26 +1,25 @@
-// Charts of the last hour of a service, by version. `history` is the answer of GET /services/NAME/traffic/history.
+// Charts of the last hour: of a service by version, and of all services together.
+// `history` is the answer of GET /services/NAME/traffic/history.
 
 import { useAnswer } from "./answer.js";
 import { path } from "./api.js";
+import { Charts } from "./chart.js";
 import { html, useState } from "./dom.js";
-import { Graph } from "./graph.js";
+import { may, maySeeAny } from "./session.js";
 import { troubleOf } from "./states.js";
 import { versionName } from "./verdicts.js";
 import { capitalized, duration, exactTime, latency, minuteOf, naturally, percent, perSecond, plural } from "./words.js";
 
 const ASK_EACH_MS = 10_000; // as often as the replicas share their counts
-const LEAST_STEPS = 11; // so that the first minutes are not squeezed into a corner
+const RANGES = [5, 15, 60];
 const MAX_LINES = 6;
-const FIRST_MARKS = 4;
 const SIGNS = { version: "▲", policy: "◆", outage: "■" };
 
 // least: the lowest top of the scale.
 const LISTED = { field: "listed", title: "Listed instances", least: 2, format: (count) => count.toLocaleString("en") };
-const OF_CALLS = [
-  { field: "calls_per_second", title: "Calls", least: 1, format: perSecond },
-  { field: "error_ratio", title: "Errors", least: 0.01, format: percent },
-  { field: "p95_ms", title: "p95 latency", least: 1, format: latency },
-];
+const CALLS = { field: "calls_per_second", title: "Calls", least: 1, format: perSecond };
+const ERRORS = { field: "error_ratio", title: "Errors", least: 0.01, format: percent };
+const P95 = { field: "p95_ms", title: "p95 latency", least: 1, format: latency };
 const GIVEN_UP = { field: "given_up_ratio", title: "Given up", least: 0.01, format: percent };
 
 export const useLastHour = (name, changes) =>
@@ -41,70 +40,82 @@ export function chartedOf(history, canary) {
   return charted.sort((a, b) => naturally(a.version, b.version));
 }
 
-function Marks({ marks, place }) {
+// One line: the event under the cursor, or else the newest.
+function Marks({ marks, time }) {
   const [isWhole, setWhole] = useState(false);
-  const item = ({ at, until, kind, sign, text, from, to }) => html`
-    <li data-kind=${kind} data-pointed=${place !== null && from <= place && place <= to}>
+  const isPointed = ({ from, to }) => from <= time && time <= to;
+  const item = ({ at, until, kind, sign, text, ...steps }) => html`
+    <li data-kind=${kind} data-pointed=${isPointed(steps)}>
       <i aria-hidden="true">${sign}</i>
       <time datetime=${at} title=${exactTime(at)}>${minuteOf(at)}${kind === "outage" && (until ? `, for ${duration((Date.parse(until) - Date.parse(at)) / 1_000)}` : " until now")}</time>
       <span>${text}</span>
     </li>`;
   return html`
-    <ol class="marks" aria-label="Events in the charts">${marks.slice(0, isWhole ? undefined : FIRST_MARKS).map(item)}</ol>
-    ${marks.length > FIRST_MARKS && html`<button type="button" onClick=${() => setWhole(!isWhole)}>${isWhole ? "Show less" : `Show all ${marks.length}`}</button>`}`;
+    <ol class="marks" aria-label="Events in the charts">${(isWhole ? marks : [marks.find(isPointed) ?? marks[0]]).map(item)}</ol>
+    ${marks.length > 1 && html`<button type="button" onClick=${() => setWhole(!isWhole)}>${isWhole ? "Show less" : `Show all ${marks.length}`}</button>`}`;
+}
+
+// all: the series of the answer that are drawn. charts: as for Charts. notes: sentences, or false.
+// youngMs: the first few calls of a step say little, so they are left out for this time.
+function Hour({ title, answer, all, charts, notes, youngMs }) {
+  const { since, step_seconds: stepSeconds, known_since: knownSince, marks: events = [] } = answer.body;
+  const trouble = troubleOf(answer);
+  const stepMs = stepSeconds * 1_000;
+  const last = all[0].calls_per_second.length - 1;
+  const lastMs = Date.parse(since) + last * stepMs;
+  const stepAt = (at) => Math.min(lastMs, Math.floor(Date.parse(at) / stepMs) * stepMs);
+  const marks = events.toReversed().map((one) => {
+    const to = one.kind !== "outage" ? stepAt(one.at) : one.until ? stepAt(one.until) : lastMs;
+    return { ...one, from: stepAt(one.at), to, sign: SIGNS[one.kind] ?? "●" };
+  });
+  const ageMs = (Date.parse(answer.headers.get("Date")) || answer.heardAt) - lastMs;
+  const isTooYoung = ageMs < youngMs && all.some((series) => hasCalls(series, last - 1));
+  const settled = (chart) => {
+    if (!isTooYoung || chart.field === LISTED.field) return chart;
+    const lines = chart.lines.map((line) => ({ ...line, values: line.values.with(last, null) }));
+    return { ...chart, lines, isLastHidden: true };
+  };
+  const told = [
+    !all.some((series) => series.calls_per_second.some(Boolean)) && "No caller has reported a call.",
+    Date.parse(knownSince) > Date.parse(since) && `This replica has no data before ${minuteOf(knownSince)}.`,
+    ...notes,
+  ].filter(Boolean);
+  const below = (time) => html`
+    ${trouble && html`<p class="refused">${capitalized(trouble)}, so the charts may be out of date.</p>`}
+    <div class="charts-foot">
+      ${marks.length > 0 && html`<${Marks} marks=${marks} time=${time} />`}
+      ${told.length > 0 && html`<p class="dim">${told.join(" ")}</p>`}
+    </div>`;
+  return html`
+    <${Charts} ...${{ title, lastMs, stepMs, marks, below }} charts=${charts.map(settled)} ranges=${RANGES} isFresh=${!trouble} />`;
 }
 
 // answer: the result of useLastHour(). charted: of chartedOf(). styleOf: of useLineStyles().
 export function LastHour({ answer, charted, styleOf }) {
-  const [time, look] = useState(null); // the selected moment, which stays selected while new steps arrive
   if (!charted.length) return null;
-  const { since, step_seconds: everySeconds, known_since: knownSince, versions, marks: events } = answer.body;
-  const trouble = troubleOf(answer);
-  const stepMs = everySeconds * 1_000;
-  const steps = [...charted[0].listed.keys()];
-  const stepOf = (at) => Math.min(steps.length - 1, Math.max(0, Math.floor((at - Date.parse(since)) / stepMs)));
-  // The charts begin with the first thing that there is to show.
-  const active = steps.findIndex((step) => charted.some((series) => isActive(series, step)));
-  const first = Math.min(Math.max(0, active), ...events.map((one) => stepOf(Date.parse(one.at))));
-  const count = steps.length - first;
-  const placeOf = (at) => Math.max(0, stepOf(at) - first);
-  const timeOf = (place) => Date.parse(since) + (first + place) * stepMs;
-  const marks = events.map((one) => {
-    const from = placeOf(Date.parse(one.at));
-    const to = one.kind !== "outage" ? from : one.until ? placeOf(Date.parse(one.until)) : count - 1;
-    return { ...one, from, to, sign: SIGNS[one.kind] ?? "●" };
+  const has = ({ field }) => charted.some((series) => series[field]?.some(Boolean));
+  const kinds = [...(has(CALLS) ? [CALLS, ERRORS, P95] : []), ...[GIVEN_UP].filter(has), LISTED];
+  const line = (field) => (series) => ({
+    label: versionName(series.version),
+    style: styleOf(series.version),
+    values: series[field],
   });
-  marks.reverse().sort((a, b) => Date.parse(b.at) - Date.parse(a.at));
+  const charts = kinds.map((kind) => ({ ...kind, lines: charted.map(line(kind.field)) }));
+  const leftOut = answer.body.versions.length - charted.length;
+  const notes = [leftOut > 0 && `The charts leave out ${plural(leftOut, "version")}.`];
+  return html`<${Hour} title="Traffic" ...${{ answer, charts, notes }} all=${charted} youngMs=${30_000} />`;
+}
 
-  const place = time === null ? null : placeOf(time);
-  const point = (next) => look(next === null ? null : timeOf(next));
-  const shared = { everySeconds, timeOf, place, point, marks, leastSamples: LEAST_STEPS, isFresh: !trouble };
-  const isCalled = (step) => charted.some((series) => hasCalls(series, step));
-  const hasAnyCalls = steps.some(isCalled);
-  const hasGivenUp = charted.some((series) => series.given_up_ratio?.some(Boolean));
-  // The first few calls of a step say little, so they are left out until half of it is over.
-  const ageMs = (Date.parse(answer.headers.get("Date")) || answer.heardAt) - timeOf(count - 1);
-  const isTooYoung = ageMs < stepMs / 2 && isCalled(steps.length - 2);
-  const graph = ({ field, ...chart }) => {
-    const newest = count - (isTooYoung && field !== LISTED.field ? 2 : 1);
-    const lines = charted.map((series) => ({
-      label: versionName(series.version),
-      style: styleOf(series.version),
-      values: series[field].slice(first).fill(null, newest + 1),
-    }));
-    return html`<${Graph} key=${field} lines=${lines} missing="no data" ...${chart} ...${shared} newest=${newest} />`;
-  };
-  const notes = [
-    !hasAnyCalls && "No caller has reported a call.",
-    Date.parse(knownSince) > Date.parse(since) && `This replica has no figures from before ${minuteOf(knownSince)}.`,
-    versions.length > charted.length && `The charts leave out ${plural(versions.length - charted.length, "version")}.`,
-  ].filter(Boolean);
-  return html`
-    <section class="card last-hour" aria-label="The last hour">
-      <h2>The last hour</h2>
-      ${trouble && html`<p class="refused">${capitalized(trouble)}, so the charts may be out of date.</p>`}
-      <div class="graphs">${graph(LISTED)}${hasAnyCalls && OF_CALLS.map(graph)}${hasGivenUp && graph(GIVEN_UP)}</div>
-      ${marks.length > 0 && html`<${Marks} marks=${marks} place=${place} />`}
-      ${notes.length > 0 && html`<p class="usage-notes">${notes.join(" ")}</p>`}
-    </section>`;
+// The sum of the services that the token may see: GET /traffic/history.
+export function AllCalls() {
+  const answer = useAnswer(maySeeAny() && "traffic/history", "", ASK_EACH_MS, { isCostly: true });
+  const total = answer.body;
+  if (!total) return null;
+  const line = (label, { field }) => ({ label, values: total[field] });
+  const charts = [
+    { ...CALLS, lines: [line("reported by callers", CALLS)] },
+    { ...ERRORS, lines: [line("failed", ERRORS), line("given up", GIVEN_UP)] },
+  ];
+  const title = may("discover") ? "Calls to all services" : "Calls to your services";
+  return html`<${Hour} ...${{ title, answer, charts }} all=${[total]} notes=${[]} youngMs=${15_000} />`;
 }

@@ -9,7 +9,7 @@ import { link, replace } from "./router.js";
 import { may, maySeeAny } from "./session.js";
 import { STATE, Table, listColumn } from "./table.js";
 import { byLevel } from "./verdicts.js";
-import { Mark, Since, causeText, naturally, plural } from "./words.js";
+import { Fraction, Mark, Since, causeText, naturally, plural } from "./words.js";
 
 const MAX_PAGES = 100; // of 1,000 machines each
 const MANY_INSTANCES = 5_000;
@@ -77,8 +77,8 @@ const COLUMNS = [
   { id: "name", title: "Machine", width: "minmax(0, 1fr)", sortKey: (row) => row.name,
     draw: (row) => html`<b>${row.name}</b><span class="why" title=${noteOf(row)}>${noteOf(row)}</span>` },
   { ...STATE, width: "9.5rem", draw: (row) => html`<${Mark} level=${row.level}>${row.word}<//>` },
-  { id: "instances", title: "Instances", width: "8rem", isCount: true, sortKey: (row) => row.total,
-    draw: (row) => row.total > 0 && html`<span>${row.listed} of ${row.total} listed</span>` },
+  { id: "instances", title: "Instances", width: "6rem", isCount: true, sortKey: (row) => row.total,
+    draw: (row) => row.total > 0 && html`<${Fraction} part=${row.listed} whole=${row.total} sentence=${`${row.listed} of ${row.total} listed`} />` },
   { ...countColumn("unhealthy", "Unhealthy"), id: "failing", width: "5.5rem" }, // the id is in shared links
   countColumn("cutOff", "Cut off"),
   countColumn("lost", "Lost"),

@@ -126,9 +126,9 @@ function Drawing({ nodes, edges, place, titles }) {
   const figures = (edge, index) => edge.traffic && html`
     <div class=${`map-figures ${active && !touches(edge) ? "faded" : ""}`} style=${{ left: `${labels[index].x}px`, top: `${labels[index].y}px` }}
       title=${`${byId.get(edge.from).label} → ${byId.get(edge.to).label}: ${trafficText(edge.traffic)}`}>
-      <span>${perSecond(rateOf(edge))}</span> <span class=${edge.hasErrors ? "refused" : "dim"}>${percent(edge.traffic.error_ratio)}</span>
-      ${hasGivenUp(edge.traffic) ? html`<span class="dim">${givenUp(edge.traffic)} given up</span>`
-        : titles && edge.traffic.p95_ms !== null && html`<span class="dim">p95 ${latency(edge.traffic.p95_ms)}</span>`}
+      <span>${perSecond(rateOf(edge))}</span> <span class=${edge.hasErrors ? "refused" : "dim"}>${percent(edge.traffic.error_ratio)} errors</span>
+      ${hasGivenUp(edge.traffic) && html`<span class="dim">${givenUp(edge.traffic)} given up</span>`}
+      ${edge.traffic.p95_ms !== null && html`<span class="dim">p95 ${latency(edge.traffic.p95_ms)}</span>`}
     </div>`;
   const box = (node) => {
     const { x, y, ...size } = boxes.get(node.id);
@@ -160,7 +160,7 @@ function Drawing({ nodes, edges, place, titles }) {
         </div>
       </div>
       <ul class="map-legend">
-        <li data-kind="plain">rate and errors, if reported</li>
+        <li data-kind="plain">rate, errors and latency, if reported</li>
         <li data-kind="plain" class="busy">wider: more calls${busiest > 0 ? `, up to ${perSecond(busiest)}` : " (none are reported)"}</li>
         <li data-kind="failing">calls fail</li><li data-kind="unknown">asks for an unknown name</li>
         <li>${titles ? "Click a neighbour to put it in the middle." : "Click a service for its neighbours."}</li>

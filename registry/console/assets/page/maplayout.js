@@ -4,10 +4,10 @@
 // `room` is the { width, height } to fill. The same input always gives the same layout.
 
 const MARGIN = 6;
-const BOX_HEIGHT = 50, LABEL_WIDTH = 44, LABEL_HEIGHT = 32, MIN_GAP = 88;
+const BOX_HEIGHT = 50, LABEL_WIDTH = 80, LABEL_HEIGHT = 46, MIN_GAP = 116;
 const MIN_BOX_WIDTH = 128, CROWDED_BOX_WIDTH = 220; // only a crowded map cuts off names
 const BOX_SPACE = 10, LINE_SPACE = 5, MAX_ZOOM = 1.25;
-const CARD_HEIGHT = 56, CARD_SPACE = 8, LINE_HEIGHT = 20, MIN_CARD_WIDTH = 120, MIN_CARD_GAP = 104;
+const CARD_HEIGHT = 56, CARD_SPACE = 8, LINE_HEIGHT = 20, MIN_CARD_WIDTH = 120, MIN_CARD_GAP = 116;
 const ONE_LINE_WIDTH = 260; // in a narrower card, the state and the figures wrap
 
 export const columnsIn = (width) => Math.max(3, Math.floor(width / 270));

@@ -3,14 +3,14 @@
 import { useCatalog } from "./catalog.js";
 import { Changes } from "./changes.js";
 import { html } from "./dom.js";
+import { AllCalls } from "./lasthour.js";
 import { FailedOver, Links } from "./linked.js";
 import { FailureSummary, useFailures } from "./machines.js";
 import { outages } from "./outages.js";
-import { Problems, Together, UnknownNames } from "./problems.js";
+import { Causes, Problems, Together, UnknownNames } from "./problems.js";
 import { ClusterState, Replicas } from "./replicas.js";
 import { link } from "./router.js";
 import { levelOf, states } from "./states.js";
-import { Traffic } from "./traffic.js";
 import { WORDS } from "./verdicts.js";
 import { Welcome } from "./welcome.js";
 import { Mark, capitalized, plural, clock } from "./words.js";
@@ -74,6 +74,7 @@ export function Overview() {
   const isEmpty = catalog.picture.isLive && isCurrent && !catalog.isChecking && !totals.services && !totals.instances && catalog.isWhole;
   return html`
     <h1 tabindex="-1">Overview</h1>
+    ${isCurrent && html`<${Causes} />`}
     <${Together} isCurrent=${isCurrent} />
     <${FailureSummary} failures=${failures} />
     <${Problems} health="down" count=${totals.counts.down} isCurrent=${isCurrent} />
@@ -83,9 +84,8 @@ export function Overview() {
     </div>
     <${Problems} health="degraded" count=${totals.counts.degraded} isCurrent=${isCurrent} />
     <${UnknownNames} names=${catalog.unknownNames()} />
-    ${isEmpty && html`<${Welcome} />`}
+    <${isEmpty ? Welcome : AllCalls} />
     <${Links} />
     <${Replicas} />
-    <${Traffic} />
     <${Changes} />`;
 }

@@ -7,7 +7,7 @@ import { html, useState } from "./dom.js";
 import { outages } from "./outages.js";
 import { link } from "./router.js";
 import { levelOf, states } from "./states.js";
-import { capitalized, causeText, clock, Mark, plural, Since, withLocalTimes } from "./words.js";
+import { capitalized, causeText, clock, Mark, plural, Since, some, withLocalTimes } from "./words.js";
 
 const MAX_DESCRIBED = 5; // services on a card
 const MAX_LINKS = 50; // further services on a card, and in a line
@@ -67,6 +67,46 @@ export function factsOf({ health, since, summary, problems, failed_over_to: ther
 export const lastChangeText = ({ address, cause }) =>
   `Last change: ${[address, pastCause(cause)].filter(Boolean).join(", ")}.`;
 
+// The registry's sentences on the service that probably makes this one fail; empty without evidence.
+export const likelyCauseText = ({ likely_cause: cause }) =>
+  cause ? withLocalTimes(`${cause.text}.${cause.change && ` ${capitalized(cause.change)}.`}`) : "";
+
+// The cause has no name if the token may not see it.
+export function LikelyCause({ state }) {
+  if (!state.likely_cause) return null;
+  const name = state.likely_cause.service_name;
+  return html`<p class="likely-cause">${likelyCauseText(state)} ${name && html`<a href=${link(["services", name])}>Open ${name}</a>`}</p>`;
+}
+
+// Empty unless the service is a likely cause.
+export function victimsText(name) {
+  const names = states.victims.get(name)?.map((one) => one.service_name);
+  return names ? `It probably makes ${some(names)} fail.` : "";
+}
+
+// A cause may be on another card than its victims, or on none, so the overview names the causes first.
+export function Causes() {
+  if (!states.victims.size) return null;
+  const item = ([name, victims]) => {
+    const state = states.unwell.get(name);
+    const { change } = victims[0].likely_cause;
+    const names = victims.slice(0, MAX_DESCRIBED).map((one) => one.service_name);
+    return html`
+      <li key=${name}>
+        <div><b>${serviceLink(name)}</b> ${state && html`<${StateMark} state=${state} />`}</div>
+        <p>It probably makes ${serviceLinks(names)}${andMore(victims.length - names.length)} fail.${" "}
+          ${change && withLocalTimes(`${capitalized(change)}.`)}</p>
+      </li>`;
+  };
+  const more = states.victims.size - MAX_DESCRIBED;
+  return html`
+    <section class="card state" data-level="bad" aria-label="Likely causes" id="causes">
+      <h2>${states.victims.size > 1 ? "Likely causes" : "Likely cause"}</h2>
+      <ul class="outages">${[...states.victims].slice(0, MAX_DESCRIBED).map(item)}</ul>
+      ${more > 0 && html`<p class="others"><a href=${link(["services"])}>${plural(more, "more cause")}</a></p>`}
+    </section>`;
+}
+
 // "down for 3 min", "degraded"
 export const StateMark = ({ state: { health, since } }) =>
   health === "down"
@@ -107,6 +147,7 @@ function Troubled({ state, isCurrent }) {
   return html`
     <li>
       <div><b>${serviceLink(name)}</b> ${mark} ${(health !== "down" || state.listed > 0) && html`<span>${counts}</span>`}</div>
+      <${LikelyCause} state=${state} />
       <p>${sentences.join(" ")} <${CalledBy} of=${state} /></p>
       <${Contact} state=${state} />
       ${isCurrent && state.can_dismiss && html`<${DismissButton} name=${name} state=${state} />`}

@@ -4,6 +4,7 @@ import { cluster, useCluster } from "./cluster.js";
 import { html } from "./dom.js";
 import { Findings, OtherPages, heard, isCurrent, milliseconds, pageOf } from "./replicas.js";
 import { link } from "./router.js";
+import { Traffic } from "./traffic.js";
 import { Mark, duration, some, clock } from "./words.js";
 
 const SECURED = { certificate: "a certificate", key: "the shared key", "": "nothing (meant for a single machine)" };
@@ -67,5 +68,6 @@ export function Replica({ id }) {
       ${trouble && html`<p class="refused">This is the state at ${clock(heardAt)}; ${state.node_id} has not answered since. Try another replica: <${OtherPages} but=${state.node_id} /></p>`}
       <dl class="known">${facts(cluster, member).map(([name, value]) => html`<dt>${name}</dt><dd>${value || html`<span class="dim">unknown</span>`}</dd>`)}</dl>
     </section>
-    ${!isOwn && page && html`<p>For its disk, clock and more, <a href=${page} rel="noreferrer">open the console of ${id}</a>.</p>`}`;
+    ${isOwn && html`<${Traffic} />`}
+    ${!isOwn && page && html`<p>For its disk, clock and requests, <a href=${page} rel="noreferrer">open the console of ${id}</a>.</p>`}`;
 }

@@ -6,10 +6,10 @@ import { path } from "./api.js";
 import { useBreakers } from "./breakers.js";
 import { CallerNames, Callers, Calls, ReportedCalls, andGivenUp, figures, givenUp, hasGivenUp, isRemoteService, isServiceName, useCallers } from "./callers.js";
 import { useCatalog } from "./catalog.js";
+import { LineSample } from "./chart.js";
 import { Copyable } from "./copy.js";
 import { html, useMemo } from "./dom.js";
 import { FIELDS, filterOf } from "./filter.js";
-import { LineSample } from "./graph.js";
 import { History } from "./history.js";
 import { LastHour, chartedOf, useLastHour } from "./lasthour.js";
 import { LateCopies } from "./linked.js";
@@ -21,6 +21,7 @@ import { Filter } from "./services.js";
 import { Expectation, Findings, Headline, StateCard, useServiceState } from "./servicestate.js";
 import { may, session } from "./session.js";
 import { Sharing } from "./sharing.js";
+import { Tabs } from "./tabs.js";
 import { byLevel, hasBreakerCause, isBadVerdict, judge, reason, verdictOf } from "./verdicts.js";
 import { Versions, useInstanceTraffic, useLineStyles, useVersions } from "./versions.js";
 import { FindNote, LongList, useKeptScroll, useNarrow } from "./virtual.js";
@@ -215,6 +216,26 @@ export function Service({ name, query }) {
   const isUnknown = !hasInstances && usage?.state === "unknown" && usage.callers.length + usage.hidden_callers > 0;
   const isTypo = isUnknown && Boolean(usage.nearest);
   const kept = new URLSearchParams(FIELDS.filter((field) => query.get(field)).map((field) => [field, query.get(field)]));
+  const status = html`
+    <${LastHour} answer=${lastHour} charted=${charted} styleOf=${styleOf} />
+    ${hasInstances && html`<${Instances} key=${`instances ${name}`} name=${name} instances=${instances} query=${kept} traffic=${traffic} styleOf=${styleOf} />`}
+    <${Leader} name=${name} instances=${instances} state=${told.state} changes=${state} />
+    <${Versions} told=${versions} styleOf=${styleOf} />
+    ${!hasInstances && !["down", "idle", "dismissed"].includes(health) && !isUnknown && html`<p>No instance of ${name} is registered now, so calls to it fail.</p>`}
+    ${isUnknown ? html`<${UnknownName} usage=${usage} />` : html`<${Findings} name=${name} told=${told} instances=${instances} changes=${`${state} ${[...catalog.picture.lateLinks.keys()]}`} />`}
+    ${told.state && health !== "unknown" && html`<${Expectation} state=${told.state} />`}
+    ${hasInstances ? html`<${Sharing} key=${name} name=${name} state=${state} />` : !isTypo && html`<${HowToRegister} name=${name} />`}`;
+  const callers = html`
+    ${usage?.traffic && html`<${ReportedCalls} traffic=${usage.traffic} />`}
+    <${Callers} usage=${usage} refused=${refused} />
+    ${usage?.calls.length > 0 && html`<${Calls} usage=${usage} />`}`;
+  const tabs = [
+    { id: "status", title: "Status", content: status },
+    { id: "calls", title: "Calls", content: callers },
+    !isTypo && { id: "history", title: "History", content: html`<${History} name=${name} state=${state} />` },
+    !isTypo && { id: "policy", title: "Policy", content: html`<${Policy} name=${name} tag=${traffic?.policy_etag} />` },
+  ].filter(Boolean);
+  const choose = (tab) => replace(["services", name], { ...Object.fromEntries(kept), tab: tab !== "status" && tab });
   return html`
     <${Up} />
     <div class="title">
@@ -225,19 +246,5 @@ export function Service({ name, query }) {
     </div>
     <${LateCopies} picture=${catalog.picture} name=${name} />
     <${StateCard} told=${told} />
-    ${hasInstances && html`<${Instances} key=${`instances ${name}`} name=${name} instances=${instances} query=${kept} traffic=${traffic} styleOf=${styleOf} />`}
-    <${Leader} name=${name} instances=${instances} state=${told.state} changes=${state} />
-    <${Versions} told=${versions} styleOf=${styleOf} />
-    ${!hasInstances && !["down", "idle", "dismissed"].includes(health) && !isUnknown && html`<p>No instance of ${name} is registered now, so calls to it fail.</p>`}
-    ${isUnknown ? html`<${UnknownName} usage=${usage} />` : html`<${Findings} name=${name} told=${told} instances=${instances} changes=${`${state} ${[...catalog.picture.lateLinks.keys()]}`} />`}
-    ${told.state && health !== "unknown" && html`<${Expectation} state=${told.state} />`}
-    ${usage?.traffic && html`<${ReportedCalls} traffic=${usage.traffic} />`}
-    <${LastHour} answer=${lastHour} charted=${charted} styleOf=${styleOf} />
-    ${hasInstances && html`<${Sharing} key=${name} name=${name} state=${state} />`}
-    <${Callers} usage=${usage} refused=${refused} />
-    ${usage?.calls.length > 0 && html`<${Calls} usage=${usage} />`}
-    ${!isTypo && html`
-      ${!hasInstances && html`<${HowToRegister} name=${name} />`}
-      <${History} name=${name} state=${state} />
-      <${Policy} name=${name} tag=${traffic?.policy_etag} />`}`;
+    <${Tabs} label=${name} tabs=${tabs} chosen=${query.get("tab")} choose=${choose} />`;
 }

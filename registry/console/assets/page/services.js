@@ -2,19 +2,18 @@
 
 import { OBSTACLES } from "./actions.js";
 import { useAnswer } from "./answer.js";
-import { figures, givenUp, hasGivenUp } from "./callers.js";
+import { Listed, figures, givenUp, hasGivenUp } from "./callers.js";
 import { useCatalog } from "./catalog.js";
 import { html, useMemo, useState } from "./dom.js";
 import { Explanation } from "./explanation.js";
 import { FIELDS, choices, filterOf, statusOf, wordsOf } from "./filter.js";
 import { RemoteChoice } from "./linked.js";
 import { outages } from "./outages.js";
-import { StateMark, Together, Unmatched, calledBy, lastChangeText, problemText } from "./problems.js";
+import { StateMark, Together, Unmatched, calledBy, lastChangeText, likelyCauseText, problemText, victimsText } from "./problems.js";
 import { isRemote } from "./remotenames.js";
 import { go, link, replace } from "./router.js";
 import { isTroubled, levelOf, states } from "./states.js";
 import { NARROW, STATE, Table, listColumn } from "./table.js";
-import { countsText } from "./verdicts.js";
 import { useAllTraffic } from "./versions.js";
 import { useNarrow } from "./virtual.js";
 import { Mark, plural } from "./words.js";
@@ -48,21 +47,24 @@ export function Filter({ query, services, changed }) {
 // A row is { name, health, level, state, instances, found, traffic }. state: from GET /states, if that names the service.
 // instances: see describe(). found: how many of them match the filter.
 
-function whyOf({ state, health, note, instances: { failedOverTo } }) {
+function problemsOf({ state, health, note, instances: { failedOverTo } }) {
   if (failedOverTo && !state?.problems.length) return `Failed over to ${failedOverTo}.`;
   if (!state) return note ?? "";
   if (!state.problems.length) return state.last_change ? lastChangeText(state.last_change) : "";
-  // The column of instances has the numbers that are too few.
-  const problems = state.problems.filter((one) => one.code !== "too_few" || one.address || health === "unknown");
-  const text = `${problems.map(problemText).join(" ")} ${calledBy(state).join("")}${state.owner && ` Owner: ${state.owner}.`}`;
+  const text = `${state.problems.map(problemText).join(" ")} ${calledBy(state).join("")}${state.owner && ` Owner: ${state.owner}.`}`;
   return health === "unknown" ? `Last known as ${state.health}: ${text}` : text;
+}
+
+function whyOf(row) {
+  const causes = row.health === "unknown" ? [] : [likelyCauseText(row.state ?? {}), victimsText(row.name)];
+  return [...causes, problemsOf(row)].filter(Boolean).join(" ");
 }
 
 const Name = (row) => html`<b title=${row.name}>${row.name}</b><span class="why" title=${whyOf(row)}>${whyOf(row)}</span>`;
 
 function Instances({ health, state, instances, found }) {
-  const text = state && health !== "unknown" ? state.summary : instances.total + instances.standIns > 0 && countsText(instances);
-  return text && html`<span title=${text}>${text}</span>${found > 0 && found < instances.total && html`<small class="dim"> ${plural(found, "match", "matches")}</small>`}`;
+  if (!state && !instances.total && !instances.standIns) return null;
+  return html`<${Listed} state=${health !== "unknown" && state} instances=${instances} />${found > 0 && found < instances.total && html`<small class="dim"> ${plural(found, "match", "matches")}</small>`}`;
 }
 
 // The figures by which the rows are sorted. They outlive the view, so that the back button finds the rows in their places.
@@ -84,7 +86,7 @@ const COLUMNS = [
   { id: "name", title: "Service", width: "minmax(0, 2fr)", sortKey: (row) => row.name, draw: Name },
   { ...STATE, width: "9.5rem", draw: ({ state, health, level }) => health === "down"
     ? html`<${StateMark} state=${state} />` : html`<${Mark} level=${level}>${health}<//>` },
-  { id: "instances", title: "Instances", width: "minmax(13.5rem, 1fr)", isCount: true, sortKey: (row) => row.instances.total, draw: Instances },
+  { id: "instances", title: "Instances", width: "minmax(8rem, .5fr)", isCount: true, sortKey: (row) => row.instances.total, draw: Instances },
   ...FIGURES,
   { id: "given-up", title: "Given up", width: "5.5rem", isCount: true,
     sortKey: (row) => ranking.get(row.name)?.traffic?.given_up_ratio ?? "",
@@ -161,7 +163,8 @@ export function Services({ query }) {
   const rows = all.filter(isMatch);
   const unmatched = all.filter((row) => isTroubled(row.health) && (!row.instances.total || row.state.lost || row.state.problems[0].code === "lost") && !isMatch(row));
   const unknown = level ? [] : catalog.unknownNames().map((one) => unknownRow(catalog, one)).filter((row) => hasText(row.name));
-  const shown = [...rows.filter(hasProblem), ...unknown, ...rows.filter((row) => !hasProblem(row))];
+  const isUrgent = (row) => hasProblem(row) || states.victims.has(row.name);
+  const shown = [...rows.filter(isUrgent), ...unknown, ...rows.filter((row) => !isUrgent(row))];
   const gap = gapOf(catalog);
   const isFiltered = matches || level;
   const why = OBSTACLES.registerAny();

@@ -7,7 +7,7 @@ import { catalog } from "./catalog.js";
 import { html } from "./dom.js";
 import { Explanation } from "./explanation.js";
 import { outages } from "./outages.js";
-import { CalledBy, Contact, factsOf, lastChangeText, problemText } from "./problems.js";
+import { CalledBy, Contact, factsOf, LikelyCause, lastChangeText, problemText, victimsText } from "./problems.js";
 import { isTroubled, levelOf, troubleOf } from "./states.js";
 import { reason } from "./verdicts.js";
 import { Advice, capitalized, causeText, clock, Mark, plural, Since } from "./words.js";
@@ -42,13 +42,15 @@ export function Headline({ state, trouble }) {
 }
 
 function Problems({ state }) {
+  const { sentences } = factsOf(state);
   const advice = state.problems.map((one) => html`<p><${Advice}>${one.advice}<//></p>`);
   return html`
     ${state.can_dismiss && html`<${DismissButton} name=${state.service_name} state=${state} />`}
-    ${factsOf(state).sentences.map((text) => html`<p>${text}</p>`)}
-    <p><${CalledBy} of=${state} /></p>
+    <${LikelyCause} state=${state} />
+    ${sentences.slice(0, -1).map((text) => html`<p>${text}</p>`)}
+    <p>${sentences.at(-1)} <${CalledBy} of=${state} /> ${victimsText(state.service_name)}</p>
     <${Contact} state=${state} />
-    ${advice.length > 1 ? html`<details class="raw"><summary>Advice</summary>${advice}</details>` : advice}`;
+    ${advice.length > 1 || state.likely_cause ? html`<details class="raw"><summary>Advice</summary>${advice}</details>` : advice}`;
 }
 
 function Quiet({ state: { health, last_change: last } }) {

@@ -20,8 +20,25 @@ export function troubleOf({ refused, headers }) {
   return headers?.has("X-Registry-Stale") ? "this replica has lost contact with the leader" : "";
 }
 
+// Keeps the registry's order, but moves a cause, and the troubled services on the way to it, before its first victim.
+function causesFirst(byName) {
+  const seen = new Set(); // ends a cycle
+  const withCauses = (name) => {
+    if (seen.has(name)) return [];
+    seen.add(name);
+    const cause = byName.get(name)?.likely_cause;
+    const before = cause?.service_name
+      ? [cause.service_name, ...cause.chain.filter((one) => byName.has(one)).reverse()]
+      : [];
+    return [...before.flatMap(withCauses), name];
+  };
+  return [...byName.keys()].flatMap(withCauses);
+}
+
 class States {
-  unwell = new Map(); // name -> state, the worst first; it stays if a request fails
+  unwell = new Map(); // name -> state, the worst first, behind its cause; it stays if a request fails
+  victims = new Map(); // name of a likely cause -> the states of the services that fail because of it
+  order = []; // the names in `unwell` and their causes, which may look healthy
   counts = null; // of all services that the token may see; null until the first answer
   leftOut = 0; // services with a problem beyond the limit of an answer
   together = null;
@@ -53,7 +70,11 @@ class States {
   take({ body, at, askedAt }, names) {
     const { services, counts } = body;
     const shown = services.filter((one) => !names.length || names.includes(one.service_name));
-    this.unwell = new Map(shown.map((one) => [one.service_name, one]));
+    const byName = new Map(shown.map((one) => [one.service_name, one]));
+    this.order = causesFirst(byName);
+    this.unwell = new Map(this.order.filter((name) => byName.has(name)).map((name) => [name, byName.get(name)]));
+    const victims = [...this.unwell.values()].filter((one) => one.likely_cause?.service_name);
+    this.victims = Map.groupBy(victims, (one) => one.likely_cause.service_name);
     this.counts = counts;
     this.leftOut = body.left_out && Math.max(0, counts.down + counts.degraded - services.length);
     this.together = body.together;

@@ -4,12 +4,12 @@
 import { useAnswer } from "./answer.js";
 import { path } from "./api.js";
 import { catalog } from "./catalog.js";
+import { LineSample } from "./chart.js";
 import { html, useMemo, useState } from "./dom.js";
-import { LineSample } from "./graph.js";
 import { ignoringText, ReleaseButtons, trafficPath } from "./release.js";
 import { troubleOf } from "./states.js";
 import { isBadVerdict, verdictOf, versionName } from "./verdicts.js";
-import { capitalized, duration, latency, Mark, naturally, percent, plural } from "./words.js";
+import { capitalized, duration, Fraction, latency, Mark, naturally, percent, plural } from "./words.js";
 
 const ASK_EACH_MS = 3_000;
 const LEAST_MS = 500;
@@ -92,9 +92,9 @@ function basisText(one) {
 function Row({ one, style, isCurrent }) {
   const [level, word] = isCurrent ? verdictOf(one) : ["calm", "unknown"];
   const own = one.instances - (one.remote ?? 0);
-  const here = one.listed === own ? own.toLocaleString("en") : `${one.listed} of ${own}`;
+  const here = html`<${Fraction} part=${one.listed} whole=${own} sentence=${`${one.listed} of ${own} listed`} />`;
   const figures = {
-    Instances: one.remote ? `${here} + ${one.remote} remote` : here,
+    Instances: one.remote ? html`${here} + ${one.remote} remote` : here,
     Share: percent(one.share_pct / 100),
     Calls: one.calls.toLocaleString("en"),
     Errors: one.calls ? percent(one.errors / one.calls) : "–",

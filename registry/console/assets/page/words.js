@@ -41,6 +41,8 @@ function timeFormat(fields) {
 export const minuteOf = timeFormat({});
 export const clock = timeFormat({ second: "2-digit" });
 export const localTime = timeFormat({ year: "numeric", month: "short", day: "numeric", second: "2-digit" });
+export const zoneOf = (time) =>
+  new Intl.DateTimeFormat([], { timeZoneName: "short" }).formatToParts(time).find(({ type }) => type === "timeZoneName").value;
 // For a tooltip. The registry's own form is the one to look for in logs.
 export const exactTime = (time) => `${localTime(time)} (${time})`;
 export const withLocalTimes = (text) => text.replace(/\b\d{4}-\d\d-\d\dT[\d:.]+(?:Z|\+00:00)/g, (time) => localTime(time));
@@ -79,5 +81,9 @@ export const findingText = (text) =>
 // Advice from the registry. Text between backticks is a command or a setting.
 export const Advice = ({ children }) => html`
   <span class="dim">Try: ${children.split("`").map((part, place) => place % 2 ? html`<code>${part}</code>` : part)}</span>`;
+
+// "1/2" for a table. The sentence is its tooltip, and what a screen reader says.
+export const Fraction = ({ part, whole, sentence }) => html`
+  <span class="fraction" role="img" title=${sentence} aria-label=${sentence}>${part.toLocaleString("en")}/${whole.toLocaleString("en")}</span>`;
 
 export const Mark = ({ level, children }) => html`<span class="mark" data-level=${level}>${children}</span>`;

@@ -226,7 +226,7 @@ async def test_without_tokens_the_page_only_reads_under_another_name() -> None:
     async with running() as harness, browsing() as page:
         await harness.add("shop", 1)
         await page.open(f"http://{ALIAS}:{harness.port}/#/services")
-        await page.until_shows("Read-only", "1 listed")
+        await page.until_shows("Read-only", "1/1")
         assert await page.tell("document.querySelector('.title button').disabled")
 
         await page.tell("location.hash = '#/access'")

@@ -100,3 +100,31 @@ async def test_instances_come_first_are_painted_and_do_not_bury_the_rollback():
         await page.do(page.tab.emulate_media(media="print"))
         await page.until(f"{PAINTED}.length == 120")
         assert await page.tell(f"{BOX}.scrollHeight == {BOX}.clientHeight")
+
+
+async def test_tabs_follow_the_keyboard_and_the_address_and_keep_filter_and_draft():
+    async with running() as harness, browsing() as page:
+        harness.consensus.elect_all()
+        for number in (1, 2):
+            await harness.add("shop", number)
+        await page.open(f"{harness.url}/#/services/shop?text=10.0.0.2")
+        await page.until_shows("1 of 2 instances")
+        await page.until_has(".policy")
+        assert "no policy of its own" not in await page.text()
+
+        await page.focus("[role=tab]")
+        await page.press("ArrowLeft")
+        await page.until_shows("no policy of its own")
+        await page.until_has("[aria-selected=true]:focus", "Policy")
+        address = "#/services/shop?text=10.0.0.2&tab=policy"
+        assert await page.tell("location.hash") == address
+
+        await page.click("button", "Change the policy")
+        await page.write("shop-dr", into="#field-failover")
+        await page.click("[role=tab]", "Status")
+        await page.until_shows("1 of 2 instances")
+        await page.press("End")
+        await page.until_has("#field-failover:visible")
+        draft = "document.querySelector('#field-failover').value"
+        assert await page.tell(draft) == "shop-dr"
+        assert page.complaints == []

@@ -180,8 +180,8 @@ async def test_given_up_calls_show_beside_the_errors() -> None:
         await page.until_has("#state", "50 % of the reported calls fail or hang")
         await page.until_has(".reported", "Given up by callers", "50 %")
         await page.until_has(".row.instance", "50 %")
-        await page.until_has(".last-hour", "Given up")
+        await page.until_has(".charts", "Given up")
         await page.until_has("tr", "web", "50 %")
         await page.click("a", "Show on the map")
-        await page.until_has("main", "50 % given up")
+        await page.until_has(".map-figures", "50 % given up")
         assert page.complaints == []

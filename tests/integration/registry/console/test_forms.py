@@ -140,7 +140,7 @@ async def test_a_person_changes_a_policy() -> None:
         for number, version in enumerate(("1", "2")):
             one = {"service_id": f"s{version}", "port": 80 + number, "version": version}
             await harness.register(SHOP | one)
-        await page.open(f"{harness.url}/#/services/shop")
+        await page.open(f"{harness.url}/#/services/shop?tab=policy")
         await page.until_shows("This service has no policy of its own. By default:")
         defaults = "import('./page/policytext.js').then(m => m.DEFAULTS)"
         assert await page.tell(defaults) == full(DEFAULT)
@@ -198,7 +198,7 @@ async def test_a_policy_can_be_written_as_json() -> None:
     async with running() as harness, browsing() as page:
         harness.consensus.elect_all()
         await harness.register(SHOP)
-        await page.open(f"{harness.url}/#/services/shop")
+        await page.open(f"{harness.url}/#/services/shop?tab=policy")
         await page.click("button", "Change the policy")
         await page.click("summary", "Everything as JSON")
         await page.write("{", into=JSON)

@@ -4,8 +4,7 @@ import json
 
 import pytest
 
-from bench.launchers.browser import Page, browsing
-from registry.telemetry.activity import Sample
+from bench.launchers.browser import browsing
 from tests.support.api.harness import Harness, running
 
 pytestmark = pytest.mark.browser
@@ -14,7 +13,6 @@ CLUSTER = "#cluster"
 SERVICES = "#summary"
 TROUBLED = "[...document.querySelectorAll('#degraded li b')].map(a => a.textContent)"
 CHANGES = "[...document.querySelectorAll('.history li')].map(l => l.innerText)"
-PLOTS = "[...document.querySelectorAll('[role=slider]')]"
 # What the page notes if there are more instances than it can hold.
 TOO_MANY = """count => import('./page/catalog.js').then(({ catalog }) => {
     catalog.tooMany = count;
@@ -139,45 +137,6 @@ async def test_an_empty_registry_shows_the_command_that_fills_it() -> None:
         assert answer.status == 200
         await page.until_shows("The only service is healthy", within=SERVICES)
         assert not await page.has(".copyable")
-        assert page.complaints == []
-
-
-def _values(page: Page, place: int = 0) -> str:
-    return f"{PLOTS}[{place}].getAttribute('aria-valuetext')"
-
-
-async def test_graphs_tell_their_values_to_the_mouse_and_the_keyboard() -> None:
-    async with running() as harness, browsing() as page:
-        samples = harness.cases.activity.samples
-        samples += [Sample(1.0 * n, 0.0, 0.0, 1.0, 2.0 * n) for n in range(1, 59)]
-        samples += [Sample(), Sample(80.0, 0.5, 7.0, 1.5, 1_200.0)]
-        await page.open(harness.url)
-        await page.until(f"{PLOTS}.length == 3")
-        assert await page.tell(_values(page)) == "now: all 80/s"
-        errors = await page.tell(_values(page, 1))
-        assert errors == "now: failed (5xx) 7/s, refused (4xx) 0.5/s"
-        assert "p99 1.2 s" in await page.tell(_values(page, 2))
-        # A gap divides the line, so what is unknown does not look like a value.
-        line = f"{PLOTS}[0].querySelector('path[data-line]').getAttribute('d')"
-        assert (await page.tell(line)).count("M") == 2
-        assert (
-            await page.tell(f"{PLOTS}[0].querySelector('.top').textContent") == "100/s"
-        )
-
-        await page.tell(f"{PLOTS}[0].focus()")
-        await page.press("ArrowLeft")
-        await page.until(f"{_values(page)}.endsWith('all unknown')")
-        await page.press("Home")
-        await page.until(f"{_values(page)}.endsWith('all 1/s')")
-        # All three show the same moment.
-        assert (await page.tell(_values(page, 2))).endswith("p99 2 ms, median 1 ms")
-        await page.press("Escape")
-        await page.until(f"{_values(page)} == 'now: all 80/s'")
-
-        box = await page.tell(f"{PLOTS}[0].getBoundingClientRect().toJSON()")
-        at = {"x": box["x"] + box["width"] / 2, "y": box["y"] + 20}
-        await page.do(page.tab.mouse.move(**at))
-        await page.until(f"/^at .* all (29|30|31).s$/.test({_values(page)})")
         assert page.complaints == []
 
 

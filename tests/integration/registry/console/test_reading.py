@@ -39,7 +39,8 @@ async def test_the_browser_finds_the_last_row_of_some_hundred() -> None:
 
         for place, *texts in (
             ("services", "s-200"),
-            ("services/shop", "10.0.0.200:80", "job-049"),
+            ("services/shop", "10.0.0.200:80"),
+            ("services/shop?tab=calls", "job-049"),
             ("machines/10.0.0.1", "s-199"),
             ("machines", "10.0.0.200"),
         ):

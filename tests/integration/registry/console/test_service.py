@@ -101,7 +101,7 @@ async def test_stored_causes_are_reworded_but_a_services_own_text_is_not() -> No
         await harness.add("shop", 1)
         await harness.add("shop", 2, service_id="shop-1")
         await _report(harness, "shop-1", cause_texts.ELSEWHERE)
-        await page.open(f"{harness.url}/#/services/shop")
+        await page.open(f"{harness.url}/#/services/shop?tab=history")
 
         await page.until_shows("its id was registered again with another address")
         assert cause_texts.ELSEWHERE in await page.tell(f"{HISTORY}[0]")

@@ -55,4 +55,5 @@ async def test_the_filter_and_the_history_tell_roles_at_one_address_apart() -> N
 
         await page.until_shows("1 of 2 services")
         await page.click("a.row", "pg")
+        await page.click("[role=tab]", "History")
         await page.until_shows("pg-master · registered")

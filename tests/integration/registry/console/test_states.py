@@ -42,7 +42,8 @@ async def test_a_lost_instance_degrades_its_service_in_each_view():
         assert await page.has("#summary", "1 service is degraded")
 
         await page.click("header a", "1 degraded")
-        await page.until_has(".row[data-level=warn]", "degraded", "1 listed, 1 lost")
+        await page.until_has(".row[data-level=warn]", "degraded", "1/2")
+        assert await page.has(".row [title^='1 listed, 1 lost']", "1/2")
         await page.click("nav a", "Map")
         await page.until_has(".map-node[data-level=warn]", "shop", "degraded")
         await page.tell("location.hash = '#/services/shop'")
@@ -161,7 +162,7 @@ async def test_an_idle_service_names_the_maintenance():
         await at.send("PUT", "/machines/10.0.0.1/maintenance", {"reason": "new disk"})
         # Links with the former word still find drained instances.
         await page.open(f"{at.api.url}/#/services?status=draining")
-        await page.until_has(".row[data-level=calm]", "idle", "1 drained", "new disk")
+        await page.until_has(".row[data-level=calm]", "idle", "0/1", "new disk")
 
         await at.send("DELETE", f"/deregister/{service_id}?crashed=killed")
         await page.tell("location.hash = '#/services/db'")

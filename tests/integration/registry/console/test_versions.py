@@ -65,6 +65,7 @@ async def test_a_worse_canary_shows_in_table_rows_and_charts_and_is_rolled_back(
         assert len(page.complaints) == 1
         assert "412" in page.complaints[0]
 
+        await page.click("[role=tab]", "Policy")
         await page.click(".policy button", "Reset to the default")
         await page.until_has("dialog", "This change ends a rollback")
         await page.press("Escape")
@@ -94,7 +95,7 @@ async def test_the_split_of_a_release_survives_the_editor_and_can_be_brought_bac
     async with running() as harness, browsing() as page:
         await _release(harness)
         before = (await harness.get(f"{SHOP}/policy")).json
-        await page.open(f"{harness.url}/#{SHOP}")
+        await page.open(f"{harness.url}/#{SHOP}?tab=policy")
         await page.click(".policy button", "Change the policy")
         assert await page.has(".policy", "is listed, the calls go to any inst")
         await page.write("shop-dr", into="#field-failover")
@@ -117,7 +118,7 @@ async def test_bringing_back_an_earlier_step_does_not_claim_to_end_the_release()
         assert (
             await harness.request("PUT", f"{SHOP}/canary", body=CANARY | {"pct": 50})
         ).status == 200
-        await page.open(f"{harness.url}/#{SHOP}")
+        await page.open(f"{harness.url}/#{SHOP}?tab=policy")
         await page.click(".policy-changes button", "Bring back")
         await page.until_has("dialog .preview", "really go to")
         assert not await page.has("dialog", "This change ends")
@@ -146,4 +147,4 @@ async def test_before_the_upgrade_is_finalized_the_page_has_none_of_this():
         await page.until("performance.getEntries().some(e => /traffic/.test(e.name))")
         await page.until_has(".policy", "no policy of its own")
         assert await page.has(".instance", "v2")
-        assert not await page.has(".versions, .last-hour, main .refused")
+        assert not await page.has(".versions, .charts, main .refused")
