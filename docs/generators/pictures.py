@@ -49,28 +49,20 @@ async def pictures(running: RunningDemo) -> dict[str, bytes]:
         # On a busy machine, the picture says "too few calls" instead.
         with suppress(AssertionError):
             wait_until(is_judged, "a verdict", deadline_s=VERDICT_WITHIN_S)
-        await take(
-            "service",
-            "services/shop",
-            1335,
-            "What it calls",
-            "Verdict",
-            "new version",
-            "Named by",
-        )
+        await take("service", "services/shop", 985, "Verdict", "p95 latency", "map")
 
         running.press("h", "payments is down")
         wait_until(has_lost_the_host, "the expiry of the host's leases")
         await take(
             "console",
             "",
-            1335,
+            1235,
             "failures are on the host",
             "Called by",
             "3 of 3 replicas",
-            "median",
+            "given up",
         )
-        await take("map", "map", 560, "1 down", "wider: more calls")
+        await take("map", "map", 620, "1 down", "wider: more calls")
         await take("machines", "machines", 430, "all lost", "failures are on the host")
 
         (last,) = get("/services/checkout")["instances"]
@@ -92,6 +84,7 @@ async def _picture(page: Page, *texts: str) -> bytes:
     """Each part of a view has its own request, so name a text of each part."""
     await page.until_has("#live:text-is('live')")
     await page.until_has("body", *texts)
+    await page.until("!document.querySelector('.plot:empty')")
     return await page.do(page.tab.screenshot())
 
 

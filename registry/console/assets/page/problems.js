@@ -67,9 +67,13 @@ export function factsOf({ health, since, summary, problems, failed_over_to: ther
 export const lastChangeText = ({ address, cause }) =>
   `Last change: ${[address, pastCause(cause)].filter(Boolean).join(", ")}.`;
 
+// What changed at a likely cause. A service's name keeps its spelling at the start of the sentence.
+const changeText = ({ change, service_name: name }) =>
+  change && withLocalTimes(` ${change.startsWith(`${name} `) ? change : capitalized(change)}.`);
+
 // The registry's sentences on the service that probably makes this one fail; empty without evidence.
 export const likelyCauseText = ({ likely_cause: cause }) =>
-  cause ? withLocalTimes(`${cause.text}.${cause.change && ` ${capitalized(cause.change)}.`}`) : "";
+  cause ? `${withLocalTimes(cause.text)}.${changeText(cause)}` : "";
 
 // The cause has no name if the token may not see it.
 export function LikelyCause({ state }) {
@@ -89,13 +93,11 @@ export function Causes() {
   if (!states.victims.size) return null;
   const item = ([name, victims]) => {
     const state = states.unwell.get(name);
-    const { change } = victims[0].likely_cause;
     const names = victims.slice(0, MAX_DESCRIBED).map((one) => one.service_name);
     return html`
       <li key=${name}>
         <div><b>${serviceLink(name)}</b> ${state && html`<${StateMark} state=${state} />`}</div>
-        <p>It probably makes ${serviceLinks(names)}${andMore(victims.length - names.length)} fail.${" "}
-          ${change && withLocalTimes(`${capitalized(change)}.`)}</p>
+        <p>It probably makes ${serviceLinks(names)}${andMore(victims.length - names.length)} fail.${changeText(victims[0].likely_cause)}</p>
       </li>`;
   };
   const more = states.victims.size - MAX_DESCRIBED;

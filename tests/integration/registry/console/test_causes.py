@@ -35,7 +35,7 @@ async def _plant(page: Page, **chains: list[str]) -> None:
             "service_name": chain[-1] if chain else "",
             "text": f"{name} probably fails since 2027-01-03T12:03:00Z",
             "chain": chain,
-            "change": f"version {MARKUP} came",
+            "change": f"stock got {MARKUP}",
         }
         for name, chain in chains.items()
     }
@@ -80,9 +80,9 @@ async def test_a_cause_that_looks_healthy_comes_before_its_victims():
         await _plant(page, web=["shop", "cart", "stock"], shop=["cart", "stock"])
         await page.open(at.api.url)
 
-        await page.until_has("#causes", "stock", "shop, web fail", f"Version {MARKUP}")
+        await page.until_has("#causes", f"makes shop, web fail. stock got {MARKUP}.")
         assert await page.tell(DOWN) == "cart shop web"
-        assert await page.has("#down li", f"09:03:00 PM GMT+9. Version {MARKUP} came.")
+        assert await page.has("#down li", f"09:03:00 PM GMT+9. stock got {MARKUP}.")
         await page.click("nav a", "Services")
         await page.until(f"{ROWS} == 'stock cart shop web api'")
         assert await page.has("[data-key=stock]", "healthy", "makes shop, web fail")
