@@ -12,6 +12,7 @@ import { excerptOf, hasProblem, rateOf } from "./mapexcerpt.js";
 import { columnsIn, layered, threeColumns } from "./maplayout.js";
 import { go, link } from "./router.js";
 import { may } from "./session.js";
+import { states } from "./states.js";
 import { byLevel } from "./verdicts.js";
 import { useAllTraffic } from "./versions.js";
 import { Mark, latency, perSecond, percent, plural, some } from "./words.js";
@@ -39,7 +40,7 @@ function callsOf(rows) {
 // told: see healthOf().
 function namedNode(name, told) {
   const [level, words, details] = healthOf(name, told);
-  return { id: `name ${name}`, label: name, level, words, details, longWords: catalog.failedOverTo(name) && words, isUnknown: words === "unknown name", href: isServiceName(name) || (told !== undefined && isRemoteService(name)) ? around(name) : undefined };
+  return { id: `name ${name}`, label: name, level, words, details, isCause: states.victims.has(name), longWords: catalog.failedOverTo(name) && words, isUnknown: words === "unknown name", href: isServiceName(name) || (told !== undefined && isRemoteService(name)) ? around(name) : undefined };
 }
 
 // One node for all callers that are known only by their address.
@@ -104,9 +105,9 @@ function Drawing({ nodes, edges, place, titles }) {
   const active = !titles && byId.has(pointedAt) ? pointedAt : null;
   const touches = (edge) => edge.from === active || edge.to === active;
   const near = new Set(edges.filter(touches).flatMap((edge) => [edge.from, edge.to])).add(active);
-  // On a narrow screen, start at the chosen service, or at the worst one, and its callers.
+  // On a narrow screen, start at the chosen service, the likely cause or the worst one, and its callers.
   useEffect(() => {
-    const box = ["[aria-current]", "[data-level=bad]", "[data-level=warn]"].map((one) => frame.current.querySelector(one)).find(Boolean);
+    const box = ["[aria-current]", ".map-node:has(.cause)", "[data-level=bad]", "[data-level=warn]"].map((one) => frame.current.querySelector(one)).find(Boolean);
     if (box) frame.current.scrollLeft = box.offsetLeft + box.offsetWidth + 6 - room.width;
   }, [room.width]);
 
@@ -142,7 +143,8 @@ function Drawing({ nodes, edges, place, titles }) {
         onMouseEnter=${on} onMouseLeave=${off} onFocus=${on} onBlur=${off}>
         <b>${node.label}</b>
         <small class="health" title=${node.details || undefined}><span aria-hidden="true">${signOf(node)}</span>${node.words}${titles && node.details && `: ${node.details}`}</small>
-        ${node.canary && html`<small class="canary" title=${`Version ${node.canary.version}`}>canary ${percent(node.canary.pct / 100)}</small>`}
+        ${node.isCause && html`<small class="cause">likely cause</small>`}
+        ${node.canary && !node.isCause && html`<small class="canary" title=${`Version ${node.canary.version}`}>canary ${percent(node.canary.pct / 100)}</small>`}
         ${leftOut > 0 && html`<small class="dim">+ ${plural(leftOut, "caller")}</small>`}
         ${node.isCentre && node.traffic && html`<small class=${hasManyErrors(node.traffic) ? "refused" : "dim"}>${trafficText(node.traffic)}</small>`}
         ${called.length > 0 && html`<span class="spoken">calls ${called.join(", ")}</span>`}

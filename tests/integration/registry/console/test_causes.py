@@ -68,6 +68,16 @@ async def test_the_overview_and_a_victims_first_screen_show_the_cause():
         await page.click("nav a", "Map")
         await page.until_gone(".around")
         await page.until_has(".map-figures", "100 % errors", "p95 15 ms")
+        await page.until_has(".map-node:has(.cause)", "stock", "likely cause")
+
+        await page.resize(width=390, height=800)
+        await page.open(f"{at.api.url}/#/services/shop")
+        await page.click("[role=tab]", "Calls")
+        await page.until_has(".usage", "100 %")
+        assert await page.tell(
+            "[...document.querySelectorAll('.usage')]"
+            ".every((one) => one.scrollWidth <= one.clientWidth)"
+        )
         assert page.complaints == []
 
 
