@@ -68,7 +68,7 @@ class ProxySpan:
     """The span of one call."""
 
     def __init__(self, span: trace.Span, method: str) -> None:
-        self._span, self._method = span, method
+        self._span, self._verb = span, method
         self._token = context.attach(trace.set_span_in_context(span))
 
     @property
@@ -90,7 +90,7 @@ class ProxySpan:
         context.detach(self._token)
         span.set_attribute("url.path", path)
         if service:
-            span.update_name(f"{self._method} {service}")
+            span.update_name(f"{self._verb} {service}")
             span.set_attribute("registry.service", service)
         if status:
             span.set_attribute("http.response.status_code", status)
