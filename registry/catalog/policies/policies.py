@@ -43,7 +43,7 @@ class Policies(Store):
         # first. It outlasts the policy, which the leader may remove between releases.
         self.applied: dict[ServiceName, Route | None] = {}
         self._max_applied = limits.policies
-        # Of ``entries`` and ``applied``, for ``quotas.memory_model``.
+        # The routes in ``entries`` and ``applied`` take this much of the memory quota.
         self.routes_bytes = 0
 
     def put(self, name: ServiceName, record: PolicyRecord) -> None:

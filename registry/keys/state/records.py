@@ -74,7 +74,7 @@ class Terms(Record, frozen=True, gc=False):
 
     @property
     def extra_bytes(self) -> int:
-        """About the memory that these terms take beyond the usual ones."""
+        """Estimate how much more memory these terms take than usual ones."""
         checks = *self.node_checks, *self.service_checks, *self.checks
         texts = self.name, self.node, *checks, *(tie.check_id for tie in self.ties)
         size_bytes = sum([_TEXT_BYTES + len(text.encode()) for text in texts])
