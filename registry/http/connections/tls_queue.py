@@ -15,6 +15,7 @@ from typing import cast
 
 from registry.budgets.holdings import Holdings
 from registry.http.connections.limits import Closable
+from registry.http.connections.tls_buffer import release_pages
 from registry.http.connections.turn_queue import TurnQueue
 
 # After so many bytes reading pauses: a ClientHello is much smaller.
@@ -116,6 +117,7 @@ class QueuedHandshake(asyncio.Protocol):
         # After a failure a traceback keeps this object alive. Without this line, the
         # object would keep its place among the connections.
         self._make_tls = None
+        release_pages(protocol)
         transport.set_protocol(protocol)
         protocol.connection_made(transport)
         data = self._received

@@ -2,7 +2,9 @@
 
 import asyncio
 import contextlib
+import mmap
 import ssl
+import sys
 from collections.abc import Callable, Coroutine
 from pathlib import Path
 
@@ -94,3 +96,39 @@ def test_a_handshake_during_the_stop_does_not_delay_it(
         late.close()
 
     run(scenario())
+
+
+class UsedBuffer(asyncio.BufferedProtocol):
+    """Its buffer lies in memory that something else has used."""
+
+    def __init__(self):
+        self.memory = bytearray(b"x" * 300_000)
+        self.has_read = asyncio.Event()
+
+    def connection_made(self, transport):
+        self.transport = transport
+
+    def get_buffer(self, _size):
+        return memoryview(self.memory)[1_000:-1_000]
+
+    def buffer_updated(self, _size):
+        self.has_read.set()
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="only Linux zeroes such pages")
+async def test_a_handshake_releases_the_unused_pages_of_its_buffer():
+    tls, queue = UsedBuffer(), TurnQueue(NEVER, LoopClock(), lambda: None)
+    server = await asyncio.get_running_loop().create_server(
+        lambda: QueuedHandshake(queue, lambda _: tls, Holdings(), within_s=60.0),
+        LOOPBACK,
+        0,
+    )
+    _, writer = await asyncio.open_connection(*server.sockets[0].getsockname())
+    writer.write(b"hello")
+    await asyncio.wait_for(tls.has_read.wait(), STEP_DEADLINE_S)
+    for end in (writer, tls.transport, server):
+        end.close()
+
+    assert tls.memory.count(0) > 298_000 - 2 * mmap.PAGESIZE
+    assert tls.memory[:1_005] == b"x" * 1_000 + b"hello"
+    assert tls.memory[-1_000:] == b"x" * 1_000
