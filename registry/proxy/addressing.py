@@ -10,6 +10,7 @@ import re
 from functools import lru_cache
 from typing import NamedTuple
 
+import msgspec
 from aiohttp import web
 
 from registry.client.calling.names import UrlName, url_name
@@ -34,7 +35,7 @@ _MAX_NAME_CHARS = 1_024
 _MAX_CACHED = 1_024
 
 
-class Target(NamedTuple):
+class Target(msgspec.Struct, frozen=True, gc=False):
     """What a request asks for."""
 
     name: UrlName
@@ -77,6 +78,16 @@ def target_of(
             _refuse_rebinding(request, host, is_local=is_local)
         if is_by_browser(request.headers):
             _refuse_foreign_page(request, host)
+    return _target(path, host, is_own, only)
+
+
+def plain_target(path: str, host: str, by_host: bool, only: UrlName | None) -> Target:
+    """Like ``target_of``, for a request with a path that no browser has sent."""
+    known = _host_in(host or "localhost")
+    return _target(path, known, known.is_address or not by_host, only)
+
+
+def _target(path: str, host: _Host, is_own: bool, only: UrlName | None) -> Target:
     if only:
         return Target(only, "", path if path[:1] == "/" else f"/{path}", has_port=True)
     if not is_own:

@@ -16,6 +16,8 @@ from registry.proxy.counters import ProxyCounters
 from registry.proxy.errors import ERROR_HEADER, ProxyError
 from registry.proxy.exchange import MAX_HEADERS, MAX_LINE_BYTES
 from registry.proxy.parser import LenientParser
+from registry.proxy.plain import plain_request
+from registry.proxy.short_calls import ShortCall, ShortCalls
 
 # Longer than any usual client's, so that we close no connection that it reuses.
 IDLE_S = 3_600.0
@@ -76,25 +78,41 @@ class CallerConnections:
             transport.abort()
         await asyncio.sleep(_LOOK_EVERY_S)  # Their handlers end, and count the calls.
 
-    def http_protocol(self, handler: Handler) -> Callable[[], asyncio.Protocol]:
+    def http_protocol(
+        self, handler: Handler, short_calls: ShortCalls | None = None
+    ) -> Callable[[], asyncio.Protocol]:
         """Return an HTTP port's protocol factory. ``handler`` may raise ProxyError."""
 
         async def handle(request: web.BaseRequest) -> web.StreamResponse:
             try:
-                return await handler(request)
+                response = await handler(request)
             except ProxyError as error:
                 self.counters.failed(error)
                 response = error.response()
                 if request.method == "CONNECT" or not request.content.is_eof():
                     response.force_close()
-                return response
+            if response.keep_alive is not False:
+                cast(_CallerProtocol, request.protocol).handled += 1
+            return response
 
         server = web.Server(handle, handler_cancellation=True)
-        return lambda: _CallerProtocol(server, self)
+        return lambda: _CallerProtocol(server, self, short_calls)
+
+
+def take_short_call(request: web.BaseRequest) -> ShortCall | None:
+    """Return a request's call if it was handed over. The handler must then end it."""
+    protocol = cast(_CallerProtocol, request.protocol)
+    call, protocol.short = protocol.short, None
+    return call
 
 
 class _CallerProtocol(web.RequestHandler):
-    def __init__(self, server: web.Server, connections: CallerConnections) -> None:
+    def __init__(
+        self,
+        server: web.Server,
+        connections: CallerConnections,
+        short_calls: ShortCalls | None,
+    ) -> None:
         super().__init__(
             server,
             loop=asyncio.get_running_loop(),
@@ -113,24 +131,52 @@ class _CallerProtocol(web.RequestHandler):
         # What a caller that speaks HTTP/2 has sent.
         self._http2 = b""
         self._is_refused = False
+        self._short_calls = short_calls
+        self.short: ShortCall | None = None
+        # The requests that aiohttp has handled, and after which the connection stays.
+        self.handled = 0
+        # What the present request's body lacks, so 0 between two requests. It stays
+        # negative after a request that is not plain: only aiohttp knows its end.
+        self._missing_bytes = 0
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # aiohttp forgets its transport when it begins to close it.
-        self._own = own = cast(asyncio.Transport, transport)
+        self.wire = own = cast(asyncio.Transport, transport)
         self._timer = self._loop.call_later(FIRST_REQUEST_S, self._close_if_silent)
         try:
-            self._connections.admit(own, lambda: self._request_in_progress)
+            self._connections.admit(own, self._is_busy)
         except ProxyError as error:
             self._refuse(error)
         else:
             super().connection_made(transport)
 
+    def _is_busy(self) -> bool:
+        return self._request_in_progress or self.short is not None
+
     def data_received(self, data: bytes) -> None:
         if self._is_refused:
             return
+        if self.short is not None:
+            self.short.hand_over()
+        if self._missing_bytes or not data or self._short_calls is None:
+            self._missing_bytes -= len(data)
+        elif (request := plain_request(data)) is None:
+            self._missing_bytes = -1
+        else:
+            self._missing_bytes = request.body_bytes - len(request.body)
+            is_idle = self.handled == self._request_count and not self._is_busy()
+            if is_idle and not (self._missing_bytes or self.writing_paused):
+                self._next_keepalive_close_time = self._loop.time() + IDLE_S
+                self._timer.cancel()
+                if self._short_calls.begin(self, request, data):
+                    return
+        self.parse(data)
+
+    def parse(self, data: bytes) -> None:
+        """Give bytes to aiohttp."""
         if self._http2 or (not self._request_count and data.startswith(http2.PREFACE)):
             if not self._http2:
-                self._own.write(http2.GREETING)
+                self.wire.write(http2.GREETING)
             self._http2 += data
             if refusal := http2.refusal(self._http2):
                 self._refuse(ProxyError("bad_request", http2.ADVICE), refusal)
@@ -145,7 +191,7 @@ class _CallerProtocol(web.RequestHandler):
             self.force_close()
 
     def _refuse(self, error: ProxyError, answer: bytes = b"") -> None:
-        connections, own = self._connections, self._own
+        connections, own = self._connections, self.wire
         connections.counters.failed(error)
         if self._current_request is None:
             connections.on_refusal(error)
@@ -159,8 +205,11 @@ class _CallerProtocol(web.RequestHandler):
 
     def connection_lost(self, exc: BaseException | None) -> None:
         self._timer.cancel()
-        self._connections.open.pop(self._own, None)
-        self._connections.refused.discard(self._own)
+        if (call := self.short) is not None:
+            self.short = None
+            call.cancel()
+        self._connections.open.pop(self.wire, None)
+        self._connections.refused.discard(self.wire)
         super().connection_lost(exc)
 
     def _close_if_silent(self) -> None:

@@ -47,29 +47,20 @@ class Exchange:
         self._is_sent = False
 
     async def send(
-        self, request: web.BaseRequest, head: bytes, body: bytes | None
+        self, request: web.BaseRequest, head: bytes | None, body: bytes | None
     ) -> None:
         """Send the request, and wait for its answer's head. Raises ProxyError.
 
-        Without ``body``, the request's body is streamed.
+        Without ``head``, it has been sent. Without ``body``, its body is streamed.
         """
-        self.protocol.idle_since_s, self.protocol.awaits_head = 0.0, True
-        if request.method == "HEAD":
-            self.protocol.force_close()  # Some servers send a body all the same.
-        self.protocol.set_response_params(
-            skip_payload=request.method == "HEAD",
-            read_until_eof=True,
-            auto_decompress=False,
-            read_bufsize=BUFFER_BYTES,
-            max_line_size=MAX_LINE_BYTES,
-            max_field_size=MAX_LINE_BYTES,
-            max_headers=MAX_HEADERS,
-        )
         call = self._call
         limit_s = min(self._limit_s, call.timeout_s or self._limit_s)
-        timer = HeadersTimer(call, limit_s, partial(self._time_out, limit_s))
+        expire = partial(self._time_out, limit_s)
+        timer = HeadersTimer(call, limit_s, expire, call.took_s if head is None else 0)
         try:
-            await self.writer.write(head + (body or b""), drain=False)
+            if head is not None:
+                await_response(self.protocol, has_body=request.method != "HEAD")
+                await self.writer.write(head + (body or b""), drain=False)
             if body is None:
                 self.upload = self._loop.create_task(self._upload(request))
             else:
@@ -139,6 +130,22 @@ class Exchange:
         cause = "--timeout" if limit_s == self._limit_s else "the policy's timeout_ms"
         detail = f"no answer within {limit_s:.3g} s; see {cause}"
         self.protocol.set_exception(ProxyError(TIMEOUT, detail))
+
+
+def await_response(protocol: InstanceProtocol, *, has_body: bool) -> None:
+    """Let aiohttp parse the next bytes of an instance."""
+    protocol.idle_since_s, protocol.awaits_head = 0.0, True
+    if not has_body:
+        protocol.force_close()  # Some servers send a body all the same.
+    protocol.set_response_params(
+        skip_payload=not has_body,
+        read_until_eof=True,
+        auto_decompress=False,
+        read_bufsize=BUFFER_BYTES,
+        max_line_size=MAX_LINE_BYTES,
+        max_field_size=MAX_LINE_BYTES,
+        max_headers=MAX_HEADERS,
+    )
 
 
 async def ask_for_body(request: web.BaseRequest) -> None:

@@ -6,9 +6,11 @@ drop bytes that are not UTF-8, such as those of a Latin-1 file name.
 
 import re
 from collections.abc import Iterable, Iterator, Mapping
+from typing import Protocol
 
 from aiohttp import web
-from aiohttp.http import RawResponseMessage
+from aiohttp.http import RawRequestMessage, RawResponseMessage
+from multidict import CIMultiDictProxy
 
 from registry.client.instance import Instance
 from registry.client.integrations.target import host_header
@@ -29,6 +31,16 @@ _NOT_IN_ANSWERS = _HOP_BY_HOP | {b"transfer-encoding", ERROR_HEADER.lower().enco
 _FRAMING = frozenset((b"content-length", b"transfer-encoding"))
 _COOKIE_PATH = re.compile(rb"(?i)(.*;\s*path\s*=\s*)(/[^;]*)(.*)")
 _URL = re.compile(r"(?:(https?:)?//([^/?#]*))?(.*)", re.IGNORECASE | re.DOTALL)
+
+
+class Request(Protocol):
+    """A request of aiohttp, or a plain one."""
+
+    @property
+    def method(self) -> str: ...
+
+    @property
+    def headers(self) -> CIMultiDictProxy[str]: ...
 
 
 def is_websocket(request: web.BaseRequest) -> bool:
@@ -89,6 +101,19 @@ def answer_head(
     if "Set-Cookie" in answer.headers and target.prefix and ";" not in target.prefix:
         headers = _with_cookie_prefix(headers, _raw(target.prefix), request)
     return head + _lines(headers, dropped)
+
+
+def request_lines(message: RawRequestMessage) -> bytes:
+    """Return the header lines of a request that needs no rule of ``request_head``."""
+    dropped = _dropped(_NOT_IN_REQUESTS, message.headers.getall("Connection", ()))
+    return _lines(message.raw_headers, dropped)
+
+
+def response_lines(answer: RawResponseMessage) -> bytes:
+    """Like ``answer_head``, for a response without a redirect or a cookie."""
+    dropped = _dropped(_NOT_IN_ANSWERS, answer.headers.getall("Connection", ()))
+    head = _raw(f"HTTP/1.1 {answer.code} {answer.reason}\r\n")
+    return head + _lines(answer.raw_headers, dropped)
 
 
 def codings(answer: RawResponseMessage) -> bytes:

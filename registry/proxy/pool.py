@@ -10,10 +10,13 @@ connections of such a *closer*, until one that it keeps idle as a probe stays op
 
 import asyncio
 import errno
+import math
 import ssl
 import time
+from collections import deque
+from collections.abc import Callable
 from functools import lru_cache
-from typing import Any, cast
+from typing import Any, Protocol, cast
 
 import aiohttp
 from aiohttp.client_proto import ResponseHandler
@@ -22,6 +25,7 @@ from yarl import URL
 
 from registry.client.calling.outcomes import NOT_CONNECTED
 from registry.client.instance import Instance
+from registry.client.integrations.target import host_header
 from registry.http.connections.aiohttp_private import tls_protocol
 from registry.http.connections.sockets import (
     detect_dead_peers,
@@ -36,6 +40,19 @@ IDLE_S = 1.0
 PROBE_EVERY_S, PROBE_S = 5.0, 1.5
 _MAX_CACHED = 1_024
 
+# Adds an idle connection to those of its origin.
+Keep = Callable[[str, Connection], None]
+
+
+class Waiting(Protocol):
+    """A call that reads its response itself: see ``short_calls``."""
+
+    def received(self, protocol: "InstanceProtocol", data: bytes) -> bool:
+        """Return False if aiohttp must parse these bytes."""
+
+    def hand_over(self) -> None:
+        """Let aiohttp read the response."""
+
 
 class InstanceProtocol(ResponseHandler):
     """aiohttp's protocol, except that each body ends as the instance has ended it."""
@@ -45,12 +62,14 @@ class InstanceProtocol(ResponseHandler):
     # True if the instance closed after one response, and left the next request unread.
     was_stale = False
     responses = 0
-    netloc = ""
+    # As in `https://HOST:PORT`.
+    origin = ""
     below_tls: asyncio.Transport | None = None
+    short: Waiting | None = None
 
-    def __init__(self, closers: dict[str, float]) -> None:
+    def __init__(self, closers: dict[str, float], keep: Keep) -> None:
         super().__init__(asyncio.get_running_loop())
-        self._closers = closers
+        self._closers, self._keep = closers, keep
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         super().connection_made(transport)
@@ -64,17 +83,19 @@ class InstanceProtocol(ResponseHandler):
         self.responses += 1
         if self.transport is None:
             self._note_close()
-        if self.responses > 1 or self.netloc not in self._closers:
-            connection.release()
-        elif now_s < self._closers[self.netloc] or self.should_close:
+        if self.transport is None or self.should_close:
+            connection.close()
+        elif self.responses > 1 or self.origin not in self._closers:
+            self._keep(self.origin, connection)
+        elif now_s < self._closers[self.origin]:
             connection.close()
         else:
-            self._closers[self.netloc] = now_s + PROBE_EVERY_S
+            self._closers[self.origin] = now_s + PROBE_EVERY_S
             self._loop.call_later(PROBE_S, self._end_probe, connection)
 
     def _end_probe(self, connection: Connection) -> None:
         if self.is_connected():
-            self._closers.pop(self.netloc, None)
+            self._closers.pop(self.origin, None)
         connection.close()
 
     def _note_close(self, *, is_unread: bool = False) -> None:
@@ -82,15 +103,19 @@ class InstanceProtocol(ResponseHandler):
         is_early = self.awaits_head or now_s < self.idle_since_s + IDLE_S
         if self.responses == 1 and is_early:
             self.was_stale |= is_unread
-            closers.setdefault(self.netloc, now_s + PROBE_EVERY_S)
+            closers.setdefault(self.origin, now_s + PROBE_EVERY_S)
             if len(closers) > _MAX_CACHED:
                 del closers[next(iter(closers))]
 
     def eof_received(self) -> None:
+        if self.short is not None:
+            self.short.hand_over()
         if (own := self.transport) is not None:
             self._note_close(is_unread=kernel_unsent_bytes(own) > 0)
 
     def data_received(self, data: bytes) -> None:
+        if self.short is not None and self.short.received(self, data):
+            return
         if self.idle_since_s and data:  # It would pass for the next response.
             self.close()
             return
@@ -121,6 +146,8 @@ class InstanceProtocol(ResponseHandler):
         super().close()
 
     def connection_lost(self, exc: BaseException | None) -> None:
+        if self.short is not None:
+            self.short.hand_over()
         if isinstance(exc, ConnectionError):
             self._note_close(is_unread=True)
         if exc is not None and not isinstance(exc, BrokenPipeError):
@@ -133,20 +160,25 @@ class InstanceProtocol(ResponseHandler):
 
 
 class _Connector(aiohttp.TCPConnector):
-    def __init__(self, **options: Any) -> None:
-        super().__init__(**options)
-        # For each closer's address, the time of its next probe.
+    """It only opens connections, as its own pool costs much more for each call."""
+
+    def __init__(self, tls: ssl.SSLContext | None, keep: Keep) -> None:
+        super().__init__(limit=0, resolver=aiohttp.ThreadedResolver())
+        self._tls, self._keep = tls, keep
+        # For each closer's origin, the time of its next probe.
         self.closers: dict[str, float] = {}
         self._reads = ReadBudget()
 
     async def _wrap_create_connection(self, *_: Any, **options: Any) -> Any:
         loop, connect = asyncio.get_running_loop(), super()._wrap_create_connection
-        protocol = InstanceProtocol(self.closers)
+        protocol = InstanceProtocol(self.closers, self._keep)
         context, name = options.pop("ssl"), options.pop("server_hostname")
         if context is None:
             plain = (await connect(lambda: protocol, **options))[0]
             self._reads.limit(plain, reads_rest=True)
             return plain, protocol
+        # The system's authorities take 1 MB, which most proxies never need.
+        context = self._tls or client_tls.system_https()
         # As `start_tls` does it. A cancelled `connect` would not tell the protocol.
         protocol.below_tls = plain = (await connect(asyncio.Protocol, **options))[0]
         handshake = loop.create_future()
@@ -172,37 +204,78 @@ class InstancePool:
 
     def __init__(self, tls: ssl.SSLContext | None) -> None:
         self._loop = asyncio.get_running_loop()
-        self._connector = _Connector(
-            limit=0,
-            keepalive_timeout=IDLE_S,
-            resolver=aiohttp.ThreadedResolver(),
-            ssl=tls or client_tls.system_https(),
-        )
-        self._key_of = lru_cache(_MAX_CACHED)(self._new_key)
+        self._connector = _Connector(tls, self._keep)
+        self._request_for = lru_cache(_MAX_CACHED)(self._new_request)
+        # By origin, the oldest first. The timer runs while there are any.
+        self._idle: dict[str, deque[Connection]] = {}
+        self._timer: asyncio.TimerHandle | None = None
+        # By ``id``, as an instance has no hash.
+        self._places: dict[int, tuple[Instance, str, str]] = {}
+
+    def place_of(self, instance: Instance) -> tuple[Instance, str, str]:
+        """Return the instance, its origin, and its ``Host``."""
+        if (place := self._places.get(id(instance))) is None:
+            if len(self._places) >= _MAX_CACHED:
+                self._places.clear()
+            netloc = instance.netloc
+            place = instance, f"{instance.scheme}://{netloc}", host_header(netloc)
+            self._places[id(instance)] = place
+        return place
+
+    def reuse(self, origin: str) -> Connection | None:
+        """Return an idle connection, if there is one."""
+        idle, oldest_s = self._idle.get(origin), time.monotonic() - IDLE_S
+        while idle:
+            connection = idle.popleft()
+            protocol = cast(InstanceProtocol, connection.protocol)
+            if (
+                protocol.idle_since_s >= oldest_s
+                and protocol.is_connected()
+                and (protocol.responses > 1 or origin not in self._connector.closers)
+            ):
+                return connection
+            connection.close()
+        return None
 
     async def connect(self, instance: Instance, limit_s: float | None) -> Connection:
-        """Raises ProxyError."""
+        """Return an idle connection, or else a new one. Raises ProxyError."""
+        origin = self.place_of(instance)[1]
+        if connection := self.reuse(origin):
+            return connection
         try:
-            key = self._key_of(instance.scheme, instance.netloc)
+            request = self._request_for(origin)
             limit = aiohttp.ClientTimeout(connect=limit_s)
-            while True:
-                connection = await self._connector.connect(key, [], limit)
-                protocol = cast(InstanceProtocol, connection.protocol)
-                protocol.netloc = netloc = instance.netloc
-                if protocol.responses != 1 or netloc not in self._connector.closers:
-                    return connection
-                connection.close()
+            connection = await self._connector.connect(request, [], limit)
         except (aiohttp.ClientError, OSError, ValueError) as error:
             raise connect_error(error.__cause__ or error) from None
+        cast(InstanceProtocol, connection.protocol).origin = origin
+        return connection
 
     async def close(self) -> None:
         """Close all connections."""
         await self._connector.close(abort_ssl=True)
+        self._close_idle(math.inf)
 
-    def _new_key(self, scheme: str, netloc: str) -> aiohttp.ClientRequest:
-        return aiohttp.ClientRequest(
-            "GET", URL(f"{scheme}://{netloc}"), loop=self._loop
-        )
+    def _keep(self, origin: str, connection: Connection) -> None:
+        if (idle := self._idle.get(origin)) is None:
+            idle = self._idle[origin] = deque()
+            self._timer = self._timer or self._loop.call_later(IDLE_S, self._close_idle)
+        idle.append(connection)
+
+    def _close_idle(self, early_s: float = 0.0) -> None:
+        oldest_s = time.monotonic() - IDLE_S + early_s
+        for idle in self._idle.values():
+            while idle and cast(Any, idle[0].protocol).idle_since_s < oldest_s:
+                idle.popleft().close()
+        self._idle = {origin: idle for origin, idle in self._idle.items() if idle}
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer = None
+        if self._idle:
+            self._timer = self._loop.call_later(IDLE_S, self._close_idle)
+
+    def _new_request(self, origin: str) -> aiohttp.ClientRequest:
+        return aiohttp.ClientRequest("GET", URL(origin), loop=self._loop)
 
 
 def refuse_own_port(instance: Instance, sockname: tuple[Any, ...] | None) -> None:

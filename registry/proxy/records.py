@@ -15,6 +15,7 @@ from registry.client.watching.view import View
 from registry.names.remote_names import is_remote
 from registry.proxy.counters import ServiceCounters
 from registry.proxy.errors import STATUSES, ProxyError
+from registry.proxy.heads import Request
 from registry.telemetry.log_format import safe_text
 
 if TYPE_CHECKING:
@@ -58,7 +59,7 @@ class CallRecord:
         recorder: Recorder,
         protocol: str,
         name: str,
-        request: web.BaseRequest | None = None,
+        request: Request | None = None,
         path: str = "",
     ) -> None:
         """``name`` and ``path`` are as the caller wrote them."""
@@ -86,6 +87,10 @@ class CallRecord:
         elif error is not None:
             self.failed(ProxyError("internal_error", ""))
         self._count("none")
+        self.end()
+
+    def end(self) -> None:
+        """Write the span and the log line. ``with`` does this."""
         if self.span is not None:
             known = self._recorder.services.known(self.view, self.name)
             self.span.end(known, self.path, self.status, self.error)

@@ -6,15 +6,17 @@ from collections.abc import Awaitable
 from contextlib import closing
 from dataclasses import dataclass
 from http import HTTPStatus
-from typing import TypeVar
+from typing import Protocol, TypeVar
 
 from aiohttp import ClientPayloadError, web
+from aiohttp.connector import Connection
 
 from registry.client.calling.bodies import EVENT_STREAM
 from registry.client.calling.calls import Call
 from registry.client.calling.outcomes import CANCELLED, NOT_CONNECTED, RESET
 from registry.client.errors import NoInstance
 from registry.client.integrations.target import TIMEOUT, Attempts, Options
+from registry.client.watching.view import View
 from registry.http.connections.sockets import has_hung_up, reset_at_close
 from registry.proxy.addressing import Target
 from registry.proxy.counters import ProxyCounters
@@ -22,6 +24,7 @@ from registry.proxy.errors import ProxyError, StaleConnection
 from registry.proxy.exchange import Exchange, ask_for_body, body_timeout
 from registry.proxy.heads import (
     UPGRADE,
+    Request,
     answer_head,
     codings,
     is_websocket,
@@ -44,6 +47,17 @@ LOOK_EVERY_S = 0.05
 _WITHOUT_BODY = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
 
 T = TypeVar("T")
+
+
+class Begun(Protocol):
+    """A call that ``short_calls`` has handed over."""
+
+    # Its first try has begun, unless the pick has raised ``error``.
+    attempts: Attempts
+    error: Exception | None
+    # If the request has been sent: where, and how long it may wait for a response.
+    connection: Connection | None
+    limit_s: float
 
 
 class _Sent(web.StreamResponse):
@@ -79,14 +93,11 @@ class HttpRelay:
     # If True, each answer is the last one of its connection.
     is_stopping: bool = False
 
-    async def call(
-        self, request: web.BaseRequest, target: Target, record: CallRecord
-    ) -> web.StreamResponse:
-        """Relay one request. Raises ProxyError, but only before an answer has begun."""
-        view = await self.services.view(target.name, has_port=target.has_port)
-        record.view = view
-        body = await self._kept_body(request) if request.body_exists else b""
-        attempts = Attempts(
+    def attempts(
+        self, view: View, request: Request, target: Target, *, has_stream: bool
+    ) -> Attempts:
+        """Return the tries of a request, of which none has begun."""
+        return Attempts(
             self.services.calls,
             view,
             self.options,
@@ -95,17 +106,41 @@ class HttpRelay:
             connect_s=CONNECT_S,
             answer_s=self.timeout_s,
             path=target.path,
-            has_stream=body is None,
+            has_stream=has_stream,
             tags=target.name.tags,
         )
+
+    def limit_s(self, attempts: Attempts) -> float:
+        """Return how long the present try may wait for its response."""
+        return attempts.answer_s(self.timeout_s) or 0.0
+
+    async def call(
+        self,
+        request: web.BaseRequest,
+        target: Target,
+        record: CallRecord,
+        begun: Begun | None = None,
+    ) -> web.StreamResponse:
+        """Relay one request. Raises ProxyError, but only before an answer has begun."""
+        body: bytes | None
+        if begun is None:
+            view = await self.services.view(target.name, has_port=target.has_port)
+            record.view = view
+            body = await self._kept_body(request) if request.body_exists else b""
+            attempts = self.attempts(view, request, target, has_stream=body is None)
+        else:
+            body, attempts = request.content.read_nowait(), begun.attempts
         watch = asyncio.create_task(_notice_hang_up(request)) if body is None else None
         try:
+            if begun and begun.error:
+                raise begun.error
             async with attempts:
                 while True:
-                    sent = await self._try(request, target, body, attempts, record)
-                    if sent is not None:
+                    trying = self._try(request, target, body, attempts, record, begun)
+                    if (sent := await trying) is not None:
                         return sent
                     self.counters.retries += 1
+                    begun = None
         except NoInstance as error:
             raise ProxyError("no_instance", error.detail) from None
         finally:
@@ -131,21 +166,28 @@ class HttpRelay:
         body: bytes | None,
         attempts: Attempts,
         record: CallRecord,
+        begun: Begun | None,
     ) -> _Sent | None:
         """Make the present try; return None if another one has begun."""
         call = attempts.call
         record.tries.append(call)
-        traced = record.trace_headers(call)
-        head = request_head(
-            request, target, call.instance, has_stream=body is None, replaced=traced
-        )
-        limit_s = attempts.answer_s(self.timeout_s) or 0.0
         try:
-            if target.has_port:
-                refuse_own_port(call.instance, request.get_extra_info("sockname"))
-            connect_s = attempts.limited_s(attempts.connect_s)
-            connecting = self.pool.connect(call.instance, connect_s)
-            connection = await connected(attempts, connecting)
+            if begun and begun.connection:
+                head, connection, limit_s = None, begun.connection, begun.limit_s
+            else:
+                head = request_head(
+                    request,
+                    target,
+                    call.instance,
+                    has_stream=body is None,
+                    replaced=record.trace_headers(call),
+                )
+                limit_s = self.limit_s(attempts)
+                if target.has_port:
+                    refuse_own_port(call.instance, request.get_extra_info("sockname"))
+                connect_s = attempts.limited_s(attempts.connect_s)
+                connecting = self.pool.connect(call.instance, connect_s)
+                connection = await connected(attempts, connecting)
             with closing(Exchange(connection, call, limit_s)) as exchange:
                 await exchange.send(request, head, body)
                 if attempts.answered(exchange.answer.code):

@@ -20,13 +20,14 @@ from registry.names.addresses import host_port, is_loopback
 from registry.proxy.access_log import AccessLog
 from registry.proxy.addressing import OWN_PREFIX, target_of, with_advice
 from registry.proxy.buffers import BUFFER_BYTES
-from registry.proxy.connections import CallerConnections
+from registry.proxy.connections import CallerConnections, take_short_call
 from registry.proxy.counters import ProxyCounters, ServiceCounters
 from registry.proxy.errors import ProxyError
 from registry.proxy.pool import InstancePool
 from registry.proxy.records import CallRecord, Recorder
 from registry.proxy.relay import HttpRelay
 from registry.proxy.services import Services
+from registry.proxy.short_calls import ShortCalls
 from registry.proxy.status import ProxyStatus
 from registry.proxy.tcp import TcpRelay
 
@@ -92,10 +93,14 @@ async def serve(
             raise
         if target.prefix == OWN_PREFIX:
             return status.answer(OWN_PREFIX + target.path)
-        record = CallRecord(recorder, "http", target.name.name, request, target.path)
+        if begun := take_short_call(request):
+            record = begun.record
+        else:
+            name = target.name.name
+            record = CallRecord(recorder, "http", name, request, target.path)
         try:
             with record:
-                return await relay.call(request, target, record)
+                return await relay.call(request, target, record, begun)
         except ProxyError as error:
             raise with_advice(error, target) from None
 
@@ -109,8 +114,15 @@ async def serve(
         for listener in filter(None, (settings.listener, *settings.http_ports)):
             detect_dead_peers(listener)
             only = settings.http_ports.get(listener)
-            is_local = is_loopback(listener.getsockname()[0])
-            protocol = connections.http_protocol(partial(handle, only, is_local))
+            host, number = listener.getsockname()[:2]
+            handler = partial(handle, only, is_loopback(host))
+            short = ShortCalls(
+                relay, recorder, number, by_host=settings.by_host, only=only
+            )
+            # A span needs the context of a task.
+            protocol = connections.http_protocol(
+                handler, None if settings.tracing else short
+            )
             named = {"service_name": only.name} if only else {}
             log.info("Proxy is listening", url=_url("http", listener), **named)
             server = await loop.create_server(protocol, sock=listener, backlog=BACKLOG)

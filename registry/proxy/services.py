@@ -38,15 +38,21 @@ class Services:
         self.missing[name] = "starting"
         self.calls.keep(name.name)
 
-    def _offered_as(self, name: str) -> UrlName | None:
-        return self._offered.get(name) or self._offered.get(name.lower())
+    def _wanted(self, name: UrlName) -> UrlName:
+        if not (offered := self._offered):
+            return name
+        if wanted := offered.get(name.name) or offered.get(name.name.lower()):
+            return wanted
+        detail = f"this proxy does not offer {name.name}: add it with --service"
+        raise ProxyError("not_offered", detail)
+
+    def found(self, name: UrlName, *, has_port: bool = False) -> View | None:
+        """Like ``view``, but None if the registry must be asked."""
+        return self.calls.found(name if has_port else self._wanted(name))
 
     async def view(self, name: UrlName, *, has_port: bool = False) -> View:
         """Return the list of a service, if it is offered. Raises ProxyError."""
-        wanted = self._offered_as(name.name) if self._offered and not has_port else name
-        if wanted is None:
-            detail = f"this proxy does not offer {name.name}: add it with --service"
-            raise ProxyError("not_offered", detail)
+        wanted = name if has_port else self._wanted(name)
         return self.calls.found(wanted) or await self.look_up(wanted)
 
     async def look_up(self, name: UrlName) -> View:

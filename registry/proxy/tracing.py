@@ -9,13 +9,13 @@ import os
 import threading
 from importlib.metadata import entry_points
 
-from aiohttp import web
 from opentelemetry import context, propagate, trace
 from opentelemetry.sdk.resources import SERVICE_NAME, Resource
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import BatchSpanProcessor, SpanExporter
 
 from registry.client.calling.calls import Call
+from registry.proxy.heads import Request
 from registry.telemetry.log_format import safe_text
 
 # How long a stopping proxy waits for the collector.
@@ -42,7 +42,7 @@ class Tracing:
         for name in _NOISY_LOGGERS:
             logging.getLogger(name).setLevel(logging.ERROR)
 
-    def begin(self, request: web.BaseRequest) -> "ProxySpan":
+    def begin(self, request: Request) -> "ProxySpan":
         """Continue the caller's trace in the running task, or begin one."""
         headers = request.headers
         carrier = {

@@ -29,11 +29,15 @@ class HeadersTimer:
     """Calls ``expire`` when the instance has kept a call waiting for ``limit_s``."""
 
     def __init__(
-        self, call: CallState, limit_s: float, expire: Callable[[], None]
+        self,
+        call: CallState,
+        limit_s: float,
+        expire: Callable[[], None],
+        waited_s: float = 0.0,
     ) -> None:
         self._call, self._limit_s, self._expire = call, limit_s, expire
         self._loop = asyncio.get_running_loop()
-        self._timer = self._loop.call_later(limit_s, self._check)
+        self._timer = self._loop.call_later(limit_s - waited_s, self._check)
 
     def cancel(self) -> None:
         """Stop it, as the response has begun or the try has ended."""

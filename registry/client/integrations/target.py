@@ -13,7 +13,8 @@ import math
 import re
 import time
 from collections.abc import Mapping
-from contextlib import ExitStack
+from contextlib import AbstractContextManager, ExitStack
+from functools import lru_cache
 from typing import Any, Self, TypedDict, cast
 
 from registry.client.asking.queries import Words, tags_of
@@ -139,21 +140,26 @@ class Attempts:
         self._answer_s = self._after_lookup_s(answer_s)
         self._connecting_s = 0.0
         self._waited_s = 0.0
-        self._end = ExitStack()
+        # It ends the present try.
+        self._made: AbstractContextManager[object] | None = None
 
     def __enter__(self) -> Self:
         return self._begin(self._hand_over_s() if self._tags else 0.0)
 
     async def __aenter__(self) -> Self:
+        if self._made is not None:  # The proxy continues a try that has begun.
+            return self
         if self._tags:
             await self._view.await_hand_over(self._tags, self._hand_over_s())
         return self._begin(0.0)
 
     def __exit__(self, *error: Any) -> None:
-        self._end.__exit__(*error)
+        made, self._made = self._made, None
+        if made is not None:
+            made.__exit__(*error)
 
     async def __aexit__(self, *error: Any) -> None:
-        self._end.__exit__(*error)
+        self.__exit__(*error)
 
     def _hand_over_s(self) -> float:
         """A caller that is in a hurry to connect waits for a tag only half as long."""
@@ -173,8 +179,9 @@ class Attempts:
     def report_now(self) -> None:
         """Report a try that may last for days. It stays a load until the block ends."""
         self.call.view.began(self.call.instance)
-        self._end.close()
-        self._end.callback(self.call.view.ended, self.call.instance)
+        self.__exit__(None, None, None)
+        self._made = load = ExitStack()
+        load.callback(self.call.view.ended, self.call.instance)
 
     def expect_body(self, headers: Mapping[str, str]) -> None:
         """Record the headers of the response that the caller gets."""
@@ -189,7 +196,10 @@ class Attempts:
 
     def detach(self) -> ExitStack:
         """Let the present try outlast the block; closing the result ends it."""
-        return self._end.pop_all()
+        end, made, self._made = ExitStack(), self._made, None
+        if made is not None:
+            end.push(made)
+        return end
 
     @property
     def connect_left_s(self) -> float | None:
@@ -220,9 +230,10 @@ class Attempts:
         If a time-out would be retried, it leaves time for the other instances.
         """
         left_s = _left(self._after_lookup_s(limit_s), self._waited_s)
+        if (tries := self._tries_left(TIMEOUT)) <= 1:
+            return left_s
         shared_s = _left(self._answer_s, self._waited_s)
-        tries = self._tries_left(TIMEOUT)
-        if shared_s is None or tries <= 1 or not self._withdraw():
+        if shared_s is None or not self._withdraw():
             return left_s
         self._view.retry_budget.deposit(100)  # The retry is not needed yet.
         return (left_s or shared_s) / tries
@@ -249,9 +260,11 @@ class Attempts:
     def answered(self, status: int) -> bool:
         """Record an answer; return True if another try has begun: close the answer."""
         self.call.answered(status)
-        word = REJECTED if status == TOO_MANY_REQUESTS else ""
-        names = word, str(status), f"{status // 100}xx"
-        return not self._retried.isdisjoint(names) and self._try_again()
+        return self.may_retry(status) and self._try_again()
+
+    def may_retry(self, status: int) -> bool:
+        """True if this status is a reason for another try."""
+        return not self._retried.isdisjoint(_names_of(status))
 
     def _try_again(self) -> bool:
         call = self.call
@@ -279,12 +292,12 @@ class Attempts:
 
     def _pick(self, wait_s: float = 0.0) -> None:
         """Begin the next try, and end the former one."""
-        former, end = self._end, ExitStack()
         made = self._calls.made(self._view, wait_s, **self._choice)
-        self.call = end.enter_context(made)
+        self.call = made.__enter__()
         self.call.path = self._path
-        self._end = end
-        former.close()
+        former, self._made = self._made, made
+        if former is not None:
+            former.__exit__(None, None, None)
 
     def _withdraw(self) -> bool:
         retry = self._retry
@@ -305,6 +318,12 @@ class Attempts:
             exclude=exclude,
             tags=self._tags,
         )
+
+
+@lru_cache(maxsize=64)
+def _names_of(status: int) -> tuple[str, ...]:
+    word = REJECTED if status == TOO_MANY_REQUESTS else ""
+    return word, str(status), f"{status // 100}xx"
 
 
 def _left(limit_s: float | None, spent_s: float) -> float | None:

@@ -3,12 +3,14 @@
 import asyncio
 import json
 import socket
+import ssl
 from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import dataclass
 
 import h11
 from prometheus_client.parser import text_string_to_metric_families
 
+from bench.launchers.certificates import Authority
 from bench.launchers.ports import LOOPBACK
 from registry.client import AsyncRegistry
 from registry.proxy.server import ProxySettings, serve
@@ -137,6 +139,14 @@ async def raw_instance(talk, tls=None):
         for task in tasks:
             task.cancel()
         await asyncio.gather(*tasks)
+
+
+def contexts(tmp_path):
+    authority = Authority(tmp_path)
+    issued = authority.issue("shop", dns=("localhost",))
+    own = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    own.load_cert_chain(issued.cert_file, issued.key_file)
+    return own, ssl.create_default_context(cafile=authority.ca_file)
 
 
 def says(answer):

@@ -3,7 +3,6 @@
 import asyncio
 import functools
 import socket
-import ssl
 import struct
 import tracemalloc
 from concurrent.futures import ThreadPoolExecutor
@@ -12,7 +11,6 @@ from types import SimpleNamespace
 
 import pytest
 
-from bench.launchers.certificates import Authority
 from bench.launchers.ports import LOOPBACK
 from registry.client.calling import call_state
 from registry.client.calling.names import UrlName
@@ -23,6 +21,7 @@ from registry.proxy.pool import InstancePool, connect_error
 from tests.integration.registry.proxy.bed import (
     END_OF_HEAD,
     OK,
+    contexts,
     proxying,
     raw_instance,
     read_answer,
@@ -42,14 +41,6 @@ def on_uvloop(test):
             runner.run(asyncio.wait_for(test(**fixtures), 30))
 
     return run
-
-
-def contexts(tmp_path):
-    authority = Authority(tmp_path)
-    issued = authority.issue("shop", dns=("localhost",))
-    own = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
-    own.load_cert_chain(issued.cert_file, issued.key_file)
-    return own, ssl.create_default_context(cafile=authority.ca_file)
 
 
 @on_uvloop

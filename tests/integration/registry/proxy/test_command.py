@@ -12,10 +12,17 @@ import pytest
 
 from bench.launchers.deadlines import expect_within
 from bench.launchers.ports import LOOPBACK
-from tests.integration.registry.proxy.bed import END_OF_HEAD, OK, raw_instance
+from tests.integration.registry.proxy.bed import (
+    END_OF_HEAD,
+    OK,
+    contexts,
+    raw_instance,
+    says,
+)
 from tests.support.command_line import run, unused_url
 from tests.support.fakes.scripted_registry import scripted_registry
-from tests.support.services.calling import publish, reported
+from tests.support.programs import line, program
+from tests.support.services.calling import lists, publish, reported
 
 pytestmark = pytest.mark.slow
 
@@ -44,6 +51,20 @@ def test_proxy_spends_no_memory_on_rich():
 
     assert b"structlog.dev" in ended.stderr
     assert b"pygments" not in ended.stderr
+
+
+async def test_proxy_trusts_the_systems_authorities(tmp_path):
+    own, _ = contexts(tmp_path)
+    async with raw_instance(says(OK), own) as shop, scripted_registry() as registry:
+        listed = shop.listed(host="localhost", metadata={"scheme": "https"})
+        lists(registry, {"shop": [listed]})
+        async with program(
+            sys.executable, "-m", "registry", "proxy", "--url", registry.url,
+            "--listen", "0", SSL_CERT_FILE=str(tmp_path / "ca.pem"),
+        ) as process:  # fmt: skip
+            url = json.loads(await line(process))["url"]
+            async with aiohttp.request("GET", f"{url}/shop/") as answer:
+                assert await answer.read() == b"ok"
 
 
 @pytest.mark.realtime

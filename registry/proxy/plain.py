@@ -1,0 +1,102 @@
+"""Recognizes the requests and responses that can be passed on in one piece.
+
+aiohttp's parsers read the headers, as for any other call. Programs repeat their
+headers, so the results are cached.
+"""
+
+import asyncio
+import re
+from functools import lru_cache
+from http import HTTPStatus
+from typing import Any
+
+import msgspec
+from aiohttp.base_protocol import BaseProtocol
+from aiohttp.http import HttpProcessingError, HttpRequestParser, HttpResponseParser
+from multidict import CIMultiDictProxy
+
+from registry.client.calling.bodies import EVENT_STREAM
+from registry.http.access.pages import may_be_browser
+from registry.proxy.heads import request_lines, response_lines
+from registry.proxy.parser import SUFFIX
+
+END_OF_HEADERS = b"\r\n\r\n"
+_MAX_HEADER_BYTES, _MAX_CACHED = 4_096, 64
+_LINE = re.compile(
+    rb"(GET|POST|PUT|PATCH|DELETE) (/[\w.~!$&'()*+,;=:@/?%\[\]-]*+) HTTP/1\.1\r\n"
+).match
+# These headers need more than copying.
+_NOT_IN_REQUESTS = ("Expect", "Transfer-Encoding", "Upgrade")
+_NOT_IN_RESPONSES = ("Location", "Set-Cookie", "Transfer-Encoding", "Upgrade")
+_WITHOUT_BODY = (HTTPStatus.NO_CONTENT, HTTPStatus.NOT_MODIFIED)
+
+
+class PlainRequest(msgspec.Struct, gc=False):
+    """A request whose body has a known length. The body may be incomplete."""
+
+    method: str
+    path: str
+    headers: CIMultiDictProxy[str]
+    # The header lines for an instance, without `Host`.
+    lines: bytes
+    body_bytes: int
+    body: bytes
+
+
+def plain_request(data: bytes) -> PlainRequest | None:
+    """Return the request with which these bytes begin, if it is plain."""
+    top, end, body = data.partition(END_OF_HEADERS)
+    line = _LINE(top) if end and len(top) <= _MAX_HEADER_BYTES else None
+    if line is None or (known := _request_headers(top[line.end() :])) is None:
+        return None
+    return PlainRequest(line[1].decode(), line[2].decode(), *known, body)
+
+
+def plain_response(data: bytes) -> tuple[int, bytes] | None:
+    """Return the status and the caller's bytes, if this is one whole plain response."""
+    top, end, body = data.partition(END_OF_HEADERS)
+    known = _response_headers(top) if end and len(top) <= _MAX_HEADER_BYTES else None
+    if known is None or known[2] != len(body):
+        return None
+    return known[0], known[1] + body
+
+
+@lru_cache(_MAX_CACHED)
+def _request_headers(lines: bytes) -> tuple[CIMultiDictProxy[str], bytes, int] | None:
+    message = _parsed(HttpRequestParser, b"POST / HTTP/1.1\r\n" + lines)
+    if message is None or SUFFIX in lines or may_be_browser(message.headers):
+        return None
+    headers = message.headers
+    if any(map(headers.__contains__, _NOT_IN_REQUESTS)):
+        return None
+    return headers, request_lines(message), int(headers.get("Content-Length", 0))
+
+
+@lru_cache(_MAX_CACHED)
+def _response_headers(top: bytes) -> tuple[int, bytes, int] | None:
+    message = _parsed(HttpResponseParser, top)
+    if message is None or message.code < HTTPStatus.OK:
+        return None
+    headers, has_body = message.headers, message.code not in _WITHOUT_BODY
+    length = headers.get("Content-Length", "" if has_body else "0")
+    if (
+        not (length.isdecimal() if has_body else length == "0")
+        or any(map(headers.__contains__, _NOT_IN_RESPONSES))
+        or headers.get("Content-Type", "").startswith(EVENT_STREAM)
+    ):
+        return None
+    return message.code, response_lines(message) + b"\r\n", int(length)
+
+
+def _parsed(parser_class: Any, top: bytes) -> Any:
+    """Return the message if its connection stays open, and it ends where we think."""
+    loop = asyncio.get_running_loop()
+    parser = parser_class(BaseProtocol(loop), loop, 1, auto_decompress=False)
+    try:
+        # A lenient parser takes a bare line feed for the end of a line.
+        early, *_ = parser.feed_data(top + END_OF_HEADERS[:-1])
+        messages = () if early else parser.feed_data(END_OF_HEADERS[-1:])[0]
+    except HttpProcessingError:
+        return None
+    message = messages[0][0] if messages else None
+    return message if message and not message.should_close else None

@@ -1,0 +1,233 @@
+"""The usual call, without a task: one read and one write in each direction.
+
+    plain request --> idle connection --> whole plain response --> caller
+          |                  |                     |
+          '------------------'---------------------'--> hand_over --> ``relay``
+
+Only a first try that ends with a response for the caller is finished here. In all other
+cases the call is *handed over*: aiohttp parses the request again, and ``relay``
+continues the same try. So only ``relay`` handles errors, retries, timeouts and streams.
+
+The writes of one turn of the loop are made together. A system call between two picks
+would empty the processor's caches, which costs a busy proxy a seventh of its CPU.
+"""
+
+import asyncio
+import math
+from contextlib import ExitStack, suppress
+from typing import Protocol, cast
+
+from aiohttp.connector import Connection
+
+from registry.client.calling.names import UrlName
+from registry.client.integrations.target import Attempts
+from registry.proxy.addressing import OWN_PREFIX, Target, plain_target
+from registry.proxy.buffers import BUFFER_BYTES
+from registry.proxy.errors import ProxyError
+from registry.proxy.exchange import await_response
+from registry.proxy.plain import PlainRequest, plain_response
+from registry.proxy.pool import InstanceProtocol
+from registry.proxy.records import CallRecord, Recorder
+from registry.proxy.relay import HttpRelay
+
+# A longer call is handed over, or its caller's connection could pass for an idle one.
+MAX_SHORT_S = 60.0
+
+
+class Caller(Protocol):
+    """A caller's connection."""
+
+    # Its short call, until that ends or the handler takes it.
+    short: "ShortCall | None"
+    wire: asyncio.Transport
+
+    def parse(self, data: bytes) -> None:
+        """Give bytes to aiohttp."""
+
+
+class ShortCalls:
+    """The short calls of one port. They share one timer."""
+
+    def __init__(
+        self,
+        relay: HttpRelay,
+        recorder: Recorder,
+        port: int,
+        *,
+        by_host: bool,
+        only: UrlName | None,
+    ) -> None:
+        self.relay, self.recorder = relay, recorder
+        self._port, self._by_host, self._only = port, by_host, only
+        self._loop = asyncio.get_running_loop()
+        # For each call that waits for its response, when to hand it over.
+        self.waiting: dict[ShortCall, float] = {}
+        self._timer: asyncio.TimerHandle | None = None
+        self._timer_s = math.inf
+        self._requests: list[tuple[ShortCall, PlainRequest, Target]] = []
+        self._responses: list[tuple[asyncio.Transport, bytes]] = []
+
+    def begin(self, caller: Caller, request: PlainRequest, data: bytes) -> bool:
+        """Begin the call that ``data`` asks for; False if it is no short one."""
+        relay, host = self.relay, request.headers.get("Host", "")
+        try:
+            target = plain_target(request.path, host, self._by_host, self._only)
+            view = relay.services.found(target.name, has_port=target.has_port)
+        except ProxyError:
+            return False
+        if (
+            view is None
+            or target.name.tags
+            or target.prefix == OWN_PREFIX
+            or len(request.body) > BUFFER_BYTES
+        ):
+            return False
+        record = CallRecord(
+            self.recorder, "http", target.name.name, request, target.path
+        )
+        record.view = view
+        attempts = relay.attempts(view, request, target, has_stream=False)
+        caller.short = call = ShortCall(self, caller, data, record, attempts)
+        try:
+            attempts.__enter__()
+        except Exception as error:
+            call.error = error
+            call.hand_over()
+        else:
+            self._write_soon()
+            self._requests.append((call, request, target))
+        return True
+
+    def respond(self, wire: asyncio.Transport, response: bytes) -> None:
+        """Send a response, before aiohttp could handle a later request."""
+        self._write_soon()
+        self._responses.append((wire, response))
+
+    def _write_soon(self) -> None:
+        if not (self._requests or self._responses):
+            self._loop.call_soon(self._write)
+
+    def _write(self) -> None:
+        requests, self._requests = self._requests, []
+        responses, self._responses = self._responses, []
+        for wire, response in responses:
+            if not wire.is_closing():
+                wire.write(response)
+        for call, request, target in requests:
+            try:
+                is_sent = bool(call.data) and self._send(call, request, target)
+            except Exception:  # ``relay`` meets the same error, and reports it.
+                is_sent = False
+            if not is_sent:
+                call.hand_over()
+
+    def _send(self, call: "ShortCall", request: PlainRequest, target: Target) -> bool:
+        attempts, pool = call.attempts, self.relay.pool
+        instance = attempts.call.instance
+        _, origin, host = pool.place_of(instance)
+        if target.has_port:
+            if instance.port == self._port:  # It may be the proxy itself.
+                return False
+            host = request.headers.get("Host", host)
+        line = f"{request.method} {target.path} HTTP/1.1\r\nHost: {host}\r\n"
+        head = line.encode("utf-8", "surrogateescape") + request.lines
+        call.limit_s = self.relay.limit_s(attempts)
+        if (connection := pool.reuse(origin)) is None:
+            return False
+        call.connection = connection
+        protocol = cast(InstanceProtocol, connection.protocol)
+        protocol.short, protocol.idle_since_s = call, 0.0
+        wire = cast(asyncio.Transport, protocol.transport)
+        wire.write(b"%b\r\n%b" % (head, request.body))
+        wait_s = min(call.limit_s, attempts.call.timeout_s or MAX_SHORT_S, MAX_SHORT_S)
+        self.waiting[call] = due_s = self._loop.time() + wait_s
+        if due_s < self._timer_s:
+            self._set_timer(due_s)
+        return True
+
+    def _set_timer(self, due_s: float) -> None:
+        if self._timer is not None:
+            self._timer.cancel()
+        self._timer_s = due_s
+        self._timer = self._loop.call_at(due_s, self._hand_over_late)
+
+    def _hand_over_late(self) -> None:
+        now_s, self._timer_s = max(self._timer_s, self._loop.time()), math.inf
+        for call in [one for one, due_s in self.waiting.items() if due_s <= now_s]:
+            call.hand_over()
+        if self.waiting:
+            self._set_timer(min(self.waiting.values()))
+
+
+class ShortCall:
+    """One call. After the hand-over, it is the ``relay.Begun`` of its request."""
+
+    # What the pick has raised.
+    error: Exception | None = None
+    # None unless the request has been sent.
+    connection: Connection | None = None
+    limit_s = 0.0
+
+    def __init__(
+        self,
+        calls: ShortCalls,
+        caller: Caller,
+        data: bytes,
+        record: CallRecord,
+        attempts: Attempts,
+    ) -> None:
+        self._calls, self._caller = calls, caller
+        # The request's bytes; empty after the hand-over.
+        self.data = data
+        self.record, self.attempts = record, attempts
+
+    def received(self, protocol: InstanceProtocol, data: bytes) -> bool:
+        """Finish the call with an instance's first bytes, or else hand it over."""
+        calls, attempts, wire = self._calls, self.attempts, self._caller.wire
+        response = plain_response(data)
+        if (
+            response is None
+            or attempts.may_retry(response[0])
+            or calls.relay.is_stopping
+            or protocol.writing_paused
+            or wire.is_closing()
+        ):
+            self.hand_over()
+            return False
+        status, call, record = response[0], attempts.call, self.record
+        del calls.waiting[self]
+        protocol.short = self._caller.short = None
+        call.answered(status)
+        calls.respond(wire, response[1])
+        protocol.release(cast(Connection, self.connection))
+        calls.relay.counters.answers[status // 100] += 1
+        record.tries.append(call)
+        record.responded(status)
+        attempts.__exit__(None, None, None)
+        record.end()
+        return True
+
+    def hand_over(self) -> None:
+        """Let aiohttp's handler continue the call."""
+        if data := self._leave():
+            self._caller.parse(data)
+
+    def cancel(self) -> None:
+        """End the call, as its caller has gone before a handler has taken it."""
+        self._leave()
+        with suppress(asyncio.CancelledError), self.record, ExitStack() as at_end:
+            if self.error is None:
+                self.record.tries.append(self.attempts.call)
+                at_end.push(self.attempts)
+            if self.connection is not None:
+                at_end.callback(self.connection.close)
+            raise asyncio.CancelledError
+
+    def _leave(self) -> bytes:
+        data, self.data = self.data, b""
+        self._calls.waiting.pop(self, None)
+        if data and self.connection is not None:
+            protocol = cast(InstanceProtocol, self.connection.protocol)
+            protocol.short = None
+            await_response(protocol, has_body=True)
+        return data
