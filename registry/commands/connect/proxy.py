@@ -8,7 +8,7 @@ import signal
 import socket
 import sys
 from collections.abc import Callable
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
 from importlib import import_module
 from typing import TYPE_CHECKING, Any
 
@@ -27,7 +27,7 @@ from registry.commands.asking.replicas import (
     parse_urls,
     target_options,
 )
-from registry.commands.connect.supervising import own_proxy
+from registry.commands.connect.supervising.program import FORWARDED_SIGNALS
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.http.connections import open_files
 from registry.names.addresses import host_port, is_loopback
@@ -41,6 +41,9 @@ if TYPE_CHECKING:
 
 # A caller's connection, the one to its instance, and an idle one.
 FILES_PER_CONNECTION = 3
+# How long the proxy of `run` has for its last calls.
+UNDER_RUN_GRACE_S = 1.0
+_CA_BUNDLE = "SSL_CERT_FILE"
 
 
 def _setting(option: str, *names: str, **details: Any) -> Callable[[F], F]:
@@ -189,7 +192,7 @@ def proxy(
       curl http://127.0.0.1:8180/shop/cart
       registry proxy --tcp '5432=db;tag=leader'
     """
-    _import_structlog_alone()
+    import_modules()
     # Imported here, as they bring aiohttp, which other commands do not need.
     from registry.client import AsyncRegistry
     from registry.client.watching.list_files import default_folder
@@ -228,7 +231,7 @@ def proxy(
     listen_source = click.get_current_context().get_parameter_source("listen")
     if under_run is not None:
         listener = socket.socket(fileno=under_run)
-        given["grace_s"] = own_proxy.GRACE_S
+        given["grace_s"] = UNDER_RUN_GRACE_S
     elif offered or not (tcp or http) or listen_source is not ParameterSource.DEFAULT:
         listener = _bound(host, port)
     settings = ProxySettings(
@@ -278,14 +281,24 @@ def _tracing(caller: str) -> "Tracing":
         raise WrongSetting(f"--trace: {error}") from None
 
 
-def _import_structlog_alone() -> None:
-    """structlog imports rich if it can. The log does not use it, and it takes 3 MB."""
-    if "rich" not in sys.modules:
-        sys.modules["rich"] = None  # type: ignore[assignment]
-        try:
-            import_module("structlog")
-        finally:
+def import_modules() -> None:
+    """Import what a proxy needs, without 5 MB that it never uses.
+
+    structlog imports rich if it can. aiohttp reads the system's certificate authorities
+    for its default TLS context, but our connections have contexts of their own.
+    """
+    bundle = os.environ.get(_CA_BUNDLE)
+    os.environ[_CA_BUNDLE] = os.devnull
+    rich: object = sys.modules.setdefault("rich", None)  # type: ignore[arg-type]
+    try:
+        for name in ("client.aio", "node.event_loop", "proxy.server", "telemetry.logs"):
+            import_module(f"registry.{name}")
+    finally:
+        if rich is None:
             del sys.modules["rich"]
+        del os.environ[_CA_BUNDLE]
+        if bundle is not None:
+            os.environ[_CA_BUNDLE] = bundle
 
 
 async def _serve(
@@ -295,12 +308,28 @@ async def _serve(
 
     stop = asyncio.Event()
     if is_under_run:
-        own_proxy.stop_with_run(stop)
+        _stop_with_run(stop)
     else:
         for number in (signal.SIGTERM, signal.SIGINT):
             asyncio.get_running_loop().add_signal_handler(number, stop.set)
     async with registry:
         await serve(settings, registry, stop)
+
+
+def _stop_with_run(stop: asyncio.Event) -> None:
+    """Tell `run` of the start, and set ``stop`` when it ends: see ``own_proxy``."""
+    loop = asyncio.get_running_loop()
+
+    def on_end() -> None:
+        loop.remove_reader(0)
+        stop.set()
+
+    # A service manager may send these to all processes of a service.
+    for number in FORWARDED_SIGNALS:
+        signal.signal(number, signal.SIG_IGN)
+    loop.add_reader(0, on_end)
+    with suppress(OSError):  # `run` may have ended already.
+        os.write(0, b"\n")
 
 
 def _offered(services: tuple[str, ...]) -> list[str]:

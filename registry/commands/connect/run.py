@@ -48,8 +48,8 @@ from registry.commands.connect.supervising.election import Election, Terms
 from registry.commands.connect.supervising.guarded import LOST, GuardedProgram
 from registry.commands.connect.supervising.own_proxy import (
     PROXY_SETTING,
+    OwnProxy,
     no_proxy_settings,
-    own_proxy,
 )
 from registry.commands.connect.supervising.program import (
     STOP_SIGNALS,
@@ -180,25 +180,26 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
         named_authorities(urls)
     if not is_registered:
         say(f"registry: {off_notice(fields['name'])}", err=True)
-    show_warnings()
-    if ttl_s is None:
-        logging.getLogger("registry.client").addFilter(_is_not_about_the_ttl)
     if elects and LEADER in fields["tags"]:
         say("registry: --tag leader has no effect: the election gives it", err=True)
         fields["tags"] = tuple(tag for tag in fields["tags"] if tag != LEADER)
     caller = os.environ.get(CALLER_SETTING) or fields["name"]
     environ = os.environ | {CALLER_SETTING: caller}
 
-    async def supervise(terms: Terms | None) -> int:
+    async def supervise(terms: Terms | None, proxy: OwnProxy | None) -> int:
         async with AsyncExitStack() as at_end:
-            if has_proxy:
-                proxy = own_proxy(urls, fields["zone"], environ)
+            if proxy is not None:
                 environ[PROXY_SETTING] = await at_end.enter_async_context(proxy)
                 environ.update(no_proxy_settings(environ))
             return await _supervise(command, environ, urls, terms, fields)
 
     with ExitStack() as stack:
-        code = asyncio.run(supervise(_terms(voting, stack) if elects else None))
+        terms = _terms(voting, stack) if elects else None
+        proxy = OwnProxy(urls, fields["zone"], environ) if has_proxy else None
+        show_warnings()  # After the fork, as the proxy has a log of its own.
+        if ttl_s is None:
+            logging.getLogger("registry.client").addFilter(_is_not_about_the_ttl)
+        code = asyncio.run(supervise(terms, proxy))
     raise SystemExit(exit_code(code))
 
 

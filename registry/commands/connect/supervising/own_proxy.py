@@ -3,29 +3,36 @@
 It has a process of its own, so that its load cannot delay a heartbeat or a renewal.
 `run` keeps the listening socket, so calls wait there while a proxy is started again.
 
+The first proxy is a fork, which saves memory. Later ones are new processes, as `run`
+has threads by then.
+
 The proxy's stdin is a socket to `run`, the *link*. The proxy writes one byte to it when
 it has its ports. Each process knows by the link's end that the other one has ended.
 """
 
 import asyncio
 import os
-import signal
 import socket
 import subprocess
-from collections.abc import AsyncIterator, Mapping, Sequence
-from contextlib import ExitStack, asynccontextmanager, suppress
+from collections.abc import Mapping, Sequence
+from contextlib import ExitStack, suppress
 
 from registry.client import authorities, credentials, file_options
 from registry.commands.arguments.login_files import CA_OPTION, TOKEN_OPTION
-from registry.commands.connect.supervising.program import FORWARDED_SIGNALS, tell
+from registry.commands.connect.proxy import import_modules, proxy
+from registry.commands.connect.supervising.forked import Forked, can_fork
+from registry.commands.connect.supervising.program import tell
 from registry.commands.failures import CommandFailed
 from registry.commands.module_command import module_command
 
 PROXY_SETTING = "SERVICE_REGISTRY_PROXY"
 _ACCESS_LOG_SETTING = f"{PROXY_SETTING}_ACCESS_LOG"
 START_AGAIN_S = 0.5
-# How long a proxy has for its last calls, and until it is killed.
-GRACE_S, END_S = 1.0, 5.0
+# How long a stopping proxy has until it is killed.
+END_S = 5.0
+_NOT_STARTED = "the program was not started, as its proxy failed"
+
+_Process = Forked | subprocess.Popen[bytes]
 
 
 def no_proxy_settings(environ: Mapping[str, str]) -> dict[str, str]:
@@ -47,52 +54,107 @@ def no_proxy_settings(environ: Mapping[str, str]) -> dict[str, str]:
     return settings
 
 
-@asynccontextmanager
-async def own_proxy(
-    urls: Sequence[str], zone: str, environ: Mapping[str, str]
-) -> AsyncIterator[str]:
-    """Keep a proxy running, and yield its URL. Raises CommandFailed."""
-    options = [f"--url={','.join(urls)}", *([f"--zone={zone}"] if zone else [])]
-    if ca_file := file_options.given(authorities.CA_SETTING):
-        options += [CA_OPTION, ca_file]
-    started: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+class OwnProxy:
+    """Create it before the event loop; ``async with`` then keeps a proxy running."""
 
-    async def keep_running() -> None:
-        while True:
-            try:
-                await _run(listener, options, environ, started)
-            except OSError as error:
-                tell(f"the proxy cannot be run: {error}")
-            if not started.done():
-                return
-            tell("the proxy has ended; starting it again")
-            await asyncio.sleep(START_AGAIN_S)
+    def __init__(
+        self, urls: Sequence[str], zone: str, environ: Mapping[str, str]
+    ) -> None:
+        """Start the first proxy. Raises CommandFailed."""
+        self._environ = environ
+        self._options = [f"--url={','.join(urls)}"]
+        if zone:
+            self._options.append(f"--zone={zone}")
+        if ca_file := file_options.given(authorities.CA_SETTING):
+            self._options += [CA_OPTION, ca_file]
+        self._listener = socket.create_server(("127.0.0.1", 0))
+        try:
+            self._first = self._start(is_fork=can_fork())
+        except OSError as error:
+            tell(f"the proxy cannot be run: {error}")
+            raise CommandFailed(_NOT_STARTED) from None
 
-    with socket.create_server(("127.0.0.1", 0)) as listener:
-        keeping = asyncio.create_task(keep_running())
+    async def __aenter__(self) -> str:
+        """Return the proxy's URL, once it has its ports. Raises CommandFailed."""
+        started: asyncio.Future[None] = asyncio.get_running_loop().create_future()
+        self._keeping = keeping = asyncio.create_task(self._keep_running(started))
         try:
             await asyncio.wait([started, keeping], return_when=asyncio.FIRST_COMPLETED)
             if not started.done():
                 keeping.result()
-                raise CommandFailed("the program was not started, as its proxy failed")
-            yield f"http://127.0.0.1:{listener.getsockname()[1]}"
-        finally:
-            keeping.cancel()
-            await asyncio.wait([keeping])
+                raise CommandFailed(_NOT_STARTED)
+        except BaseException:
+            await self.__aexit__()
+            raise
+        return f"http://127.0.0.1:{self._listener.getsockname()[1]}"
+
+    async def __aexit__(self, *_error: object) -> None:
+        with self._listener:
+            self._keeping.cancel()
+            await asyncio.wait([self._keeping])
+
+    async def _keep_running(self, started: asyncio.Future[None]) -> None:
+        with suppress(OSError):
+            await _follow(*self._first, started)
+        while started.done():
+            tell("the proxy has ended; starting it again")
+            await asyncio.sleep(START_AGAIN_S)
+            try:
+                await _follow(*self._start(is_fork=False), started)
+            except OSError as error:
+                tell(f"the proxy cannot be run: {error}")
+
+    def _start(self, *, is_fork: bool) -> tuple[_Process, socket.socket]:
+        """Return a new proxy, and our end of its link."""
+        link, theirs = socket.socketpair()
+        with theirs, ExitStack() as stack:
+            descriptors = [self._listener.fileno()]
+            arguments = [f"--under-run={descriptors[0]}", *self._options]
+            file = file_options.given(credentials.FILE_SETTING)
+            if credentials.is_from_descriptor():
+                reading, writing = os.pipe()
+                stack.callback(os.close, reading)
+                with open(writing, "w") as pipe:
+                    pipe.write(credentials.authorization()["Authorization"])
+                descriptors.append(reading)
+                file = f"/dev/fd/{reading}"
+            arguments += [TOKEN_OPTION, file] if file else []
+            start = self._fork if is_fork else self._spawn
+            try:
+                return start(arguments, theirs.fileno(), descriptors), link
+            except OSError:
+                link.close()
+                raise
+
+    def _fork(self, arguments: list[str], link: int, kept: list[int]) -> Forked:
+        import_modules()  # After the fork, imports would copy shared pages.
+        return Forked(
+            proxy,
+            arguments,
+            env=self._environ,
+            stdin=link,
+            has_stdout=bool(self._environ.get(_ACCESS_LOG_SETTING)),
+            pass_fds=kept,
+        )
+
+    def _spawn(self, arguments: list[str], link: int, kept: list[int]) -> _Process:
+        has_stdout = self._environ.get(_ACCESS_LOG_SETTING)
+        return subprocess.Popen(
+            [*module_command("registry"), "proxy", *arguments],
+            env=self._environ,
+            stdin=link,
+            stdout=None if has_stdout else subprocess.DEVNULL,
+            pass_fds=kept,
+            start_new_session=True,  # Signals of the terminal are for the program.
+        )
 
 
-async def _run(
-    listener: socket.socket,
-    options: Sequence[str],
-    environ: Mapping[str, str],
-    started: asyncio.Future[None],
+async def _follow(
+    process: _Process, link: socket.socket, started: asyncio.Future[None]
 ) -> None:
-    """Run one proxy until it ends. Cancelling this ends it."""
+    """Wait until a proxy ends. Cancelling this ends it."""
     loop = asyncio.get_running_loop()
-    link, theirs = socket.socketpair()
     with link:
-        with theirs:
-            process = _spawn(listener.fileno(), theirs, options, environ)
         link.setblocking(False)
         try:
             while await loop.sock_recv(link, 1):
@@ -106,50 +168,3 @@ async def _run(
                         pass
             process.kill()
             process.wait()
-
-
-def _spawn(
-    listener: int,
-    link: socket.socket,
-    options: Sequence[str],
-    environ: Mapping[str, str],
-) -> subprocess.Popen[bytes]:
-    command = [
-        *module_command("registry"),
-        "proxy",
-        f"--under-run={listener}",
-        *options,
-    ]
-    descriptors, file = [listener], file_options.given(credentials.FILE_SETTING)
-    with ExitStack() as stack:
-        if credentials.is_from_descriptor():
-            reading, writing = os.pipe()
-            stack.callback(os.close, reading)
-            with open(writing, "w") as pipe:
-                pipe.write(credentials.authorization()["Authorization"])
-            descriptors.append(reading)
-            file = f"/dev/fd/{reading}"
-        return subprocess.Popen(
-            [*command, TOKEN_OPTION, file] if file else command,
-            env=environ,
-            stdin=link.fileno(),
-            stdout=None if environ.get(_ACCESS_LOG_SETTING) else subprocess.DEVNULL,
-            pass_fds=descriptors,
-            start_new_session=True,  # Signals of the terminal are for the program.
-        )
-
-
-def stop_with_run(stop: asyncio.Event) -> None:
-    """In the proxy: tell `run` of the start, and set ``stop`` when the link ends."""
-    loop = asyncio.get_running_loop()
-
-    def on_end() -> None:
-        loop.remove_reader(0)
-        stop.set()
-
-    # A service manager may send these to all processes of a service.
-    for number in FORWARDED_SIGNALS:
-        signal.signal(number, signal.SIG_IGN)
-    loop.add_reader(0, on_end)
-    with suppress(OSError):  # `run` may have ended already.
-        os.write(0, b"\n")

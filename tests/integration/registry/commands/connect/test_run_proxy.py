@@ -64,7 +64,7 @@ def proxy_of(process):
     return next(
         int(pid)
         for pid in pids
-        if "--under-run" in Path(f"/proc/{pid}/cmdline").read_text()
+        if "\0registry\0" in Path(f"/proc/{pid}/cmdline").read_text()
     )
 
 
@@ -84,6 +84,9 @@ async def test_proxy_is_started_again_and_ends_after_the_program():
         url = await said(process)
         assert re.fullmatch(r"http://127\.0\.0\.1:\d+", url)
 
+        # Only a fork has this name. It shares most of its memory with `run`.
+        comm = Path(f"/proc/{proxy_of(process)}/comm")
+        assert await asyncio.to_thread(comm.read_text) == "registry-proxy\n"
         os.kill(proxy_of(process), signal.SIGKILL)
         await said(process, "registry: the proxy has ended")
         async with aiohttp.request("GET", f"{url}/shop/") as answer:

@@ -1,0 +1,86 @@
+"""Runs another of our commands in a fork of this process.
+
+Both processes then share the pages of the modules that were imported before, which is
+more than half of their memory.
+"""
+
+import gc
+import os
+import signal
+import sys
+import threading
+import traceback
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from pathlib import Path
+from typing import NoReturn
+
+import click
+
+
+def can_fork() -> bool:
+    """False if a thread could hold a lock. On macOS, system libraries may have one."""
+    return sys.platform == "linux" and threading.active_count() == 1
+
+
+class Forked:
+    """Like ``subprocess.Popen`` in a new session. No event loop may run yet."""
+
+    def __init__(
+        self,
+        command: click.Command,
+        arguments: Sequence[str],
+        *,
+        env: Mapping[str, str],
+        stdin: int,
+        has_stdout: bool,
+        pass_fds: Sequence[int],
+    ) -> None:
+        for stream in filter(None, (sys.stdout, sys.stderr)):
+            stream.flush()
+        gc.freeze()  # Otherwise each collector would copy the shared pages.
+        self._pid = os.fork()
+        if self._pid == 0:
+            try:
+                os.setsid()
+                os.environ.update(env)
+                _keep_only(stdin, has_stdout, pass_fds)
+                _run(command, arguments)
+            except BaseException:
+                traceback.print_exc()
+            finally:
+                os._exit(1)
+
+    def kill(self) -> None:
+        """Send SIGKILL, unless the process was collected, and its id is free."""
+        with suppress(ChildProcessError):
+            if not os.waitpid(self._pid, os.WNOHANG)[0]:
+                os.kill(self._pid, signal.SIGKILL)
+
+    def wait(self) -> None:
+        """Wait for its end."""
+        with suppress(ChildProcessError):
+            os.waitpid(self._pid, 0)
+
+
+def _keep_only(stdin: int, has_stdout: bool, kept: Sequence[int]) -> None:
+    """Replace other descriptors, as their objects may still close these numbers."""
+    os.dup2(stdin, 0)
+    opened = [int(name) for name in os.listdir("/proc/self/fd")]
+    null = os.open(os.devnull, os.O_RDWR)
+    for descriptor in {*opened} - {0, 2, null, *kept, *([1] if has_stdout else [])}:
+        os.dup2(null, descriptor)
+
+
+def _run(command: click.Command, arguments: Sequence[str]) -> NoReturn:
+    name = f"registry-{command.name}"
+    with suppress(OSError):  # `top` and `pgrep` show this name.
+        Path("/proc/self/comm").write_text(name)
+    code = 0
+    try:
+        command.main(arguments, prog_name=name.replace("-", " ", 1))
+    except SystemExit as end:
+        code = end.code if isinstance(end.code, int) else 1
+    for stream in filter(None, (sys.stdout, sys.stderr)):
+        stream.flush()
+    os._exit(code)
