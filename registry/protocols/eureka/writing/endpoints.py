@@ -2,13 +2,16 @@
 
 from collections.abc import Awaitable, Callable
 from functools import partial
+from math import inf
 
 from aiohttp import web
 
 from registry.errors import EncodedBody, UnknownServiceId
+from registry.http.access.grants import Right
 from registry.http.answers import Reply
 from registry.http.callers import sender_of
 from registry.http.connections.request_queue import Priority
+from registry.http.guard import judged_grant
 from registry.http.mounts import Route
 from registry.http.reading import parse
 from registry.http.request import Request
@@ -18,7 +21,7 @@ from registry.protocols.eureka.conventions import refuse_if_cut_off
 from registry.protocols.eureka.stored import EurekaStatus
 from registry.protocols.eureka.writing import bodies, instances
 from registry.protocols.eureka.writing.translation import request_of
-from registry.protocols.eureka.writing.writer import Writer
+from registry.protocols.eureka.writing.writer import Writer, unchanged
 from registry.protocols.frontend import Context
 from registry.protocols.writes import ROUTINE_WRITE, WRITE, Rights, by_our_rule
 from registry.wording.redaction import has_hidden
@@ -26,7 +29,11 @@ from registry.wording.redaction import has_hidden
 _INSTANCE = "/apps/{app}/{instance_id}"
 # Clients repeat these in their queries. Where no handler reads one, it means nothing to
 # Netflix's server either, unless it comes from a peer.
-_REPEATED = ("lastDirtyTimestamp", "overriddenstatus", "status")
+_REPEATED = frozenset(("lastDirtyTimestamp", "overriddenstatus", "status"))
+# A replica that has committed a heartbeat of this age is not partitioned.
+_FRESH_S = 0.1
+# Looking up a member of an enum takes long.
+_DOWN, _REGISTER = EurekaStatus.DOWN, Right.REGISTER
 
 # Takes an application and an alias, and returns the id of that instance.
 IdBehind = Callable[[Request, str, str], Awaitable[str | None]]
@@ -38,6 +45,8 @@ class Writes:
     def __init__(self, context: Context, id_behind: IdBehind) -> None:
         self._context = context
         self._id_behind = id_behind
+        # When a heartbeat arrived that is committed by now.
+        self._renewed_s = -inf
 
     def routes(self) -> list[Route]:
         """Return the paths of these handlers, without the prefix."""
@@ -73,15 +82,36 @@ class Writes:
         await writer.register(sent, wanted)
         return Reply(status=web.HTTPNoContent.status_code)
 
-    def _renew(self, request: Request) -> Awaitable[Reply]:
-        _warn_of_options(request, *_REPEATED)
-        query = request.query
+    async def _renew(self, request: Request) -> Reply:
+        context, query, path = self._context, request.query, request.match_info
+        if not _REPEATED.issuperset(query):
+            _warn_of_options(request, *_REPEATED)
         dirty_ms = instances.timestamp_ms(
             query.get("lastDirtyTimestamp"), partial(warn, request)
         )
-        says_down = query.get("status", "").upper() == EurekaStatus.DOWN
-        sender = sender_of(request, self._context.clock.now_s())
-        return self._write(
+        says_down = query.get("status", "").upper() == _DOWN
+        wanted = stored.service_id_of(path["app"], path["instance_id"])
+        found = None if says_down else unchanged(context.catalog, wanted, dirty_ms)
+        grant, now_s = judged_grant(request), context.clock.now_s()
+        if found and (grant is None or grant.allows(_REGISTER, found.name)):
+            request[parse.SUBJECT] = {"service_id": str(wanted)}
+            if now_s > self._renewed_s + _FRESH_S:
+                self._refuse_if_cut_off()
+            sender = sender_of(request, now_s)
+            try:
+                await context.registrar.heartbeat(
+                    wanted, deadline_s=context.deadline_s(), sender=sender
+                )
+            except UnknownServiceId:
+                pass  # This replica was behind. A writer finds out more.
+            else:
+                self._renewed_s, lease = now_s, context.catalog.lease(wanted)
+                if lease is None or lease.expired or lease.registration is not found:
+                    writer = self._writer(request, path["instance_id"])
+                    writer.confirm(dirty_ms, sender, says_down=False)
+                return Reply()
+        sender = sender_of(request, context.clock.now_s())
+        return await self._write(
             request, lambda writer: writer.renew(dirty_ms, sender, says_down=says_down)
         )
 
@@ -133,12 +163,15 @@ class Writes:
         noted = partial(warn, request)
         writer = Writer(context, app, instance_id, Rights(request), noted)
         request.setdefault(parse.SUBJECT, {})["service_id"] = writer.wanted
-        # Refuse at once: Spring abandons a heartbeat that outlasts its interval, and
-        # then keeps using this replica.
+        self._refuse_if_cut_off()
+        return writer
+
+    def _refuse_if_cut_off(self) -> None:
+        """Spring abandons a heartbeat that outlasts its interval, and stays here."""
+        context = self._context
         if not context.registrar.is_holding():  # This spares a costly look at the view.
             longest_s = context.config.request_deadline_seconds
             refuse_if_cut_off(context.discovery, longest_s)
-        return writer
 
     async def _body(self, request: Request) -> bytes:
         try:

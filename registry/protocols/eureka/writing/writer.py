@@ -17,8 +17,10 @@ from dataclasses import replace
 from msgspec import structs
 
 from registry.catalog.causes.cause_kinds import CauseKind, kind_of
+from registry.catalog.indexes import stands_for
 from registry.catalog.instances.named_checks import awaits_report
 from registry.catalog.records import key_of
+from registry.catalog.views import Catalog
 from registry.discovery.reads import as_text
 from registry.errors import RegistrationChanged, UnknownCheck, UnknownServiceId
 from registry.fields import invalid
@@ -54,6 +56,24 @@ from registry.protocols.writes import BaseWriter, Rights, repeated
 
 # For this long after a registration, a request with an older stamp counts as delayed.
 LATE_WITHIN_S = 30.0
+# Looking up a member of an enum takes long.
+_UP = EurekaStatus.UP
+
+
+def unchanged(catalog: Catalog, wanted: str, dirty_ms: int) -> Registration | None:
+    """Return the registration of an instance that is UP, with this very stamp.
+
+    Nearly every heartbeat is for such an instance, and needs no ``Writer``.
+    """
+    lease = catalog.lease(wanted)
+    if lease is None or lease.expired or catalog.substitutes(wanted):
+        return None
+    found = lease.registration
+    original = stored.original_of(found)
+    if original is None or original.last_dirty_ms != dirty_ms or stands_for(found):
+        return None
+    is_interrupted = found.checks and any(one.is_reported for one in found.checks)
+    return found if original.status is _UP and not is_interrupted else None
 
 
 class Writer(BaseWriter):
@@ -161,13 +181,6 @@ class Writer(BaseWriter):
         It revives an instance that lost its address to another service. If the client
         registered again instead, it would end that service in turn.
         """
-
-        def is_current() -> bool:
-            living = self._living()
-            return living is not None and self._is_current(
-                living, last_dirty_ms, says_down
-            )
-
         replaced = None
         if self._living() is None:
             await self.catch_up()
@@ -180,23 +193,27 @@ class Writer(BaseWriter):
                 self._service_id,
                 deadline_s=self.deadline_s,
                 sender=sender,
-                is_routine=is_current,
+                is_routine=lambda: self._is_current(last_dirty_ms, says_down),
             )
         except UnknownServiceId as error:
             raise self._unknown() from error
         if replaced is not None and (original := stored.original_of(replaced)):
             await self._report(original.status, replaced.name)
+        self.confirm(last_dirty_ms, sender, says_down=says_down)
+
+    def confirm(self, last_dirty_ms: int, sender: Sender, *, says_down: bool) -> None:
+        """After a renewal, raise UnknownServiceId if the client must register."""
         # This replica has applied the renewal, and so everything before it.
-        if not is_current():
+        if not self._is_current(last_dirty_ms, says_down):
             if sender.waited_s and self._living() is None:
                 return  # It was cancelled during the wait. A 404 would bring it back.
             raise UnknownServiceId(
                 "the registry has another version of this instance: register again"
             )
 
-    def _is_current(self, living: Registration, dirty_ms: int, says_down: bool) -> bool:
-        original = stored.original_of(living)
-        if original is None:
+    def _is_current(self, dirty_ms: int, says_down: bool) -> bool:
+        living = self._living()
+        if living is None or (original := stored.original_of(living)) is None:
             return False
         if dirty_ms < original.last_dirty_ms and self._is_late(dirty_ms, living):
             return True

@@ -1,5 +1,6 @@
 """Register, renew and cancel."""
 
+import asyncio
 from urllib.parse import quote
 
 import pytest
@@ -19,6 +20,7 @@ from tests.integration.registry.protocols.eureka.writing.client import (
     eureka_api,
 )
 from tests.support.api.eureka import instance_body
+from tests.support.until import until
 
 
 def as_command(eureka: Eureka, at_ms: int) -> Register:
@@ -145,6 +147,27 @@ async def test_a_heartbeat_tells_of_a_change_that_was_missed() -> None:
         assert await eureka.put("?lastDirtyTimestamp=2000") == 404
         assert await eureka.put("?lastDirtyTimestamp=1000&status=DOWN") == 404
         assert await eureka.put("?lastDirtyTimestamp=null") == 200
+
+
+@pytest.mark.parametrize("is_replaced", [False, True])
+async def test_a_heartbeat_tells_of_a_change_that_overtook_it(is_replaced):
+    async with eureka_api() as eureka:
+        await eureka.register(lastDirtyTimestamp=1000)
+        api, consensus = eureka.api, eureka.api.consensus
+        own = {"name": "shop", "host": "10.0.0.1", "port": 1, "service_id": OUR_ID}
+        before = len(consensus.proposed)
+        consensus.hold()
+        change = asyncio.create_task(
+            api.request("POST", "/register", body=own)
+            if is_replaced
+            else api.request("DELETE", f"/deregister/{OUR_ID}")
+        )
+        await until(lambda: len(consensus.proposed) == before + 1)
+        beat = asyncio.create_task(eureka.put("?lastDirtyTimestamp=1000"))
+        await until(lambda: len(consensus.proposed) == before + 2)
+        consensus.release()
+
+        assert ((await change).status // 100, await beat) == (2, 404)
 
 
 async def test_a_clock_that_jumped_back_does_not_freeze_the_instance() -> None:
