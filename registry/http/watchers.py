@@ -44,8 +44,8 @@ MEMORY_SHARE = 0.95
 # The memory is measured again after so many bytes to streams. If it is running out,
 # the heaviest user loses its streams for so long.
 MEASURE_EACH_BYTES, SHEDS_FOR_S = 1024**2, 0.5
-# So many clients of a race learn of a change first, and the others so much later.
-FRONT_RUNNERS, HEAD_START_S = 2, 0.025
+# One client of a race learns of a change first, and the others so much later.
+HEAD_START_S = 0.025
 # Changes of tokens are polled for, as another thread reads their file.
 CHECK_TOKENS_S = 0.1
 
@@ -251,16 +251,14 @@ class Watchers:
         return watcher
 
     def _start_race(self, key: Hashable, change: asyncio.Future[None]) -> None:
-        """Give a few requests a head start, so that the crowd does not slow the winner.
+        """Give one request a head start, so that the crowd does not slow the winner.
 
-        The others mostly find the race decided, and do not run. The few are chosen at
+        The others mostly find the race decided, and do not run. The first is chosen at
         random, so that no client always loses.
         """
         parked = self._parked.get(key)
         if parked is not None and parked.change is change:
-            waiting = list(parked.requests)
-            for wake in self._random.sample(waiting, min(FRONT_RUNNERS, len(waiting))):
-                self._wake(key, wake)
+            self._wake(key, self._random.choice(list(parked.requests)))
             if parked.requests:
                 self._loop.call_later(HEAD_START_S, self._wake_all, key, change)
 

@@ -240,4 +240,7 @@ FAST = (
     "GET /services/{service_name}",
     "GET /route/{service_name}",
     "POST /report",
+    "GET /locks/{lock}",
+    "PUT /locks/{lock}/{id}",
+    "DELETE /locks/{lock}/{id}",
 )

@@ -24,7 +24,7 @@ from registry.http.answers import (
 )
 from registry.http.guard import judged_grant, may, permit, seen_by, user_of
 from registry.http.reading.parse import SUBJECT
-from registry.http.request import Client
+from registry.http.request import Client, Request
 from registry.http.warnings import warn
 from registry.http.watchers import HAS_WAITED
 from registry.keys.watches import ALL_SESSIONS, Kind, Subject
@@ -47,7 +47,7 @@ class LocksApi(Endpoints):
         context.metrics.register_families(context.lock_meter.families)
 
     @handles("PUT /locks/{lock}/{id}")
-    async def take(self, request: web.Request) -> web.Response:
+    async def take(self, request: Request) -> web.Response:
         context, contender = self._context, self._contender(request)
         body = await context.read_body(request)
         wanted = locks.wanted(contender.lock, request.query, body)
@@ -80,20 +80,20 @@ class LocksApi(Endpoints):
         return self._written(lock)
 
     @handles("POST /locks/{lock}/{id}")
-    async def renew(self, request: web.Request) -> web.Response:
+    async def renew(self, request: Request) -> web.Response:
         context, contender = self._context, self._contender(request)
         locks.check_renewal(request.query, await context.read_body(request))
         lock = await context.lock_service.renew(contender, context.deadline_s())
         return self._written(lock)
 
     @handles("DELETE /locks/{lock}/{id}")
-    async def release(self, request: web.Request) -> web.Response:
+    async def release(self, request: Request) -> web.Response:
         context, contender = self._context, self._contender(request)
         await context.lock_service.release(contender, context.deadline_s())
         return self._written(context.lock_service.describe(contender.lock))
 
     @handles("DELETE /locks/{lock}")
-    async def break_lock(self, request: web.Request) -> web.Response:
+    async def break_lock(self, request: Request) -> web.Response:
         context, name = self._context, parameters.LOCK.read(request)
         fence = locks.fence_to_break(request.query)
         request[SUBJECT] = {"fence": str(fence)}
@@ -101,7 +101,7 @@ class LocksApi(Endpoints):
         return self._written(context.lock_service.describe(name))
 
     @handles("GET /locks/{lock}")
-    async def lock(self, request: web.Request) -> Answer:
+    async def lock(self, request: Request) -> Answer:
         name = parameters.LOCK.read(request)
         if not _sees(request, name):
             service = elected_service(name)
@@ -112,7 +112,7 @@ class LocksApi(Endpoints):
         return held or fast_struct_response(self._shown(request, name), headers)
 
     @handles("GET /locks")
-    async def locks(self, request: web.Request) -> Answer:
+    async def locks(self, request: Request) -> Answer:
         context, query = self._context, request.query
         after = locks.AFTER.read(query) or ""
         search = (locks.SEARCH.read(query) or "").lower()
@@ -135,7 +135,7 @@ class LocksApi(Endpoints):
         )
         return fast_struct_response(page, headers)
 
-    def _shown(self, request: web.Request, name: str) -> Lock:
+    def _shown(self, request: Request, name: str) -> Lock:
         """Only an election has readers that neither contend nor discover everything."""
         lock = self._context.lock_service.describe(name)
         if not lock.client or not (service := elected_service(name)):
@@ -144,12 +144,12 @@ class LocksApi(Endpoints):
         client = token_name_for(lock.client, seen_by(request), shares_right=may_lead)
         return msgspec.structs.replace(lock, client=client)
 
-    def _has(self, request: web.Request, name: str, search: str) -> bool:
+    def _has(self, request: Request, name: str, search: str) -> bool:
         lock = self._shown(request, name)
         texts = filter(None, (name, lock.holder, lock.client))
         return any(search in text.lower() for text in texts)
 
-    async def _reach(self, request: web.Request) -> dict[str, str]:
+    async def _reach(self, request: Request) -> dict[str, str]:
         """A replica without a leader refuses waiters, so that they ask another one."""
         context, url = self._context, request.rel_url
         wanted, blocking = options.consistency(url), options.blocking_options(url)
@@ -160,9 +160,7 @@ class LocksApi(Endpoints):
         provenance = await context.reach(wanted)
         return read_headers(context.catalog.index, provenance)
 
-    def _held(
-        self, request: web.Request, subject: Subject, position: int
-    ) -> Held | None:
+    def _held(self, request: Request, subject: Subject, position: int) -> Held | None:
         """Return the wait of a client that knows the change at ``position`` already."""
         blocking = options.blocking_options(request.rel_url)
         if blocking is None or not blocking.index or HAS_WAITED in request:
@@ -184,7 +182,7 @@ class LocksApi(Endpoints):
         await self._context.reach(CONSISTENT)
         return await short_ids.meant(sent, service.__eq__) or sent
 
-    def _contender(self, request: web.Request) -> Contender:
+    def _contender(self, request: Request) -> Contender:
         """Raises NotPermitted unless the client may hold the lock in the path."""
         judge_again(request)
         name, grant = parameters.LOCK.read(request), judged_grant(request)
@@ -198,7 +196,7 @@ class LocksApi(Endpoints):
         return fast_struct_response(lock, headers)
 
 
-def _sees(request: web.Request, name: str) -> bool:
+def _sees(request: Request, name: str) -> bool:
     if name == EVERY_LOCK:
         return False
     if service := elected_service(name):

@@ -300,7 +300,7 @@ async def test_an_overloaded_replica_serves_holders_before_contenders() -> None:
         crowd.exception()
 
 
-async def test_a_release_wakes_only_a_few_waiters_at_first(
+async def test_a_release_wakes_only_one_waiter_at_first(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(watchers, "HEAD_START_S", 300)
@@ -308,8 +308,8 @@ async def test_a_release_wakes_only_a_few_waiters_at_first(
         await take(api, "job/a")
         reads = [await waiting(api, "/locks/job") for _ in range(5)]
         await delete(api, "job/a")
-        await until(lambda: sum(r.done() for r in reads) >= watchers.FRONT_RUNNERS)
+        await until(lambda: any(read.done() for read in reads))
 
-        assert api.context.watchers.count == len(reads) - watchers.FRONT_RUNNERS
+        assert api.context.watchers.count == len(reads) - 1
         api.context.watchers.close()
         assert {(await read).json["state"] for read in reads} == {"free"}

@@ -6,7 +6,7 @@ from functools import partial
 from typing import Any, cast
 
 from registry.http.answers import Held
-from registry.http.watchers import FRONT_RUNNERS, HEAD_START_S, Watchers
+from registry.http.watchers import HEAD_START_S, Watchers
 from tests.support.simulation.virtual import virtually
 
 CROWD = 10
@@ -39,11 +39,11 @@ async def test_change_wakes_all_requests_at_once() -> None:
 
 
 @virtually
-async def test_race_wakes_a_few_at_once_and_all_that_still_wait_later() -> None:
+async def test_race_wakes_one_at_once_and_all_that_still_wait_later() -> None:
     crowd = Crowd()
     leave = [crowd.park(number) for number in range(CROWD)]
     await crowd.announce()
-    assert len(crowd.woken) == FRONT_RUNNERS
+    assert len(crowd.woken) == 1
 
     gone = min({*range(CROWD)} - {*crowd.woken})
     leave[gone]()

@@ -19,6 +19,7 @@ from tests.support.simulation.loop import SimLoop
 
 ALL = Settings(frontends=(ConsulFrontend, EurekaFrontend))
 TEAM = 'register = ["web*"]\ndiscover = ["web*"]\nreport = ["web"]\nwrite_keys = ["a*"]'
+TEAM += '\nlock = ["job"]'
 RIGHTS = {
     "admin": "admin = true",
     "team": TEAM,
@@ -97,6 +98,8 @@ BEGINNINGS = {
     "PUT /v1/catalog/register": NODE | {"Service": {"Service": "web", "Port": 9}},
     "POST /eureka/apps/WEB": {"instance": INSTANCE},
     "PUT /eureka/apps/WEB/e1?status=UP": None,
+    "PUT /locks/job/a": {"ttl_seconds": 30},
+    "GET /locks/job": None,
 }
 ENDS = {
     "PUT /eureka/apps/WEB/e1/metadata?a=b": None,
@@ -111,6 +114,7 @@ ENDS = {
     "PUT /v1/agent/service/deregister/c1": None,
     "PUT /v1/catalog/deregister": {"Node": "n1"},
     "DELETE /deregister/n": None,
+    "DELETE /locks/job/a": None,
 }
 # Not all of these succeed. None begins a session or writes by a transaction, as those
 # commands have random ids.
