@@ -31,6 +31,7 @@ from bench.gate_limits import (
     verdict,
 )
 from bench.gate_platform import COLD_READ, STEADY_HEARTBEAT, Platforms
+from bench.gate_proxy import PROXIED_CALL, proxied_us
 from bench.launchers import issuer
 from bench.launchers.cluster import ProcessCluster
 from bench.launchers.other_version import (
@@ -74,7 +75,7 @@ WAVES = {
     "registration by a ServiceAccount": 4,
 }
 # All requests, in the order in which a turn finishes them.
-KINDS = (*WAVES, COLD_READ, STEADY_HEARTBEAT)
+KINDS = (*WAVES, COLD_READ, STEADY_HEARTBEAT, PROXIED_CALL)
 
 # Takes the turn with this number, and measures at least these requests. Returns the
 # newer version's CPU for each, divided by the older one's.
@@ -201,10 +202,12 @@ def _turn(
             (as_peer(name, three, ONE_CORE), as_peer(name, alone, ONE_CORE, words))
             for name, three, alone in started
         ]
-        return {
-            kind: (one / other) ** step
-            for kind, (one, other) in _cpu_us(peers, account, wanted, stack).items()
-        }
+        of_replicas = set(wanted) - {PROXIED_CALL}
+        used_us = _cpu_us(peers, account, of_replicas, stack)
+        if PROXIED_CALL in wanted:
+            versions = zip(trees[::step], (three for three, _ in peers), strict=True)
+            used_us[PROXIED_CALL] = proxied_us(list(versions), data)
+        return {kind: (one / other) ** step for kind, (one, other) in used_us.items()}
 
 
 def _demand_running(name: str, clusters: Sequence[ProcessCluster]) -> None:

@@ -50,6 +50,11 @@ def compile_packages(tree: Path) -> None:
         compileall.compile_dir(tree / name, quiet=1)
 
 
+def registry_command(tree: Path) -> tuple[str, ...]:
+    """Return the command `registry` of the code in a folder."""
+    return (sys.executable, "-c", _SERVE, str(tree.resolve()))
+
+
 def serve_command(tree: Path) -> tuple[str, ...]:
     """Return `registry serve` of the code in a folder, for `ReplicaProcess.command`."""
-    return (sys.executable, "-c", _SERVE, str(tree.resolve()), "serve")
+    return (*registry_command(tree), "serve")

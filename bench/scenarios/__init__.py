@@ -54,6 +54,7 @@ SCENARIOS = {
     "access-logs": Scenario("access_logs"),
     "routing": Scenario("routing"),
     "proxy": Scenario("proxy", peers=("nginx",)),
+    "footprint": Scenario("footprint"),
     "sick-instance": Scenario("sick_instance", peers=("nginx",), is_strict=True),
     "watch": Scenario("watch"),
     "dns": Scenario("dns", peers=("coredns",)),

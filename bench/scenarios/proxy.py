@@ -18,6 +18,7 @@ from bench.launchers.waiting import wait_until
 from bench.load import cores
 from bench.load.meter import peak_rss_mb
 from bench.load.sockets import ANSWER_S, ask, ask_all, try_ask
+from bench.load.stream import TRACEPARENT
 from bench.peers import proxies
 from bench.peers.clients import NativeClient
 from bench.peers.ours import login, secured
@@ -28,18 +29,22 @@ from bench.runs.results import Figure, Outcome, Sample, cost, figure
 from bench.scenarios.ratios import NO_LIMITS, cpus, disturbances
 from bench.scenarios.sides import OURS, Side, cpu, interleaved, pace, setting
 from bench.scenarios.stage import Stage
+from registry.http.access.grants import Right
 
 NAME = "proxy"
 WORKLOAD = (
     "16 connections, and then one, get 1 kB from three instances through `registry "
     "proxy`, Envoy and nginx. The first two follow three replicas with a token and "
-    "TLS, and report their calls. Then our proxy passes 1 GiB down and up, to a fast "
-    "and a slow reader."
+    "TLS, follow the policy `adaptive`, and report their calls. Then our proxy "
+    "passes 1 GiB down and up, to a fast and a slow reader."
 )
-CPU_LIMITS = {"envoy": (None, 3.0), "nginx": NO_LIMITS}
+CPU_LIMITS = {"envoy": (None, 1.0), "nginx": NO_LIMITS}
 MEMORY_MB = 60.0
 SMALL, LARGE = "small", "large"
+RIGHTS = (Right.REPORT, Right.POLICY)
+POLICY_PATH, POLICY = f"/services/{SMALL}/policy", {"balancing": {"policy": "adaptive"}}
 REQUEST = f"GET / HTTP/1.1\r\nHost: {SMALL}\r\n\r\n".encode()
+TRACED = REQUEST.removesuffix(b"\r\n") + TRACEPARENT + b"\r\n"
 ANSWER = (
     b"HTTP/1.1 200 OK\r\nContent-Type: text/plain\r\nContent-Length: 1000\r\n\r\n"
     + b"x" * 1000
@@ -55,14 +60,16 @@ def run(stage: Stage) -> Outcome:
     with ExitStack() as stack:
         xds_ports = stack.enter_context(ports(3))
         cluster = stack.enter_context(
-            secured(beside_load, names="*", xds_ports=xds_ports)
+            secured(beside_load, names="*", more_rights=RIGHTS, xds_ports=xds_ports)
         )
         instances = []
         for name in "abc":
             own = replace(beside_load, folder=stage.folder / name, answer=ANSWER)
             instances += stack.enter_context(raw(own)).urls
-        _register(cluster, SMALL, instances)
-        _register(cluster, LARGE, [stack.enter_context(_large_bodies())])
+        register(cluster, SMALL, instances)
+        policy = NativeClient(cluster.token).request("PUT", POLICY_PATH, POLICY)
+        ask(cluster.urls[0], policy)
+        register(cluster, LARGE, [stack.enter_context(_large_bodies())])
 
         variables = login(beside_load, cluster)
         mine = stack.enter_context(proxies.ours(alone, variables))
@@ -86,7 +93,8 @@ def run(stage: Stage) -> Outcome:
     return Outcome(NAME, WORKLOAD, tuple(samples), tuple(figures), tuple(absent))
 
 
-def _register(cluster: Peer, service: str, urls: Sequence[str]) -> None:
+def register(cluster: Peer, service: str, urls: Sequence[str]) -> None:
+    """List these instances."""
     client = NativeClient(cluster.token)
     for url in urls:
         body = BODY | {"name": service, "host": LOOPBACK, "port": urlsplit(url).port}
@@ -101,15 +109,21 @@ def _compare_cpu(
         wait_until(answers, f"an answer through {side.name}", deadline_s=READY_S)
         ask_all(side.urls[0], [REQUEST] * stage.size.requests)  # Warms it up.
     samples, figures = [], []
-    for connections, suffix in ((16, ", 16 connections"), (1, ", one connection")):
+    for connections, request, suffix in (
+        (16, REQUEST, ", 16 connections"),
+        (16, TRACED, ", a new traceparent"),
+        (1, REQUEST, ", one connection"),
+    ):
         # A turn is as long as the interval of the library's reports.
         wanted = pace(stage, connections=connections, seconds=5.0)
-        turns = interleaved(stage, sides, wanted)
+        asking = [replace(side, requests=(request,)) for side in sides]
+        turns = interleaved(stage, asking, wanted)
         samples += [replace(one, side=one.side + suffix) for one in turns.samples]
         for side in sides:
             name, used_us = f"{side.name}: CPU{suffix}", turns.values(side.name, cpu)
             figures.append(figure(name, used_us, "us", better="lower"))
-        for other, limits in CPU_LIMITS.items():
+        for other, target in CPU_LIMITS.items():
+            limits = NO_LIMITS if request is TRACED else target
             figures += cpus(turns, f"request{suffix}", OURS, other, limits)
         figures += disturbances(turns, suffix)
     return samples, figures
