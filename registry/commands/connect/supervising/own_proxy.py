@@ -30,6 +30,7 @@ _ACCESS_LOG_SETTING = f"{PROXY_SETTING}_ACCESS_LOG"
 START_AGAIN_S = 0.5
 # How long a stopping proxy has until it is killed.
 END_S = 5.0
+_STDERR = 2
 _NOT_STARTED = "the program was not started, as its proxy failed"
 
 _Process = Forked | subprocess.Popen[bytes]
@@ -67,6 +68,10 @@ class OwnProxy:
             self._options.append(f"--zone={zone}")
         if ca_file := file_options.given(authorities.CA_SETTING):
             self._options += [CA_OPTION, ca_file]
+        # Otherwise a socket could get the number of a closed stdin or stdout.
+        while (descriptor := os.open(os.devnull, os.O_RDWR)) <= _STDERR:
+            pass
+        os.close(descriptor)
         self._listener = socket.create_server(("127.0.0.1", 0))
         try:
             self._first = self._start(is_fork=can_fork())

@@ -121,3 +121,18 @@ async def test_wrong_setting_of_the_proxy_keeps_the_program_from_starting(wrong)
         assert process.returncode == 1
         assert b"Error: --tcp" in output
         assert b"the program was not started" in output
+
+
+async def test_proxy_works_although_stdin_is_closed():
+    with heard(), closing(ReservedPorts()) as ports:
+        async with scripted_registry() as registry, service() as shop:
+            publish(registry, "shop", shop)
+            async with program(
+                "bash", "-c", 'exec "$@" <&-', "bash", sys.executable, "-m", "registry",
+                "run", "--proxy", "--url", registry.url, "--name", "checkout", "--port",
+                str(ports.take()), "--", sys.executable, "-c", CHECKOUT,
+                SERVICE_REGISTRY_REGISTER="false",
+            ) as process:  # fmt: skip
+                url, limit = await said(process), aiohttp.ClientTimeout(20)
+                async with aiohttp.request("GET", f"{url}/shop/", timeout=limit) as got:
+                    assert got.status == 200
