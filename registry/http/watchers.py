@@ -44,8 +44,9 @@ MEMORY_SHARE = 0.95
 # The memory is measured again after so many bytes to streams. If it is running out,
 # the heaviest user loses its streams for so long.
 MEASURE_EACH_BYTES, SHEDS_FOR_S = 1024**2, 0.5
-# One client of a race learns of a change first, and the others so much later.
-HEAD_START_S = 0.025
+# Of so many clients in a race, one learns of a change first, and the others so much
+# later. Fewer all learn at once, as one of two may be the holder that watches its lock.
+CROWD, HEAD_START_S = 3, 0.025
 # Changes of tokens are polled for, as another thread reads their file.
 CHECK_TOKENS_S = 0.1
 
@@ -258,7 +259,10 @@ class Watchers:
         """
         parked = self._parked.get(key)
         if parked is not None and parked.change is change:
-            self._wake(key, self._random.choice(list(parked.requests)))
+            waiting = list(parked.requests)
+            is_crowd = len(waiting) >= CROWD
+            for wake in [self._random.choice(waiting)] if is_crowd else waiting:
+                self._wake(key, wake)
             if parked.requests:
                 self._loop.call_later(HEAD_START_S, self._wake_all, key, change)
 

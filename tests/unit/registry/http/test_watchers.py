@@ -54,6 +54,15 @@ async def test_race_wakes_one_at_once_and_all_that_still_wait_later() -> None:
 
 
 @virtually
+async def test_race_of_two_wakes_both_at_once() -> None:
+    crowd = Crowd()
+    for number in range(2):
+        crowd.park(number)
+    await crowd.announce()
+    assert crowd.woken == [0, 1]
+
+
+@virtually
 async def test_every_client_gets_a_head_start_in_some_race() -> None:
     crowd, first = Crowd(), set()
     for _ in range(10 * CROWD):
