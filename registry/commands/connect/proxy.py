@@ -10,6 +10,7 @@ import sys
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from importlib import import_module
+from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import click
@@ -328,6 +329,8 @@ def _stop_with_run(stop: asyncio.Event) -> None:
     for number in FORWARDED_SIGNALS:
         signal.signal(number, signal.SIG_IGN)
     loop.add_reader(0, on_end)
+    with suppress(OSError):  # `top` and `pgrep` show this name.
+        Path("/proc/self/comm").write_text("registry-proxy")
     with suppress(OSError):  # `run` may have ended already.
         os.write(0, b"\n")
 

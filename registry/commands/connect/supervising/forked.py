@@ -12,7 +12,6 @@ import threading
 import traceback
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
-from pathlib import Path
 from typing import NoReturn
 
 import click
@@ -73,12 +72,9 @@ def _keep_only(stdin: int, has_stdout: bool, kept: Sequence[int]) -> None:
 
 
 def _run(command: click.Command, arguments: Sequence[str]) -> NoReturn:
-    name = f"registry-{command.name}"
-    with suppress(OSError):  # `top` and `pgrep` show this name.
-        Path("/proc/self/comm").write_text(name)
     code = 0
     try:
-        command.main(arguments, prog_name=name.replace("-", " ", 1))
+        command.main(arguments, prog_name=f"registry {command.name}")
     except SystemExit as end:
         code = end.code if isinstance(end.code, int) else 1
     for stream in filter(None, (sys.stdout, sys.stderr)):

@@ -59,6 +59,10 @@ async def said(process, beginning="> "):
     return text.removeprefix(beginning)
 
 
+def shown(pid, name):
+    return Path(f"/proc/{pid}/{name}").read_text()
+
+
 def proxy_of(process):
     pids = Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().split()
     return next(
@@ -84,14 +88,14 @@ async def test_proxy_is_started_again_and_ends_after_the_program():
         url = await said(process)
         assert re.fullmatch(r"http://127\.0\.0\.1:\d+", url)
 
-        # Only a fork has this name. It shares most of its memory with `run`.
-        comm = Path(f"/proc/{proxy_of(process)}/comm")
-        assert await asyncio.to_thread(comm.read_text) == "registry-proxy\n"
+        # It is a fork, which shares most of its memory with `run`.
+        assert shown(proxy_of(process), "cmdline") == shown(process.pid, "cmdline")
         os.kill(proxy_of(process), signal.SIGKILL)
         await said(process, "registry: the proxy has ended")
         async with aiohttp.request("GET", f"{url}/shop/") as answer:
             assert answer.status == 200
 
+        assert shown(proxy_of(process), "comm") == "registry-proxy\n"
         os.kill(proxy_of(process), signal.SIGTERM)  # As systemd does.
         os.killpg(process.pid, signal.SIGINT)  # As a terminal does.
         output, _ = await process.communicate()
