@@ -31,9 +31,9 @@ _LOCK = ("Hand-over of a lock with 100 waiters", "locks", "100 waiting: {}, medi
 ROWS = {
     "Consul": (
         Row(
-            "CPU per request of 2,400 instances and their callers",
+            "CPU for 2,400 instances and their callers",
             "platform-consul",
-            "{}: CPU per request",
+            "{}: CPU of all servers",
             _CONSUL,
         ),
         Row(

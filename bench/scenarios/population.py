@@ -246,9 +246,6 @@ def figures(side: str, turns: Sequence[Turn]) -> Iterator[Figure]:
         yield figure(
             f"{side}: CPU of all servers", shares, "% of a core", better="lower"
         )
-        # Unlike the share, this still grows when a side has filled the machine.
-        used_us = [turn.cpu_us for turn in turns]
-        yield figure(f"{side}: CPU per request", used_us, "us", better="lower")
     for percentile in ("p50", "p99"):
         took_ms = [turn.read_ms(percentile) for turn in turns]
         yield figure(f"{side}: reads, {percentile}", took_ms, "ms", better="lower")
