@@ -31,13 +31,17 @@ LOCKS := deploy/locks
   page-libraries canaries outliers clean dist version install-build install-release-tools
 
 help:
+	@echo "To get started:"
 	@echo "make run              run a local cluster of three durable replicas, in a terminal view"
-	@echo "make demo             kill a service, the leader and then all replicas within half a minute; writes $(PAGE)"
-	@echo "make hana-demo        run a local cluster that sends its logs to SAP's own framework (needs npm)"
-	@echo "make install          install the command registry in .venv/bin"
-	@echo "                      (HDBCLI=0, also for make run: do not install SAP's proprietary driver)"
 	@echo "make test             run the quick tests, and the main job on real replicas"
 	@echo "                      (JOBS=2 at a time, ARGS=\"-k name\")"
+	@echo "make install          install the command registry in .venv/bin"
+	@echo "                      (HDBCLI=0, also for make run: do not install SAP's proprietary driver)"
+	@echo "make demo             kill a service, the leader and then all replicas within half a minute; writes $(PAGE)"
+	@echo "make docs-serve       serve the manual at http://localhost:$(DOCS_PORT)"
+	@echo
+	@echo "To work on the project:"
+	@echo "make hana-demo        run a local cluster that sends its logs to SAP's own framework (needs npm)"
 	@echo "make test-all         run all tests that need no docker, browser, npm or real clients"
 	@echo "                      (ALL_EXAMPLES=true: all random examples)"
 	@echo "make test-tools       run only the tests of the simulation, chaos, benchmarks and other tools"
@@ -76,7 +80,6 @@ help:
 	@echo "make image            build the container image (IMAGE=$(IMAGE); HDBCLI=0 for one that may be published)"
 	@echo "make chart-files      copy the alerts and the dashboard into the Helm chart"
 	@echo "make docs             build the manual into a site with a sidebar and a search, in site/"
-	@echo "make docs-serve       build that site, and serve it at http://localhost:$(DOCS_PORT)"
 	@echo "make metrics          write docs/reference/metrics.md"
 	@echo "make settings         write the manual's tables of settings and of the library's defaults"
 	@echo "make pictures         write the pictures of the console and the demo in docs/images (needs Chromium)"

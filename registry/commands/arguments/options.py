@@ -16,8 +16,38 @@ F = TypeVar("F", bound=Callable[..., object])
 LOOPBACK = "127.0.0.1"
 
 
-class _InSeconds:
+class _InWords:
+    """Shows a range in words. Click would show ``FLOAT RANGE`` and ``1<=x<=9.0``."""
+
+    min: Any
+    max: Any
+    metavar = "NUMBER"
+
+    def get_metavar(self, param: click.Parameter, *_: object, **__: object) -> Any:
+        return self.metavar if isinstance(param, click.Option) else None
+
+    def _shown(self, number: float) -> str:
+        return str(number)
+
+    def _describe_range(self) -> str:
+        most = "or more" if self.max is None else f"to {self._shown(self.max)}"
+        return f"{self._shown(self.min)} {most}"
+
+
+class Count(_InWords, click.IntRange):
+    """A range of whole numbers."""
+
+
+class _InSeconds(_InWords):
     """Lets the numbers of a range be written with units: 90, 1.5, 5m, 1m30s."""
+
+    metavar = "TIME"
+
+    def _shown(self, number: float) -> str:
+        for unit, each_s in (("d", 86_400), ("h", 3_600), ("m", 60)):
+            if number and number % each_s == 0:
+                return f"{number / each_s:g}{unit}"
+        return f"{number:g}s"
 
     def convert(
         self, value: Any, param: click.Parameter | None, ctx: click.Context | None
@@ -86,7 +116,6 @@ _INSTANCE_OPTIONS = (
         "--ttl",
         "ttl_seconds",
         type=Seconds(min=0),
-        metavar="TIME",
         help="The lease: the instance expires after this time without a heartbeat or a"
         " passing check. With 0 it never expires.",
     ),
@@ -103,14 +132,12 @@ _INSTANCE_OPTIONS = (
     click.option(
         "--interval",
         type=Seconds(*INTERVAL_S),
-        metavar="TIME",
         help="Time between two checks, such as 5s.",
     ),
     click.option(
         "--timeout",
         type=Seconds(*TIMEOUT_S),
-        metavar="TIME",
-        help="How long a check waits for its answer.",
+        help="How long a check waits for its response.",
     ),
     click.option("--tag", "tags", multiple=True, help="A tag; may be repeated."),
     click.option(

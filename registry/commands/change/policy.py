@@ -19,6 +19,7 @@ from registry.client.asking import plain_http
 from registry.client.asking.addresses import path_of
 from registry.commands.arguments.known_names import service_names
 from registry.commands.arguments.login_files import command_line
+from registry.commands.arguments.options import Count
 from registry.commands.asking.answer import JsonAnswer
 from registry.commands.asking.replicas import ask, parse_urls, target_options
 from registry.commands.change.canary.asking import MAX_TRIES, Service, is_outdated
@@ -282,9 +283,7 @@ def history(url: str, output: str) -> None:
 
 
 @policy.command()
-@click.argument(
-    "count", metavar="[N]", type=click.IntRange(1, MAX_UNDONE), required=False
-)
+@click.argument("count", metavar="[N]", type=Count(1, MAX_UNDONE), required=False)
 @target_options
 def undo(count: int | None, url: str, output: str) -> None:
     """Undo the last change, or the last N that `history` shows.

@@ -13,6 +13,7 @@ from registry.commands.arguments.known_names import (
     service_names,
 )
 from registry.commands.arguments.login_files import to_copy
+from registry.commands.arguments.options import Count
 from registry.commands.asking.answer import JsonAnswer
 from registry.commands.asking.replicas import ask, parse_urls, target_options
 from registry.commands.change import targets
@@ -37,14 +38,14 @@ def _refuse_option(
 @click.command()
 @click.argument("name", shell_complete=service_names)
 @click.argument("host")
-@click.argument("port", type=click.IntRange(1, 65535))
+@click.argument("port", type=Count(1, 65535))
 @click.option(  # `registry run` has these options, so people try them here.
     "--name", "--host", "--port",
     "_", hidden=True, expose_value=False, is_eager=True, callback=_refuse_option,
 )  # fmt: skip
 @click.option("--id", "service_id", default="", help="Its id. Default: a new one.")
 @options.instance_options
-@click.option("--weight", type=click.IntRange(min=0), help="Its share of the calls.")
+@click.option("--weight", type=Count(min=0), help="Its share of the calls.")
 @target_options
 def register(service_id: str, url: str, output: str, **given: object) -> None:
     """Register an instance, and print its service id.

@@ -71,7 +71,7 @@ MORE_RESULTS = {
     "--from",
     "kind",
     type=click.Choice([EARLIER, EUREKA, CONSUL], case_sensitive=False),
-    help="The kind of source. By default it is detected from its URL or answers.",
+    help="The kind of source. By default it is detected from its URL or responses.",
 )
 @click.option(
     "--both-ways",

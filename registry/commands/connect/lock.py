@@ -20,7 +20,7 @@ from registry.client.errors import Unavailable as NoReplica
 from registry.client.locking.lock import Lock
 from registry.client.presence.switch import is_off
 from registry.commands.arguments.known_names import plain_lock_names
-from registry.commands.arguments.options import LockTtl, Seconds
+from registry.commands.arguments.options import Count, LockTtl, Seconds
 from registry.commands.asking.answer import GIVE_A_TOKEN
 from registry.commands.asking.own_replica import named_authorities
 from registry.commands.asking.replicas import (
@@ -96,7 +96,6 @@ def _without_dashes() -> WrongSetting:
     "--wait",
     "wait_s",
     type=Seconds(0, MAX_TIME_S),
-    metavar="TIME",
     help="Give up after this time. With 0, give up if the lock is held. Default: wait"
     " for ever.",
 )
@@ -106,7 +105,6 @@ def _without_dashes() -> WrongSetting:
     type=LockTtl(MIN_TTL_S, MAX_TTL_S),
     default=DEFAULT_TTL_S,
     show_default=True,
-    metavar="TIME",
     help="If this machine fails, the lock expires after this time.",
 )
 @click.option(
@@ -114,7 +112,6 @@ def _without_dashes() -> WrongSetting:
     "hold_s",
     type=Seconds(0, MAX_TIME_S),
     default=0.0,
-    metavar="TIME",
     help="Keep the lock for at least this time. Then a short job does not"
     " run again on a machine whose clock is late.",
 )
@@ -122,7 +119,7 @@ def _without_dashes() -> WrongSetting:
     "-E",
     "--held-exit-code",
     "held_code",
-    type=click.IntRange(0, 255),
+    type=Count(0, 255),
     default=HELD,
     show_default=True,
     metavar="CODE",

@@ -8,6 +8,7 @@ import click
 from registry.client.asking.addresses import path_of
 from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
 from registry.commands.arguments.known_names import lock_names
+from registry.commands.arguments.options import Count
 from registry.commands.asking.replicas import (
     MAX_PAGES,
     PAGE,
@@ -54,7 +55,7 @@ _ask = partial(ask_upgraded, timeout_s=ANSWER_TIMEOUT_S, subject="locks")
 )
 @click.option(
     "--fence",
-    type=click.IntRange(min=1),
+    type=Count(min=1),
     metavar="NUMBER",
     help="Break only the grant with this fence. Default: the present one.",
 )

@@ -21,7 +21,13 @@ from registry.client.asking.caller import CALLER_SETTING
 from registry.client.authorities import trusting_setting
 from registry.client.calling.names import UrlName, check_name, url_name
 from registry.client.errors import InvalidRequest
-from registry.commands.arguments.options import LOOPBACK, F, Seconds, listen_address
+from registry.commands.arguments.options import (
+    LOOPBACK,
+    Count,
+    F,
+    Seconds,
+    listen_address,
+)
 from registry.commands.asking.own_replica import named_authorities
 from registry.commands.asking.replicas import (
     authorization_for,
@@ -108,20 +114,18 @@ def _setting(option: str, *names: str, **details: Any) -> Callable[[F], F]:
     "timeout_s",
     type=Seconds(0.01, 86_400),
     default="5m",
-    metavar="TIME",
-    help="How long to wait for an answer to begin.",
+    help="How long to wait for a response to begin.",
 )
 @_setting(
     "--grace",
     "grace_s",
     type=Seconds(0, 86_400),
     default="25s",
-    metavar="TIME",
     help="How long the calls in flight may take after SIGTERM.",
 )
 @_setting(
     "--max-connections",
-    type=click.IntRange(min=1),
+    type=Count(min=1),
     default=4_096,
     help="Refuse connections of callers beyond this number.",
 )
@@ -143,7 +147,6 @@ def _setting(option: str, *names: str, **details: Any) -> Callable[[F], F]:
     "cache_max_age_s",
     type=Seconds(1, 30 * 86_400),
     default="1h",
-    metavar="TIME",
     help="Start with such a list only this long after a replica last confirmed it.",
 )
 @_setting("--no-cache", is_flag=True, help="Keep no lists on disk.")
@@ -184,8 +187,8 @@ def proxy(
 
     The proxy picks instances by their service's policy, retries, and reports each
     call, so breakers and canaries work. Services that it knows keep working while the
-    registry is down, also after a restart. Its token needs the rights discover and
-    report.
+    registry is down, also after a restart. Its token needs the permissions discover
+    and report.
 
     \b
     Examples:

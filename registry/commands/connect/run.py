@@ -31,6 +31,7 @@ from registry.client.presence.listeners import is_idle
 from registry.client.presence.switch import is_off, off_notice
 from registry.commands.arguments.options import (
     LOOPBACK,
+    Count,
     LockTtl,
     Seconds,
     instance_fields,
@@ -81,18 +82,14 @@ ROLE_SIGNALS = ("HUP", "USR1", "USR2", "WINCH")
 
 @click.command()
 @click.option("--name", required=True, help="The service's name.")
-@click.option(
-    "--port", type=click.IntRange(1, 65535), required=True, help="The program's port."
-)
+@click.option("--port", type=Count(1, 65535), required=True, help="The program's port.")
 @click.option(
     "--host",
     default="",
     help="The program's host. Default: this machine, as the registry sees it.",
 )
 @instance_options
-@click.option(
-    "--weight", type=click.IntRange(min=0), default=1, help="Its share of the calls."
-)
+@click.option("--weight", type=Count(min=0), default=1, help="Its share of the calls.")
 @click.option(
     "--drain",
     "drain_s",
@@ -118,7 +115,6 @@ ROLE_SIGNALS = ("HUP", "USR1", "USR2", "WINCH")
 @click.option(
     "--elect-ttl",
     type=LockTtl(election.MIN_TTL_S, MAX_TTL_S),
-    metavar="TIME",
     help="If this machine fails, the lead expires after this time. Default:"
     f" {DEFAULT_TTL_S:g} s.",
 )

@@ -31,6 +31,7 @@ COLUMNS = ("time", "replica", "who", "from", "result", "request", "details")
 )
 @click.option(
     "--limit",
+    metavar="NUMBER",
     default=SHOWN_RECORDS,
     show_default=True,
     help="The largest number of records.",

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 import click
 
+from registry.commands.arguments.options import Count
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.printing.output import say
 from registry.config.parsers import items, parse_node_id
@@ -21,7 +22,7 @@ if TYPE_CHECKING:
 
 DAYS = click.option(
     "--days",
-    type=click.IntRange(1, 3650),
+    type=Count(1, 3650),
     default=365,
     show_default=True,
     help="How long new certificates are valid.",

@@ -23,7 +23,9 @@ LABEL = "service-registry/secret-of"
 @click.command("chart-setup")
 @click.argument("name")
 @click.option("--raft-key", metavar="SECRET", help="Create the Raft key.")
-@click.option("--admin-token", metavar="SECRET", help="Create a token with all rights.")
+@click.option(
+    "--admin-token", metavar="SECRET", help="Create a token with all permissions."
+)
 @click.option("--backup-token", metavar="SECRET", help="Create a token for backups.")
 @click.option(
     "--certificate",
@@ -31,7 +33,7 @@ LABEL = "service-registry/secret-of"
     type=(str, str, str),
     multiple=True,
     metavar="SECRET AUTHORITY HOST,HOST",
-    help="Create a certificate, and the secret of the authority that signs it.",
+    help="Create a certificate, and the secret of the CA that signs it.",
 )
 @click.option(
     "--check-tokens",

@@ -60,8 +60,8 @@ def config() -> None:
 def check(config_file: Path | None, *, allow_warnings: bool) -> None:
     """List every mistake in the settings and their files.
 
-    Run it as the replica's user, because it reads the files with your rights. It opens
-    no port, and connects to nothing.
+    Run it as the replica's user, because it reads the files with your permissions. It
+    opens no port, and connects to nothing.
 
     \b
     Examples:

@@ -19,6 +19,7 @@ import click
 from msgspec import to_builtins
 
 from registry.client.asking.plain_http import read_answer
+from registry.commands.arguments.options import Count
 from registry.commands.asking.all_replicas import peers_with_data
 from registry.commands.asking.replicas import (
     AGE_HEADER,
@@ -358,7 +359,7 @@ def _counts(summary: "Summary") -> str:
 @file_argument
 @click.option(
     "--keep",
-    type=click.IntRange(min=1),
+    type=Count(min=1),
     help="If FILE is a directory, keep only this many of the newest snapshots of this"
     " cluster, and about as many of other clusters.",
 )

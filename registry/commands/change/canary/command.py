@@ -53,13 +53,11 @@ DAY_S = 86_400.0
 @click.option(
     "--every",
     type=Seconds(0.1, DAY_S),
-    metavar="TIME",
     help="The minimum time of each step. Default: 5m.",
 )
 @click.option(
     "--timeout",
     type=Seconds(0.1, 2 * DAY_S),
-    metavar="TIME",
     help="Roll back if a step has no verdict after this time. Default: twice --every,"
     " and at least 1m.",
 )
@@ -67,7 +65,6 @@ DAY_S = 86_400.0
     "--wait-for-instances",
     "wait_s",
     type=Seconds(0.1, DAY_S),
-    metavar="TIME",
     help="Before each step and the promotion, wait this long for the instances that"
     " the share needs. Roll back if they do not come.",
 )

@@ -12,6 +12,7 @@ from typing import IO
 import click
 
 from registry.commands.arguments.known_names import key_names
+from registry.commands.arguments.options import Count
 from registry.commands.asking import keys as store
 from registry.commands.asking.keys import StoredKey
 from registry.commands.asking.replicas import each_page, parse_urls, target_options
@@ -81,9 +82,7 @@ def get(key: str, url: str, output: str) -> None:
 @keys.command()
 @key_argument
 @click.argument("value", metavar="VALUE|-", type=os.fsencode)
-@click.option(
-    "--flags", type=click.IntRange(0, exports.MAX_FLAGS), help="Replace its flags."
-)
+@click.option("--flags", type=Count(0, exports.MAX_FLAGS), help="Replace its flags.")
 @force_option
 @target_options
 def put(

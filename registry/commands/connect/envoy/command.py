@@ -12,7 +12,7 @@ from typing import cast
 import click
 
 from registry.client import authorities, credentials
-from registry.commands.arguments.options import listen_address
+from registry.commands.arguments.options import Count, listen_address
 from registry.commands.asking.replicas import parse_urls, target_options
 from registry.commands.connect.envoy import asking
 from registry.commands.connect.envoy.settings import (
@@ -57,7 +57,7 @@ _CERTIFICATE = re.compile("-+BEGIN CERTIFICATE-+[^-]+-+END CERTIFICATE-+")
 )
 @click.option(
     "--trusted-proxies",
-    type=click.IntRange(0, 10),
+    type=Count(0, 10),
     default=0,
     help="How many proxies before the gateway add to X-Forwarded-For.",
 )
@@ -69,7 +69,7 @@ _CERTIFICATE = re.compile("-+BEGIN CERTIFICATE-+[^-]+-+END CERTIFICATE-+")
 )
 @click.option(
     "--admin-port",
-    type=click.IntRange(1, 65535),
+    type=Count(1, 65535),
     help="Open Envoy's admin page on loopback. It shows the token.",
 )
 @click.option(
@@ -92,7 +92,7 @@ _CERTIFICATE = re.compile("-+BEGIN CERTIFICATE-+[^-]+-+END CERTIFICATE-+")
 )
 @click.option(
     "--max-memory-mb",
-    type=click.IntRange(1, 2**20),
+    type=Count(1, 2**20),
     default=2048,
     help="A gateway refuses calls when its heap nears this size. Default: 2048.",
 )

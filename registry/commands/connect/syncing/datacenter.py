@@ -8,6 +8,7 @@ from urllib.parse import quote
 import click
 
 from registry.catalog import limits
+from registry.commands.arguments.options import Count
 from registry.commands.asking.replicas import parse_urls
 from registry.commands.connect.syncing.starting import start, sync_options
 from registry.commands.failures import WrongSetting
@@ -63,7 +64,7 @@ MAX_SERVICES_CHARS = 4_096
 )
 @click.option(
     "--order",
-    type=click.IntRange(0, limits.MAX_LINK_ORDER),
+    type=Count(0, limits.MAX_LINK_ORDER),
     default=0,
     metavar="N",
     help="With several links, a service fails over to the lowest. Default: 0.",

@@ -41,8 +41,8 @@ _FILE = click.Path(dir_okay=False, path_type=Path)
 @click.option(
     "--read-pods",
     is_flag=True,
-    help="Give each instance the version, tags and weight of its pod. Needs the right"
-    " to list and watch pods.",
+    help="Give each instance the version, tags and weight of its pod. Needs"
+    " permission to list and watch pods.",
 )
 @click.option(
     "--api-url",

@@ -35,7 +35,6 @@ def sync_options(default_ttl: str, ttl_help: str = _TTL_HELP) -> Callable[[F], F
             "--ttl",
             "ttl_s",
             type=Seconds(MIN_TTL_S, limits.MAX_TTL_SECONDS),
-            metavar="TIME",
             default=default_ttl,
             show_default=True,
             help=ttl_help,

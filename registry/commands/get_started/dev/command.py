@@ -11,6 +11,7 @@ from pathlib import Path
 
 import click
 
+from registry.commands.arguments.options import Count
 from registry.commands.failures import CommandFailed
 from registry.commands.get_started.dev.clients import ClientSetup
 from registry.commands.get_started.dev.cluster import (
@@ -64,7 +65,7 @@ OPEN_AGAIN = (
 @click.option("--fresh", is_flag=True, help="Begin with an empty catalog.")
 @click.option(
     "--base-port",
-    type=click.IntRange(1, LAST_BASE_PORT),
+    type=Count(1, LAST_BASE_PORT),
     default=DEFAULT_BASE_PORT,
     show_default=True,
     help="8100 means HTTP on 8100, 8110 and 8120, and Raft on 8101, 8111 and 8121.",

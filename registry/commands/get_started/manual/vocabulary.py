@@ -22,7 +22,7 @@ VAGUE_WORDS = frozenset(
 )
 # A search for a word on the left also finds the manual's words on the right.
 SYNONYMS = {
-    "acl permission rbac authorization": "right",
+    "acl right rbac authorization": "permission",
     "auth authentication credential password": "token",
     "rollout": "canary",
     "crashloop crashloopbackoff": "restart",
@@ -55,6 +55,5 @@ SYNONYMS = {
     "quorum": "majority",
     "rotate rotation": "renew, replace",
     "shutdown": "stop",
-    "timeout": "time out",
     "unregister": "deregister",
 }

@@ -88,7 +88,7 @@ def install(
 
 @systemd.command()
 @click.option("--url", help="Replicas, separated by commas, tried in order.")
-@click.option("--token-file", type=_FILE, help="A token with the right `backup`.")
+@click.option("--token-file", type=_FILE, help="A token with the permission `backup`.")
 @click.option("--ca-file", type=_FILE, help="The replicas' certificate authority.")
 def backup(url: str | None, token_file: Path | None, ca_file: Path | None) -> None:
     """Save a snapshot on this machine, now and every hour.

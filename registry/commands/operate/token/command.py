@@ -92,7 +92,7 @@ def _or_in_file(act: Callable[..., object], *takes: str) -> Callable[[F], F]:
 
 @click.group(commands=[import_])
 def token() -> None:
-    """Manage tokens and their rights, in the cluster or in a file.
+    """Manage tokens and their permissions, in the cluster or in a file.
 
     The file turns tokens on, and needs an administrator and an entry for backups. An
     administrator can keep all other tokens in the cluster.
@@ -121,8 +121,8 @@ def create(url: str, output: str, **given: Any) -> None:
     The token is printed on stdout. Only its digest is stored. In the cluster, it works
     at once at every replica.
 
-    A file takes only --name and rights. Give the same file to every replica; they read
-    it again when it changes. If TOKENS_FILE is a folder, the entry goes into its
+    A file takes only --name and permissions. Give the same file to every replica; they
+    read it again when it changes. If TOKENS_FILE is a folder, the entry goes into its
     tokens.toml.
 
     \b
@@ -224,10 +224,10 @@ def remove(url: str, output: str, name: str, **given: Any) -> None:
 def change(
     url: str, output: str, name: str, without: tuple[str, ...], **given: Any
 ) -> None:
-    """Change the rights or the expiry of a token in the cluster.
+    """Change the permissions or the expiry of a token in the cluster.
 
-    Each option replaces the whole list of its right. The secret and the other rights
-    stay. The exit code is 1 if a replica may still grant the former rights.
+    Each option replaces the whole list of one permission. The secret and the other
+    permissions stay. The exit code is 1 if a replica may still grant the former ones.
 
     \b
     Examples:
@@ -268,7 +268,7 @@ def change(
 def rotate(url: str, output: str, name: str, **given: Any) -> None:
     """Print a new secret for a token in the cluster.
 
-    Its name, rights, locks and sessions stay. Write the secret to a new file: `>`
+    Its name, permissions, locks and sessions stay. Write the secret to a new file: `>`
     empties a file even if the command fails. With --overlap 0, the exit code is 1 if a
     replica may still admit the old secret.
 

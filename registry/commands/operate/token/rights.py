@@ -62,10 +62,13 @@ _OPTIONS = (
         help="May save snapshots. Tokens with only --discover '*' then lose that"
         " right.",
     ),
-    click.option("--admin", is_flag=True, help="All rights, also over the cluster."),
+    click.option(
+        "--admin", is_flag=True, help="All permissions, also over the cluster."
+    ),
     click.option(
         "--per-second",
         type=float,
+        metavar="NUMBER",
         help="Rate limit, in requests per second at each replica; default: no limit.",
     ),
 )

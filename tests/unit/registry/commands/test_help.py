@@ -116,6 +116,14 @@ def test_every_command_that_asks_a_cluster_takes_a_token_and_a_ca() -> None:
     assert asking - shared == {"registry import", "registry systemd backup"}
 
 
+def test_no_help_shows_a_range_as_a_formula() -> None:
+    for name, command in all_commands():
+        text = command.get_help(click.Context(command))
+        assert not re.search(r"RANGE|FLOAT|INTEGER|x[<>]=", text), name
+    words = CliRunner().invoke(root, ["lock", "--help"]).output.split()
+    assert "2s to 1m]" in " ".join(words)
+
+
 def test_every_option_has_a_help_text() -> None:
     bare = [
         f"{name} {option.opts[0]}"
