@@ -19,7 +19,7 @@ from bench.scenarios.stage import Stage
 from bench.scenarios.stall import Stopwatch
 from registry.catalog.machine import CatalogMachine
 from registry.health.monitor import HealthMonitor
-from registry.health.plan import CheckSettings
+from registry.leases.check_plan import CheckSettings
 from registry.node import garbage
 from registry.node.event_loop import LoopClock
 from registry.ports import Applied, ClusterView, ProbeResult, ProbeTarget

@@ -19,8 +19,8 @@ from bench.scenarios.large_catalog import command
 from bench.scenarios.stage import Stage
 from registry.catalog.commands import Key, Register
 from registry.catalog.machine import CatalogMachine, Listener
-from registry.health.plan import CheckSettings
 from registry.leases.apply_times import ApplyTimes
+from registry.leases.check_plan import CheckSettings
 from registry.leases.clock import LeaseClock
 from registry.leases.clock_feed import LeaseClockFeed
 from registry.leases.expiry import LeaseExpiry

@@ -8,8 +8,8 @@ from collections.abc import Collection, Hashable, Iterable
 from itertools import chain
 
 from registry.budgets.cache import Cache
-from registry.names.hidden_names import Sees
-from registry.names.nearest import nearest_names
+from registry.discovery.hidden_names import Sees
+from registry.discovery.nearest import nearest_names
 from registry.names.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 

@@ -13,7 +13,7 @@ from registry.canaries.verdicts.measures import Totals
 from registry.catalog.policies.policy import Policy
 from registry.catalog.policies.policy_history import ReleasePhase
 from registry.catalog.policies.policy_texts import routes_of
-from registry.names.hidden_names import Sees
+from registry.discovery.hidden_names import Sees
 from registry.names.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.routing.policies.takers import paced_taker, within

@@ -3,9 +3,9 @@
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 
+from registry.advice import finding
 from registry.catalog.instances.name_claims import SPELLING, WHOLE, WITH_PORT, dns_name
 from registry.catalog.views import Catalog
-from registry.diagnosis.advice import finding
 from registry.model import Bar, Instance, Registration
 from registry.wire.findings import Finding
 

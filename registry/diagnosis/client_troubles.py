@@ -10,7 +10,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from registry.diagnosis.advice import ADVICE, finding
+from registry.advice import ADVICE, finding
 from registry.wire.explanations import ClientTrouble, TroubleCode
 from registry.wire.findings import Finding
 from registry.wording.enumerations import listed

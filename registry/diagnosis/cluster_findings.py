@@ -6,8 +6,8 @@ every replica, and so finds more.
 
 from collections.abc import Collection, Iterator
 
+from registry.advice import finding
 from registry.diagnosis import replica_rules as rules
-from registry.diagnosis.advice import finding
 from registry.diagnosis.vitals import Vitals
 from registry.ports import ClusterView, MemberView
 from registry.replication.readiness import is_leader_silent

@@ -9,8 +9,8 @@ from collections import OrderedDict
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple, TypeVar, get_args
 
-from registry.diagnosis.advice import finding
-from registry.names.hidden_names import Sees
+from registry.advice import finding
+from registry.discovery.hidden_names import Sees
 from registry.wire.explanations import EndReason, RefusedToken, RefusedTokens
 from registry.wire.findings import Finding
 from registry.wording.enumerations import listed

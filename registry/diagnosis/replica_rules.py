@@ -9,7 +9,7 @@ The command line loads this module, so it imports nothing of the server.
 
 from collections.abc import Collection, Iterator, Mapping
 
-from registry.diagnosis.advice import COMPLAINTS, finding
+from registry.advice import COMPLAINTS, finding
 from registry.wire.findings import Finding
 from registry.wording.enumerations import listed
 

@@ -51,11 +51,11 @@ from registry.health.check_writes import (
     failing_of,
 )
 from registry.health.lenient_checks import LenientChecks
-from registry.health.plan import OPINIONS_S, CheckSettings, Plan, plans_of
 from registry.health.running_check import CheckStatus, RunningCheck, stored_status
 from registry.health.scheduler import BASE_AT_ONCE, MAX_AT_ONCE, Scheduler
 from registry.health.second_opinion import SecondOpinion
 from registry.health.thresholds import SOON_S, Action, Judgement, Step
+from registry.leases.check_plan import OPINIONS_S, CheckSettings, Plan, plans_of
 from registry.leases.heartbeats import HeartbeatBatcher
 from registry.model import Registration, Status
 from registry.names.addresses import host_port
@@ -71,7 +71,7 @@ JITTER = 0.05
 # Checks that begin later than this are reported. The alert RegistryChecksLate has the
 # same limit.
 LATE_S = 5.0
-# As in COMPLAINTS of ``registry.diagnosis.advice``.
+# As in COMPLAINTS of ``registry.advice``.
 CHECKS_LATE = "checks_late"
 CHECKS_INCONCLUSIVE = "checks_inconclusive"
 # A failing check stores another body at most so often: many bodies hold the time.

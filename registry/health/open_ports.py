@@ -18,8 +18,8 @@ from msgspec.structs import replace
 
 from registry.catalog.commands import InstanceKey
 from registry.catalog.machine import Listener
-from registry.health.plan import Plan
 from registry.health.scheduler import Scheduler
+from registry.leases.check_plan import Plan
 from registry.model import Registration
 from registry.ports import Prober, ProbeResult, ProbeTarget
 from registry.replication.context import ReplicaContext

@@ -16,8 +16,8 @@ from registry.catalog.instances.named_checks import awaits_probe
 from registry.catalog.limits import MAX_OUTPUT_LENGTH
 from registry.catalog.records import Lease, Slot, is_machine
 from registry.health.fair_queue import counted_as
-from registry.health.plan import Plan
 from registry.health.thresholds import Judgement
+from registry.leases.check_plan import Plan
 from registry.model import CheckFinding, CheckResult, CheckState, ServiceId, Status
 from registry.ports import ProbeResult
 

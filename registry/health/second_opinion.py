@@ -42,8 +42,8 @@ from registry.catalog.machine import Listener
 from registry.errors import RegistryError
 from registry.health.fair_queue import CENSUS_EACH_S, FairQueue, Places, counted_as
 from registry.health.open_ports import OpenPorts, needs_port_probe, port_plan
-from registry.health.plan import CheckSettings, plans_of
 from registry.health.running_check import RunningCheck
+from registry.leases.check_plan import CheckSettings, plans_of
 from registry.ports import Prober, ProbeResult
 from registry.replication.context import ReplicaContext
 from registry.replication.supervise import supervise

@@ -40,7 +40,7 @@ from typing import Protocol
 import msgspec
 
 from registry.catalog.causes import cause_texts
-from registry.health.plan import Plan
+from registry.leases.check_plan import Plan
 from registry.model import Status
 
 SOON_S = 1.0

@@ -14,6 +14,7 @@ from math import ceil
 import msgspec
 from aiohttp import web
 
+from registry.discovery.hidden_names import Sees
 from registry.discovery.reads import CONSISTENT
 from registry.errors import (
     NotPermitted,
@@ -37,7 +38,6 @@ from registry.http.mounts import Mount, Route, RouteHandler
 from registry.http.request import Caller, PlainRequest, Request
 from registry.http.watchers import WAS_HELD
 from registry.model import ServiceId
-from registry.names.hidden_names import Sees
 from registry.syncs.linked import refuse_copy
 
 _DENIED = frozenset((401, 403, 429))

@@ -38,8 +38,8 @@ from registry.catalog.outcomes import Code
 from registry.catalog.records import POSITION_BITS, Lease
 from registry.catalog.views import Catalog
 from registry.errors import RegistryError
-from registry.health.plan import CheckSettings
 from registry.leases.apply_times import ApplyTimes
+from registry.leases.check_plan import CheckSettings
 from registry.leases.clock import MAX_OWED_S, LeaseClock
 from registry.leases.deadlines import Deadlines
 from registry.leases.expiry_queue import ExpiryQueue

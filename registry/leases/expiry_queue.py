@@ -16,8 +16,8 @@ from typing import NamedTuple
 
 from registry.catalog.records import POSITION_BITS, Lease
 from registry.catalog.views import Catalog
-from registry.health.plan import CheckSettings, lease_s
 from registry.leases.apply_times import ApplyTimes
+from registry.leases.check_plan import CheckSettings, lease_s
 from registry.leases.deadlines import Deadlines
 from registry.model import CheckState, ServiceId
 

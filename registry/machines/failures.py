@@ -14,8 +14,8 @@ from registry.catalog.instances.tombstones import Gone
 from registry.catalog.outages.outage_kinds import ServiceState
 from registry.catalog.records import is_forced_open, is_machine, key_of
 from registry.catalog.views import Catalog
+from registry.discovery.hidden_names import Sees
 from registry.model import Instance, Registration, Status
-from registry.names.hidden_names import Sees
 from registry.names.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.wire.machines import FailingHost, Failures, FailureSummary

@@ -13,11 +13,11 @@ from itertools import groupby
 from registry.catalog.indexes import host_value
 from registry.catalog.instances.machines import site_of
 from registry.catalog.views import is_listed
+from registry.discovery.hidden_names import Sees
 from registry.machines.failures import has_failed, lost_registrations
 from registry.machines.records import AT_ONCE, Machine, machine_named, nodes_at
 from registry.model import Registration, Status
 from registry.names.addresses import is_loopback
-from registry.names.hidden_names import Sees
 from registry.replication.context import ReplicaContext
 from registry.wire.machines import Usage
 

@@ -15,6 +15,7 @@ from registry.catalog.commands import InstanceKey
 from registry.catalog.indexes import host_value
 from registry.catalog.instances import machines
 from registry.catalog.views import Catalog
+from registry.discovery.hidden_names import Sees
 from registry.model import (
     NO_SERVICE,
     Drain,
@@ -25,7 +26,6 @@ from registry.model import (
     Status,
 )
 from registry.names.addresses import canonical_host, is_loopback
-from registry.names.hidden_names import Sees
 from registry.names.prefix_patterns import matches
 
 # How many machines a request reaches by one address.

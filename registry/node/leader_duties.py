@@ -17,11 +17,11 @@ from registry.catalog.event_log import CatalogEvent
 from registry.catalog.machine import Listener
 from registry.health.monitor import HealthMonitor
 from registry.health.open_ports import OpenPorts
-from registry.health.plan import CheckSettings
 from registry.health.scheduler import MAX_AT_ONCE
 from registry.health.second_opinion import OpinionGiver
 from registry.health.silent_syncs import SilentSyncs
 from registry.leases.apply_times import ApplyTimes
+from registry.leases.check_plan import CheckSettings
 from registry.leases.clock import LeaseClock
 from registry.leases.clock_feed import EACH_S, LeaseClockFeed
 from registry.leases.expiry import LeaseExpiry

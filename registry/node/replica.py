@@ -85,7 +85,7 @@ ERRORS = frozenset(
     }
 )
 
-# As in COMPLAINTS of ``registry.diagnosis.advice``.
+# As in COMPLAINTS of ``registry.advice``.
 RAFT_FILES_INVALID = "raft_files_invalid"
 RAFT_FILES_UNCHECKED = "raft_files_unchecked"
 RAFT_CERTIFICATE_REFUSED = "raft_certificate_refused"

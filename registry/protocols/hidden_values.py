@@ -17,8 +17,8 @@ from msgspec.structs import replace
 from registry.catalog import limits
 from registry.catalog.views import Catalog
 from registry.fields import invalid
-from registry.health.plan import is_hidden_header, lacks_secret
 from registry.http.warnings import Warn
+from registry.leases.check_plan import is_hidden_header, lacks_secret
 from registry.model import (
     PROBE_HEADER,
     Check,

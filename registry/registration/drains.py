@@ -16,12 +16,12 @@ from dataclasses import dataclass, replace
 import msgspec
 import structlog
 
+from registry.advice import ADVICE
 from registry.catalog.causes.cause_kinds import is_unlisted
 from registry.catalog.causes.cause_texts import UNDRAINED
 from registry.catalog.commands import Drain, Key, Undrain
 from registry.catalog.outcomes import Code
 from registry.catalog.records import key_of
-from registry.diagnosis.advice import ADVICE
 from registry.errors import (
     InternalRefusal,
     NotDrained,

@@ -57,8 +57,8 @@ from registry.errors import (
     UnknownCheck,
     UnknownServiceId,
 )
-from registry.health.plan import CheckSettings
 from registry.leases.batch_delay import AT_ONCE, IN_A_ROW, SHORT_WAIT_S, Sender
+from registry.leases.check_plan import CheckSettings
 from registry.leases.heartbeats import HeartbeatBatcher, Reported
 from registry.model import (
     Check,

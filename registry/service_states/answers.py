@@ -7,7 +7,7 @@ from registry.canaries.versions import Versions
 from registry.catalog.causes.cause_kinds import kind_of
 from registry.catalog.limits import MAX_EXPECTED
 from registry.catalog.outages.declarations import EXPECT, Expectation, wrong_expectation
-from registry.names.hidden_names import Sees, cause_for
+from registry.discovery.hidden_names import Sees, cause_for
 from registry.names.remote_names import datacenter_of
 from registry.replication.context import ReplicaContext
 from registry.service_states import wording

@@ -12,6 +12,7 @@ from itertools import islice
 
 from msgspec import UNSET
 
+from registry.advice import ADVICE, finding
 from registry.callers.naming import Naming
 from registry.callers.protocols import (
     PERIOD_MS,
@@ -33,9 +34,8 @@ from registry.catalog.outages.callers import (
 )
 from registry.catalog.outages.outage_kinds import ServiceState
 from registry.catalog.outages.outages import Outage
-from registry.diagnosis.advice import ADVICE, finding
+from registry.discovery.hidden_names import Sees, cause_for
 from registry.discovery.reach import reach_of
-from registry.names.hidden_names import Sees, cause_for
 from registry.names.remote_names import datacenter_of
 from registry.replication.context import ReplicaContext
 from registry.service_states.survey import down_of, together

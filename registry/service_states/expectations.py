@@ -1,6 +1,6 @@
 """The answers about what operators have declared."""
 
-from registry.names.hidden_names import Sees
+from registry.discovery.hidden_names import Sees
 from registry.replication.context import ReplicaContext
 from registry.wire.states import Expectation, Expectations
 

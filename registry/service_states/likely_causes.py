@@ -25,7 +25,7 @@ from registry.canaries.versions import Versions
 from registry.catalog.commands import DependencyKey
 from registry.catalog.outages.callers import ADDRESS
 from registry.catalog.views import Catalog
-from registry.names.hidden_names import Sees
+from registry.discovery.hidden_names import Sees
 from registry.service_states.recent_changes import changes_before
 from registry.service_states.verdict import (
     FAILING_SHARE,

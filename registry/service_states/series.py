@@ -16,8 +16,8 @@ from msgspec.structs import asdict
 from registry.canaries.versions import Versions
 from registry.catalog.outages.declarations import NO_CONTACT
 from registry.catalog.outages.outage_kinds import Reason, ServiceState
+from registry.discovery.hidden_names import sees_all
 from registry.model import ServiceName
-from registry.names.hidden_names import sees_all
 from registry.names.remote_names import is_remote, link_name, plain_name
 from registry.replication.context import ReplicaContext
 from registry.service_states.answers import link_in

@@ -7,9 +7,9 @@ from heapq import merge
 
 from registry.canaries.versions import Versions
 from registry.catalog.views import Catalog
+from registry.discovery.hidden_names import Sees
 from registry.discovery.reach import policy_matters
 from registry.names.addresses import split_host_port
-from registry.names.hidden_names import Sees
 from registry.names.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.service_states.verdict import ServiceVerdict, is_plain, verdict_of

@@ -2,12 +2,12 @@
 
 import shlex
 
+from registry.advice import ADVICE
 from registry.catalog.causes.cause_kinds import LOSSES, CauseKind, kind_of
 from registry.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.catalog.policies.policy import Route, Subset
 from registry.catalog.policies.subsets import subsets_of
 from registry.catalog.views import Catalog
-from registry.diagnosis.advice import ADVICE
 from registry.discovery.reach import reach_of
 from registry.service_states.verdict import Problem, ServiceVerdict
 from registry.wire.states import HealthState, ProblemCode

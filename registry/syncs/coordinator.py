@@ -14,6 +14,7 @@ from hashlib import sha256
 
 from msgspec.structs import replace
 
+from registry.advice import ADVICE, finding
 from registry.catalog import limits
 from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.catalog.commands import (
@@ -30,7 +31,6 @@ from registry.catalog.commands import (
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.syncs.syncs import GONE_S, TAKE_OVER_S, SyncRecord, checksum_of
 from registry.catalog.views import Catalog
-from registry.diagnosis.advice import ADVICE, finding
 from registry.discovery.reads import CONSISTENT, Discovery
 from registry.errors import (
     NotPermitted,

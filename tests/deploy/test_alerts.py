@@ -6,7 +6,7 @@ import subprocess
 import pytest
 import yaml
 
-from registry.diagnosis.advice import ADVICE, COMPLAINTS
+from registry.advice import ADVICE, COMPLAINTS
 from registry.telemetry.metric_table import METRICS
 from tests.deploy.promtool import RULES, alerts
 from tests.support.pages import TOP, block_with

@@ -12,8 +12,8 @@ from registry.client.locking.contender import TTL_S as LOCK_TTL_S
 from registry.client.presence.registrations import TTL_S as LIBRARY_TTL_S
 from registry.commands.change.canary.rollout import MAX_SILENCE_S
 from registry.config.settings import Config, HealthCheckConfig
-from registry.health.plan import CheckSettings, Plan, plans_of
 from registry.health.thresholds import Action, Judgement
+from registry.leases.check_plan import CheckSettings, Plan, plans_of
 from registry.locks.state.limits import MAX_TTL_S
 from registry.model import Check, Registration, ServiceName, Status
 from registry.ports import ProbeResult

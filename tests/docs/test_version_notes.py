@@ -2,8 +2,8 @@
 
 import pytest
 
+from registry.advice import ADVICE
 from registry.commands.get_started.manual.pages import CODE_BLOCK, Page
-from registry.diagnosis.advice import ADVICE
 from registry.protocols.native.openapi.document import document
 from tests.docs.manual import PAGES
 from tests.support.pages import TOP

@@ -36,24 +36,14 @@ ROOMS = (
     ("leases",),
     ("replication",),
     ("quotas",),
-    ("budgets", "diagnosis.advice", "fields", "health.plan", "selection"),
+    ("advice", "budgets", "fields", "selection"),
     ("wire",),
     ("locks.state",),
     ("keys.state",),
     ("catalog",),
-    (
-        "balancing",
-        "certificates",
-        "errors",
-        "kubernetes",
-        "model",
-        "names",
-        "outbound",
-        "parsing",
-        "ports",
-        "version",
-        "wording",
-    ),
+    ("certificates", "kubernetes", "names", "ports"),
+    ("balancing", "errors", "model", "outbound", "parsing", "wording"),
+    ("version",),
 )
 LINE = {room: number for number, rooms in enumerate(ROOMS) for room in rooms}
 
@@ -241,7 +231,6 @@ def rooms_import_downwards(module: Module) -> list[str]:
         if (other := _room(name)) in LINE
         and other != room
         and LINE[other] <= LINE[room]
-        and LINE[room] < len(ROOMS) - 1  # The innermost ones know each other.
     ]
 
 

@@ -11,6 +11,7 @@ import click
 from msgspec import UNSET
 from msgspec.structs import replace
 
+from registry.advice import ADVICE
 from registry.catalog.causes.cause_wording import cause_after_status, cause_text
 from registry.catalog.instances.named_checks import NOT_PROBED, NOT_REPORTED
 from registry.client.asking.addresses import path_of
@@ -42,7 +43,6 @@ from registry.commands.printing.output import (
     print_json,
     say,
 )
-from registry.diagnosis.advice import ADVICE
 from registry.diagnosis.client_troubles import CLUSTER_REPLACED, CODES, findings_about
 from registry.diagnosis.refused_tokens import TOKEN_REFUSED
 from registry.model import CUT_OFF, REPORTED_KIND, CheckState

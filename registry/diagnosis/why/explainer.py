@@ -11,12 +11,12 @@ from itertools import chain, islice
 
 import msgspec
 
+from registry.advice import finding
 from registry.catalog.causes.cause_kinds import LOSSES, kind_of
 from registry.catalog.commands import Key
 from registry.catalog.instances.tombstones import Gone
 from registry.catalog.policies.policy_texts import routes_of
 from registry.catalog.records import Lease, instance_key, key_of
-from registry.diagnosis.advice import finding
 from registry.diagnosis.barred_names import barred_findings
 from registry.diagnosis.client_troubles import ENDED_BY_OTHER
 from registry.diagnosis.refusals import Refusal, Refusals, Sent, Warned
@@ -30,9 +30,10 @@ from registry.diagnosis.why.why_match import (
     place_of,
     seen_of,
 )
+from registry.discovery.hidden_names import Sees, line_for, sees_all
 from registry.errors import NotPermitted, UnknownToken
 from registry.fields import ANY_NAME
-from registry.health.plan import CheckSettings, Plan, plans_of
+from registry.leases.check_plan import CheckSettings, Plan, plans_of
 from registry.machines.failures import LOST_FOR_MS
 from registry.machines.records import AT_ONCE, Machine, machine_named
 from registry.model import (
@@ -45,7 +46,6 @@ from registry.model import (
     Transition,
 )
 from registry.names.addresses import canonical_host, host_port, split_host_port
-from registry.names.hidden_names import Sees, line_for, sees_all
 from registry.names.remote_names import (
     datacenter_of,
     is_remote,

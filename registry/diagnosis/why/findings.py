@@ -6,6 +6,7 @@ from urllib.parse import urlsplit
 
 import msgspec
 
+from registry.advice import ADVICE, COMPLAINTS, CORRECT_THE_REQUEST, finding
 from registry.catalog.causes import cause_kinds, cause_texts
 from registry.catalog.causes.cause_kinds import (
     BY_SOURCE,
@@ -20,12 +21,11 @@ from registry.catalog.instances.named_checks import (
     awaits_report,
     is_overdue,
 )
-from registry.diagnosis.advice import ADVICE, COMPLAINTS, CORRECT_THE_REQUEST, finding
 from registry.diagnosis.client_troubles import findings_about
 from registry.diagnosis.refusals import Refusal, Warned
 from registry.diagnosis.replica_rules import LAGGING
-from registry.health.plan import CheckSettings, lacks_secret, plan_of, plans_of
 from registry.health.probes.causes import ProbeFailure, failure_in
+from registry.leases.check_plan import CheckSettings, lacks_secret, plan_of, plans_of
 from registry.machines.records import Machine
 from registry.model import (
     BreakerState,

@@ -8,14 +8,14 @@ import shlex
 from collections.abc import Iterable, Iterator
 from itertools import islice
 
+from registry.advice import finding
 from registry.budgets.pacer import Lane
 from registry.catalog.views import Catalog
-from registry.diagnosis.advice import finding
 from registry.diagnosis.barred_names import stand_in_findings
 from registry.diagnosis.why.why_match import place_of
+from registry.discovery.hidden_names import Sees
 from registry.model import Instance, Registration
 from registry.names.addresses import canonical_host, host_port
-from registry.names.hidden_names import Sees
 from registry.names.prefix_patterns import matches
 from registry.names.remote_names import (
     datacenter_of,

@@ -40,11 +40,11 @@ from registry.fields import (
     text,
     unfilled,
 )
-from registry.health.plan import LENIENT_PROBES_PER_TTL, plans_of
 from registry.http.reading.hosts import ENDPOINT_RULE, HOST_RULE, is_endpoint, is_host
 from registry.http.reading.json_body import Fields, json_object
 from registry.http.reading.known_fields import KnownFields
 from registry.http.warnings import Warn, ignore
+from registry.leases.check_plan import LENIENT_PROBES_PER_TTL, plans_of
 from registry.model import (
     Check,
     CheckState,

@@ -22,7 +22,7 @@ from registry.catalog.commands import Key, NoteVersions, ServiceCounts
 from registry.catalog.machine import Listener
 from registry.catalog.outages.setbacks import began_ms
 from registry.catalog.views import is_listed
-from registry.names.hidden_names import Sees
+from registry.discovery.hidden_names import Sees
 from registry.names.remote_names import is_remote
 from registry.replication.context import ReplicaContext
 from registry.replication.work_queue import wait_for_event

@@ -20,8 +20,8 @@ from registry.discovery.reads import Discovery
 from registry.discovery.watch import Watch
 from registry.errors import NotReplicated, UnknownServiceId
 from registry.health.guarded_prober import GuardedProber
-from registry.health.plan import CheckSettings
 from registry.leases.batch_delay import BUSY_PROOFS, SHORT_WAIT_S, Pace, Sender
+from registry.leases.check_plan import CheckSettings
 from registry.model import CheckFinding, ServiceId
 from registry.node.leader_duties import Duties
 from registry.ports import Prober, ProbeResult, ProbeTarget

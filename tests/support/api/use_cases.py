@@ -18,7 +18,7 @@ from registry.diagnosis.why.explainer import Why
 from registry.discovery.reads import Discovery
 from registry.discovery.watch import Watch
 from registry.health.networks import NetworkRules
-from registry.health.plan import CheckSettings
+from registry.leases.check_plan import CheckSettings
 from registry.leases.heartbeats import HeartbeatBatcher
 from registry.model import (
     RegistrationRequest,

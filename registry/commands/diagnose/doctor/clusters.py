@@ -3,8 +3,8 @@
 import re
 from collections.abc import Collection, Iterable, Iterator
 
+from registry.advice import OTHER_CLUSTER, finding
 from registry.commands.asking.all_replicas import ClusterState
-from registry.diagnosis.advice import OTHER_CLUSTER, finding
 from registry.diagnosis.replica_rules import OTHER_HISTORY
 from registry.wire.cluster import Cluster
 from registry.wire.findings import Finding

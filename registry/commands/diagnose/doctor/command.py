@@ -3,7 +3,7 @@
 To add a finding, write a check for it in a module of this folder, and add that to
 CHECKS. A rule about a single replica belongs in `registry.diagnosis.replica_rules`, so
 that `GET /cluster` shares it. If replicas report the problem themselves, by a code in
-``degraded``, add a row to COMPLAINTS in `registry.diagnosis.advice` instead. All advice
+``degraded``, add a row to COMPLAINTS in `registry.advice` instead. All advice
 is in that module, too.
 
 Services are judged separately, in `outages` and `services` of this folder.

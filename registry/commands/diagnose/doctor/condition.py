@@ -8,6 +8,7 @@ from itertools import combinations
 
 from msgspec import UNSET
 
+from registry.advice import COMPLAINTS, OTHER_CLUSTER, finding
 from registry.commands.asking.all_replicas import ClusterState
 from registry.commands.diagnose.doctor.clusters import conflicts_of, in_use
 from registry.commands.diagnose.doctor.reachability import (
@@ -16,7 +17,6 @@ from registry.commands.diagnose.doctor.reachability import (
     not_running,
 )
 from registry.diagnosis import replica_rules as rules
-from registry.diagnosis.advice import COMPLAINTS, OTHER_CLUSTER, finding
 from registry.names.addresses import host_port
 from registry.wire.cluster import LEADER_SILENT, WaitingCode
 from registry.wire.findings import Finding

@@ -5,6 +5,7 @@ import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
+from registry.advice import ADVICE, finding
 from registry.client import file_options
 from registry.client.asking.addresses import path_of
 from registry.client.authorities import CA_SETTING
@@ -13,7 +14,6 @@ from registry.commands.asking.all_replicas import ClusterState
 from registry.commands.asking.replicas import ask
 from registry.commands.diagnose.doctor.services import current_urls
 from registry.commands.failures import CommandFailed
-from registry.diagnosis.advice import ADVICE, finding
 from registry.wire.cluster import KeyUsage
 from registry.wire.findings import Finding
 from registry.wire.keys import KeySession, Sessions

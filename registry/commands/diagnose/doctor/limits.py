@@ -4,12 +4,12 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 
+from registry.advice import ADVICE
 from registry.budgets.fair_share import WARNING_SHARE
 from registry.commands.arguments.login_files import command_line
 from registry.commands.asking.all_replicas import ClusterState, ask_each
 from registry.commands.asking.replicas import authorization_for
 from registry.commands.failures import Unavailable
-from registry.diagnosis.advice import ADVICE
 from registry.diagnosis.replica_rules import BEHIND_ENTRIES, MIB
 from registry.wire.cluster import Cluster
 from registry.wire.findings import Finding

@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 
+from registry.advice import finding
 from registry.commands.asking.all_replicas import ClusterState
-from registry.diagnosis.advice import finding
 from registry.locks.state.limits import MAX_TTL_S
 from registry.wire.findings import Finding
 

@@ -3,10 +3,10 @@
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
+from registry.advice import finding
 from registry.commands.asking.all_replicas import ClusterState, ask_each
 from registry.commands.asking.replicas import authorization_for
 from registry.commands.failures import Unavailable
-from registry.diagnosis.advice import finding
 from registry.diagnosis.replica_rules import other_tokens
 from registry.wire.cluster import Member, SnapshotAccess, TroubleCode
 from registry.wire.findings import Finding

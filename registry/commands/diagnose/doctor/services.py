@@ -11,6 +11,7 @@ from dataclasses import dataclass
 
 from msgspec.structs import asdict
 
+from registry.advice import ADVICE
 from registry.catalog.causes.cause_wording import cause_after_status
 from registry.client.asking.addresses import path_of
 from registry.commands.asking.all_replicas import ClusterState
@@ -23,7 +24,6 @@ from registry.commands.look.outages import READ_TIMEOUT_S
 from registry.commands.look.service_state import ServiceState, service_state
 from registry.commands.look.states import status_word
 from registry.commands.printing.output import address_of, plain
-from registry.diagnosis.advice import ADVICE
 from registry.model import CUT_OFF, Status
 from registry.wire.explanations import Found
 from registry.wire.findings import Finding

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
+from registry.advice import finding
 from registry.budgets.fair_share import WARNING_SHARE
 from registry.commands.asking.all_replicas import ClusterState
-from registry.diagnosis.advice import finding
 from registry.wire.cluster import TokenUsage
 from registry.wire.findings import Finding
 from registry.wording.enumerations import listed

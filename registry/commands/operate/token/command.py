@@ -214,7 +214,7 @@ def remove(url: str, output: str, name: str, **given: Any) -> None:
     "--without",
     multiple=True,
     type=click.Choice([field.replace("_", "-") for field in rights.CLEARED]),
-    metavar="RIGHT",
+    metavar="PERMISSION",
     help="Take this away, such as register, admin or per-second; may be repeated.",
 )
 @click.option("--report-as-discover", is_flag=True, help="Undo --report.")

@@ -10,13 +10,13 @@ from aiohttp import web
 
 from registry.canaries.keeper import planner_of
 from registry.canaries.plans import Plan, Planner
+from registry.discovery.nearest import nearest_names
 from registry.discovery.reads import CONSISTENT
 from registry.errors import PolicyChanged, UnknownService
 from registry.http.access.grants import Right
 from registry.http.answers import INDEX_HEADER, fast_struct_response
 from registry.http.guard import permit, seen_by, user_of
 from registry.http.warnings import warn
-from registry.names.nearest import nearest_names
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.endpoints.policies import own_name
 from registry.protocols.native.endpoints.policy_conditions import author_of, expected_of

@@ -19,16 +19,16 @@ from registry.diagnosis.refusals import Refusal
 from registry.diagnosis.why.explainer import Why
 from registry.diagnosis.why.findings import Explanation
 from registry.diagnosis.why.why_links import link_states
+from registry.discovery.hidden_names import Sees, cause_for, line_for
 from registry.errors import UnknownServiceId
 from registry.fields import ANY_NAME
-from registry.health.plan import Plan
 from registry.http.access.grants import EVERY, Right
 from registry.http.answers import json_response, read_headers, struct_response
 from registry.http.guard import may, permit, permit_found, seen_by
 from registry.http.problems import problem_response
 from registry.http.warnings import warn
+from registry.leases.check_plan import Plan
 from registry.model import Drain, Instance, Transition
-from registry.names.hidden_names import Sees, cause_for, line_for
 from registry.names.remote_names import is_among, is_remote
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles

@@ -12,12 +12,12 @@ from operator import attrgetter
 
 from aiohttp import web
 
+from registry.discovery.hidden_names import token_name_for
 from registry.http.access.grants import EVERY, Right
 from registry.http.answers import read_headers, struct_response
 from registry.http.guard import judged_grant, may, seen_by
 from registry.keys.folders import Folders
 from registry.keys.state.records import Pair, Session
-from registry.names.hidden_names import token_name_for
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import options

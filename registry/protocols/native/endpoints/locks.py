@@ -12,6 +12,7 @@ from aiohttp import web
 
 from registry.catalog.records import POSITION_BITS
 from registry.diagnosis.barred_names import barred_warnings
+from registry.discovery.hidden_names import token_name_for
 from registry.discovery.reads import CONSISTENT
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.judged import judge_again
@@ -31,7 +32,6 @@ from registry.keys.watches import ALL_SESSIONS, Kind, Subject
 from registry.locks.requests import Contender
 from registry.locks.state.limits import elected_service
 from registry.locks.state.machine import EVERY_LOCK
-from registry.names.hidden_names import token_name_for
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import locks, options, parameters

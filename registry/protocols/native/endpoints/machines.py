@@ -12,6 +12,7 @@ from msgspec import UNSET
 from msgspec.structs import asdict
 
 from registry.catalog.indexes import host_value
+from registry.discovery.hidden_names import Sees
 from registry.discovery.reads import CONSISTENT
 from registry.errors import InvalidField, NotPermitted, UnknownMachine
 from registry.http.answers import (
@@ -34,7 +35,6 @@ from registry.machines.records import (
 from registry.machines.writer import MachineWriter
 from registry.model import Registration, Status
 from registry.names.addresses import split_host_port
-from registry.names.hidden_names import Sees
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages import explained, options, orders, parameters
 from registry.protocols.writes import Rights

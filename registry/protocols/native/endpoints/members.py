@@ -2,7 +2,7 @@
 
 from aiohttp import web
 
-from registry.diagnosis.advice import ADVICE, COMPLAINTS
+from registry.advice import ADVICE, COMPLAINTS
 from registry.http.answers import struct_response
 from registry.protocols.native.endpoints import Endpoints, handles
 from registry.protocols.native.messages.parameters import NODE_ID

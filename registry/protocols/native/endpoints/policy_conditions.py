@@ -6,6 +6,7 @@ from functools import partial
 
 from aiohttp import web
 
+from registry.discovery.hidden_names import token_name_for
 from registry.discovery.reads import CONSISTENT
 from registry.errors import InvalidField, PolicyChanged
 from registry.fields import STRING, Kind, one_of, pattern_schema
@@ -14,7 +15,6 @@ from registry.http.access.grants import Right
 from registry.http.answers import without_encoding
 from registry.http.guard import judged_grant, may, seen_by
 from registry.model import ServiceName
-from registry.names.hidden_names import token_name_for
 from registry.protocols.frontend import Context
 from registry.protocols.native.messages.parameters import Header
 from registry.routing.policies.policies import NONE, WHATEVER

@@ -30,7 +30,7 @@ from registry.telemetry.metrics import CONTENT_TYPE, Metrics, services_text
 from registry.wire.cluster import Activity, Health, HealthStatus, Ready, XdsPort
 from registry.wire.times import time_of
 
-# As in COMPLAINTS of ``registry.diagnosis.advice``.
+# As in COMPLAINTS of ``registry.advice``.
 TASK_FAILING = "task_failing"
 LOG_LINES_LOST = "log_lines_lost"
 

@@ -19,10 +19,10 @@ A stream that wants policies gets all of them in its first block and with each
 import asyncio
 from collections.abc import AsyncIterator, Sequence
 
+from registry.discovery.hidden_names import Sees, sees_all
 from registry.discovery.reads import Discovery
 from registry.discovery.watch import Change, Watch, is_policy
 from registry.errors import IndexUnknownHistory
-from registry.names.hidden_names import Sees, sees_all
 from registry.protocols.native.stream.broadcast import Broadcast
 from registry.protocols.native.stream.client_stream import SLOW, STOPPING, Stream
 from registry.protocols.native.stream.event_source import PIECE_BYTES, EventSource

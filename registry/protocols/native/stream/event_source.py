@@ -15,10 +15,10 @@ from registry.catalog.policies.policy import Policy
 from registry.catalog.policies.subsets import is_in
 from registry.catalog.records import key_of
 from registry.catalog.views import is_listed
+from registry.discovery.hidden_names import Sees, cause_for, sees_all
 from registry.discovery.reads import EVERY, Discovery
 from registry.discovery.watch import Change, is_policy
 from registry.model import Instance, Status
-from registry.names.hidden_names import Sees, cause_for, sees_all
 from registry.names.leader_tag import LEADER
 from registry.protocols.native.stream.event_text import (
     data_of,

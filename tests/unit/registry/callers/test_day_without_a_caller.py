@@ -4,8 +4,8 @@ import asyncio
 from types import SimpleNamespace
 
 from registry.catalog.commands import Dismiss
-from registry.health.plan import CheckSettings
 from registry.leases.apply_times import ApplyTimes
+from registry.leases.check_plan import CheckSettings
 from registry.leases.expiry import FORGET_EACH_S, LeaseExpiry
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.callers.world import World

@@ -6,7 +6,7 @@ import pytest
 
 from bench.fakes.consensus import LEADING
 from cluster.status import Trouble
-from registry.diagnosis.advice import COMPLAINTS
+from registry.advice import COMPLAINTS
 from registry.diagnosis.cluster_findings import cluster_findings
 from registry.diagnosis.vitals import Vitals
 from registry.ports import Condition

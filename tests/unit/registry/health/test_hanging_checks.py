@@ -6,7 +6,7 @@ import pytest
 
 from registry.catalog.limits import with_reserve
 from registry.health import monitor
-from registry.health.plan import CheckSettings
+from registry.leases.check_plan import CheckSettings
 from registry.model import Check, Status
 from registry.node.leader_duties import Duties
 from registry.wire.limits import LimitUse

@@ -13,8 +13,8 @@ from msgspec.structs import replace
 
 from registry.catalog.machine import Listener
 from registry.health import monitor, second_opinion
-from registry.health.plan import CheckSettings
 from registry.health.scheduler import MAX_AT_ONCE
+from registry.leases.check_plan import CheckSettings
 from registry.model import NamedCheck, Status
 from registry.node.leader_duties import Duties
 from registry.ports import ProbeResult

@@ -5,7 +5,7 @@ import itertools
 
 from registry.catalog.commands import SetStatus
 from registry.errors import NoLeader
-from registry.health.plan import CheckSettings
+from registry.leases.check_plan import CheckSettings
 from registry.model import Check, ServiceId, Status
 from registry.ports import ProbeResult
 from tests.support.simulation.virtual import virtually

@@ -6,8 +6,8 @@ import pytest
 
 from registry.catalog.commands import Opinion, ProbeOpinion, Suspect, Suspicion
 from registry.errors import NoLeader
-from registry.health.plan import CheckSettings
 from registry.health.thresholds import ASKED_AGAIN_S
+from registry.leases.check_plan import CheckSettings
 from registry.model import Check, ServiceId, Status
 from registry.ports import MemberView, ProbeResult
 from tests.support.catalog_driver import unlisten

@@ -22,8 +22,8 @@ from registry.catalog.outcomes import Outcome
 from registry.health.guarded_prober import GuardedProber
 from registry.health.monitor import HealthMonitor
 from registry.health.open_ports import OpenPorts
-from registry.health.plan import CheckSettings
 from registry.health.second_opinion import OpinionGiver
+from registry.leases.check_plan import CheckSettings
 from registry.model import Check, Instance, ServiceId, Status
 from registry.ports import Applied, ClusterView, MemberView, ProbeResult, ProbeTarget
 from tests.support.registrations import register_command

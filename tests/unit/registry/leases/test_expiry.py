@@ -18,7 +18,7 @@ from registry.catalog.commands import (
     needing,
 )
 from registry.errors import NoLeader
-from registry.health.plan import CheckSettings
+from registry.leases.check_plan import CheckSettings
 from registry.leases.expiry import MAX_IN_FLIGHT, TIME_IS_OVER, LeaseExpiry
 from registry.model import Check, ServiceId, Status
 from registry.replication.readiness import EVICTIONS_HELD

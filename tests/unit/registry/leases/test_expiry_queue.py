@@ -3,8 +3,8 @@
 import pytest
 
 from registry.catalog.commands import Register
-from registry.health.plan import CheckSettings
 from registry.leases.apply_times import ApplyTimes
+from registry.leases.check_plan import CheckSettings
 from registry.leases.expiry_queue import ExpiryQueue
 from registry.model import ServiceId
 from tests.support.catalog_driver import CHECK, CatalogDriver

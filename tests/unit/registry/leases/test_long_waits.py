@@ -8,9 +8,9 @@ import pytest
 
 from registry.catalog.commands import Renew, ReportCheck
 from registry.errors import RegistryError
-from registry.health.plan import CheckSettings
 from registry.leases.apply_times import ApplyTimes
 from registry.leases.batch_delay import BUSY_PROOFS, IN_A_ROW, Pace, Sender
+from registry.leases.check_plan import CheckSettings
 from registry.leases.clock import LeaseClock
 from registry.leases.expiry import LeaseExpiry
 from registry.leases.heartbeats import HeartbeatBatcher

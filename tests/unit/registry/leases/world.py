@@ -10,8 +10,8 @@ from bench.fakes.context import replica_context
 from registry.catalog.commands import AnyCommand, Deregister, Drain, Renew
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Outcome
-from registry.health.plan import CheckSettings
 from registry.leases.apply_times import ApplyTimes
+from registry.leases.check_plan import CheckSettings
 from registry.leases.clock import LeaseClock
 from registry.leases.expiry import LeaseExpiry
 from registry.model import ServiceId, ServiceName

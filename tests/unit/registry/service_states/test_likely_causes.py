@@ -13,8 +13,8 @@ from registry.catalog.commands import (
     SetStatus,
 )
 from registry.catalog.policies.policy import Policy
+from registry.discovery.hidden_names import sees_all
 from registry.model import Status
-from registry.names.hidden_names import sees_all
 from registry.service_states.answers import States
 from registry.wire.times import time_of
 from tests.support.call_graphs import KINDS, Graph

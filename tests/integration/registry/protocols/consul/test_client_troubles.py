@@ -5,9 +5,9 @@ from typing import Any
 import pytest
 from msgspec import to_builtins
 
+from registry.advice import ADVICE
 from registry.catalog.commands import KEYS
 from registry.commands.diagnose.why import merged_lines
-from registry.diagnosis.advice import ADVICE
 from registry.diagnosis.client_troubles import (
     ENDED_BY_OTHER,
     KEPT,

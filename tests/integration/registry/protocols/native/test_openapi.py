@@ -6,8 +6,8 @@ import orjson
 import pytest
 import schemathesis
 
+from registry.discovery.hidden_names import HIDDEN_TOKEN
 from registry.errors import BadRequest, RegistryError
-from registry.names.hidden_names import HIDDEN_TOKEN
 from registry.protocols.native.openapi.document import document, text
 from registry.protocols.native.openapi.problems import leaves
 from tests.support.api.harness import running

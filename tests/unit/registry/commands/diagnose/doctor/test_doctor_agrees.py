@@ -9,10 +9,10 @@ import msgspec
 import pytest
 
 from bench.fakes.consensus import LEADING
+from registry.advice import COMPLAINTS, OTHER_CLUSTER
 from registry.commands.asking.all_replicas import ClusterState, Replica, connection_to
 from registry.commands.diagnose.doctor.command import findings_of
 from registry.diagnosis import replica_rules as rules
-from registry.diagnosis.advice import COMPLAINTS, OTHER_CLUSTER
 from registry.diagnosis.vitals import Vitals
 from registry.ports import ClusterView
 from registry.protocols.native.messages.cluster import cluster_answer

@@ -4,7 +4,7 @@ import asyncio
 import random
 
 from registry.budgets.pacer import Pacer
-from registry.names.nearest import CANDIDATES, nearest_names
+from registry.discovery.nearest import CANDIDATES, nearest_names
 
 
 async def nearest(query: str, *names: str) -> tuple[str, ...]:

@@ -3,7 +3,7 @@
 import msgspec
 import pytest
 
-from registry.health.plan import CheckSettings, lease_s, plan_of
+from registry.leases.check_plan import CheckSettings, lease_s, plan_of
 from registry.model import Check, Registration, ServiceId, ServiceName
 
 SETTINGS = CheckSettings(interval_s=30.0, timeout_s=5.0, failures=3, successes=2)
