@@ -250,7 +250,6 @@ check: $(VENV)/.installed-dev check-js
 	$(PY) -m mypy registry cluster deploy/install.py deploy/version.py
 	$(PY) -m pytest -q tests/test_architecture.py tests/test_javascript.py
 
-# biome.jsonc lists the files that stay out.
 BIOME_VERSION := 2.6.12
 BIOME := $(VENV)/biome-$(BIOME_VERSION)
 BIOME_CHECK := $(BIOME)/node_modules/.bin/biome check --error-on-warnings --no-errors-on-unmatched

@@ -1,4 +1,4 @@
-"""`make check` lints and formats new JavaScript files, and leaves the listed ones."""
+"""`make check` lints all our JavaScript files, and formats all but the listed ones."""
 
 import os
 import re
@@ -12,7 +12,7 @@ pytestmark = pytest.mark.slow
 
 TOP = Path(__file__).parent.parent
 LIBRARIES = "registry/console/assets/libraries"
-LEFT_OUT = re.findall(r'"!(.+)"', (TOP / "biome.jsonc").read_text())
+UNFORMATTED = re.findall(r'"(\w.+\.js)"', (TOP / "biome.jsonc").read_text())
 BADLY_FORMATTED = "export const one  =  1\n"
 
 
@@ -52,10 +52,11 @@ def make(project: Path, *arguments: str) -> subprocess.CompletedProcess[str]:
     [
         ("registry/console/assets/page/new.js", BADLY_FORMATTED, "format"),
         ("any/where/page.mjs", "export const a = 1;\na = 2;\n", "noConstAssign"),
+        (UNFORMATTED[0], "const unused = 1;\n", "noUnusedVariables"),
         (".ci/new.cjs", "const unused = 1;\n", "noUnusedVariables"),
     ],
 )
-def test_a_bad_new_file_fails(
+def test_a_bad_file_fails(
     with_biome: Path, path: str, text: str, complaint: str
 ) -> None:
     write(with_biome / path, text)
@@ -67,7 +68,7 @@ def test_a_bad_new_file_fails(
 
 
 def test_formatting_changes_only_new_files(with_biome: Path) -> None:
-    paths = ("new.js", LEFT_OUT[-1], f"{LIBRARIES}/new.js", ".venv/lib/new.js")
+    paths = ("new.js", UNFORMATTED[-1], f"{LIBRARIES}/new.js", ".venv/lib/new.js")
     new, *others = [write(with_biome / path, BADLY_FORMATTED) for path in paths]
 
     assert make(with_biome, "format-js", "check-js").returncode == 0
@@ -76,7 +77,7 @@ def test_formatting_changes_only_new_files(with_biome: Path) -> None:
 
 
 def test_the_list_names_only_files_that_exist() -> None:
-    assert [path for path in LEFT_OUT if not (TOP / path).is_file()] == [LIBRARIES]
+    assert [path for path in UNFORMATTED if not (TOP / path).is_file()] == []
 
 
 def test_make_says_that_npm_is_missing(project: Path) -> None:

@@ -47,7 +47,8 @@ export class Picture {
   }
 
   async follow() {
-    const cut = this.cut = new AbortController();
+    const cut = new AbortController();
+    this.cut = cut;
     let timer;
     const alive = () => {
       clearTimeout(timer);
@@ -69,7 +70,7 @@ export class Picture {
         this.heardAt = Date.now();
         const events = (text + value).split("\n\n");
         text = events.pop();
-        events.forEach((event) => this.take(event));
+        for (const event of events) this.take(event);
       }
     } finally {
       clearTimeout(timer);

@@ -60,7 +60,7 @@ _OPTIONS = (
         "--backup",
         is_flag=True,
         help="May save snapshots. Tokens with only --discover '*' then lose that"
-        " right.",
+        " permission.",
     ),
     click.option(
         "--admin", is_flag=True, help="All permissions, also over the cluster."

@@ -45,9 +45,8 @@ const isFollowed = ({ query, tooMany, chosen }, name) => query !== null && !tooM
 const places = new WeakMap(); // instance -> its address, padded so that 10.0.0.9 comes before 10.0.0.10
 
 function placeOf(instance) {
-  let place = places.get(instance);
-  if (!place) places.set(instance, place = address(instance).replace(/\d+/g, (digits) => digits.padStart(5, "0")));
-  return place;
+  if (!places.has(instance)) places.set(instance, address(instance).replace(/\d+/g, (digits) => digits.padStart(5, "0")));
+  return places.get(instance);
 }
 
 // [level, word, why]. The registry's verdict on a version also stands in the rows of its listed instances.

@@ -1,7 +1,7 @@
 // What stands before a service in production: tokens against forged requests, bound to
 // a session cookie; and faults, which a test asks for (POST /faults, a list of names).
 const cds = require('@sap/cds')
-const crypto = require('crypto')
+const crypto = require('node:crypto')
 
 process.stdin.resume().on('end', () => process.exit())
 
