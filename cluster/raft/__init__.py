@@ -1,1 +1,1 @@
-"""The only package that imports PySyncObj: its core, and every repair around it."""
+"""The only package that imports PySyncObj: its Raft core, and our fixes for it."""

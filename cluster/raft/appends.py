@@ -33,7 +33,7 @@ class Appends:
         offer_snapshot: Callable[[str], None],
         is_receiving: Callable[[str], bool],
     ) -> None:
-        # The number of the newest append.
+        # The sequence number of the last append that was sent.
         self.seq = 0
         self._journal = journal
         self._outbox = outbox
@@ -54,7 +54,8 @@ class Appends:
         sent = False
         if next_index <= journal.first_index:
             self._offer_snapshot(peer)
-            next_index = journal.last_index + 1  # the peer's answer sets it back
+            # The peer's answer moves the next index back.
+            next_index = journal.last_index + 1
         elif not self._is_receiving(peer):
             while next_index <= journal.handed_index and self._has_room(peer):
                 entries = self._slice(next_index)
@@ -110,8 +111,10 @@ class Appends:
             self._unanswered_bytes[peer] -= queue.popleft()[1]
 
     def forget(self, peer: str) -> None:
-        """No answer will come to what was sent: the link or the next index has
-        changed.
+        """Stop counting the unanswered appends to ``peer``.
+
+        Call this when the link or the peer's next index has changed, as no answer will
+        come then.
         """
         self._unanswered.pop(peer, None)
         self._unanswered_bytes.pop(peer, None)

@@ -18,7 +18,11 @@ from cluster.raft.member_lists import MemberLists
 
 
 class ChangeRules:
-    """``all_know()`` is false while a member runs a version without such changes."""
+    """Decides whether the leader may append a new list of members.
+
+    ``all_know()`` is false while a connected member runs a version that does not
+    support changes of the members.
+    """
 
     def __init__(
         self,

@@ -32,8 +32,9 @@ from cluster.storage.snapshot_file import SnapshotMeta
 # the state exceeds ``snapshot_log_max_bytes``), but a tenth of its processor time, as
 # entries must be applied and snapshots only encoded.
 SNAPSHOT_RATIO = 1
-# A snapshot may be one interval old when its transfer begins. A link that is faster
-# than the writes sends it within one more. The rest is for the install, and for pauses.
+# The log kept for followers, in snapshot intervals. A snapshot may be one interval old
+# when its transfer begins, and a link that is faster than the writes sends it within
+# one more interval. The other two allow for the install and for pauses.
 CATCH_UP_RATIO = 4
 # Pause after a failed snapshot.
 RETRY_S = 10.0
@@ -56,8 +57,8 @@ def catch_up_bytes(newest: SnapshotMeta, limits: Limits) -> int:
 class Compaction:
     """Makes and installs snapshots. Peers get the one in ``newest``.
 
-    ``needed()`` returns (index, follower) for each entry behind which a follower will
-    continue.
+    ``needed()`` returns pairs of (index, follower): the follower will continue with the
+    entries after that index.
     """
 
     def __init__(
@@ -75,7 +76,7 @@ class Compaction:
     ) -> None:
         self.newest = recovery.newest
         self.made = 0
-        # A snapshot could not be written, and there was no newer one since then.
+        # True if writing a snapshot failed, and no snapshot has succeeded since.
         self.is_failing = False
         self.installs = 0
         self._wal = recovery.wal
@@ -94,10 +95,11 @@ class Compaction:
         # How many bytes of log had been written at the newest snapshot.
         self._log_bytes = 0
         self._needed = needed
-        # Index and ``_log_bytes`` of each snapshot that the log reaches back to. They
-        # measure the log without a look at its entries, which may be a million.
+        # Index and ``_log_bytes`` of each snapshot that the log reaches back to. These
+        # marks give the size of the log without reading its entries, of which there may
+        # be a million.
         self._marks = [(0, 0)]
-        # True while the log is longer than usual, for a follower.
+        # True while extra log is kept for a follower that is catching up.
         self._is_keeping = False
         self._task: asyncio.Task[None] | None = None
         self._closed = False
@@ -112,14 +114,14 @@ class Compaction:
         due_bytes = log_kept_bytes(self.newest, limits)
         if self._room.is_low:
             due_bytes = min(due_bytes, limits.segment_bytes)
-        # Replace the snapshot that a restored cluster began with at once. If the log
-        # were lost, that snapshot would begin the cluster a second time.
+        # A restored cluster replaces its initial snapshot at once. If the log were
+        # lost, that snapshot would start the cluster a second time.
         is_first = self.newest is not None and self.newest.begins_cluster
         if is_first or self._wal.bytes_written - self._log_bytes >= due_bytes:
             self.make()
 
     def make(self) -> None:
-        """Begin a snapshot, unless one is under way or nothing was applied since."""
+        """Begin a snapshot, unless one is in progress or the newest is up to date."""
         index = self._ledger.index
         term = self._journal.term_at(index)
         newest = 0 if self.newest is None else self.newest.index
@@ -190,7 +192,7 @@ class Compaction:
         )
 
     def _trailing_from(self, index: int) -> int:
-        """Return the oldest entry that every replica keeps behind a snapshot."""
+        """Return the oldest index that every replica keeps after a snapshot."""
         oldest, first = index - self._limits.trailing_entries, self._journal.first_index
         left_bytes = self._limits.trailing_bytes
         trailing = self._journal.log[max(oldest - first, 0) : max(index - first + 1, 0)]
@@ -200,7 +202,7 @@ class Compaction:
         return oldest
 
     def _kept_from(self, newest: SnapshotMeta, usual: int) -> int:
-        """Return the oldest entry that a follower needs and that the bound allows."""
+        """Return the oldest index that a follower needs, within ``catch_up_bytes``."""
         max_bytes = 0 if self._room.is_low else catch_up_bytes(newest, self._limits)
         for index, peer in sorted(self._needed()):
             if not self._journal.first_index <= index < usual:
@@ -213,7 +215,8 @@ class Compaction:
         return usual
 
     def _not_dropped(self, error: BaseException) -> None:
-        if not lacking(error):  # Otherwise the next snapshot tries it again.
+        # If the disk only lacks a resource, the next snapshot tries the removal again.
+        if not lacking(error):
             self._fatal(f"the disk failed: {error}")
 
     # -- installing
@@ -259,7 +262,7 @@ class Compaction:
         self._installed(meta.index)
 
     async def _restore(self, meta: SnapshotMeta) -> None:
-        """Without a free descriptor for the file, try again."""
+        """Load the snapshot; retry while a resource such as descriptors is lacking."""
         while True:
             chunks = self._store.chunks(meta)
             try:

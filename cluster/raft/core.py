@@ -73,10 +73,12 @@ class RaftCore(LibraryCore):
         self._want_tick = want_tick
         # True while proposals may wait in the library's queue.
         self.has_proposals = False
-        # True once a proposal of this process was applied while it was still awaited.
+        # True once an entry that this process proposed was applied while the proposer
+        # was still waiting for it.
         self.has_applied_own = False
         self._quiet_until_s = 0.0
-        # What the followers were sent last: the commit index, and the newest entry.
+        # The commit index and the index of the newest entry that were last sent to the
+        # followers.
         self._sent_commit = 0
         self._sent_index = 0
         # `Election` decides before each tick. The library checks its deadline again
@@ -92,7 +94,7 @@ class RaftCore(LibraryCore):
             appendEntriesPeriod=timing.append_period_s,
             raftMinTimeout=timing.election_min_s,
             raftMaxTimeout=timing.election_max_s,
-            # A second line of defence: `Eligibility.check_quorum` acts earlier.
+            # This timeout is a fallback: `Eligibility.check_quorum` steps down earlier.
             leaderFallbackTimeout=2 * timing.leader_fallback_s,
             connectionTimeout=max(2.0, timing.election_max_s),
             commandsWaitLeader=False,
@@ -150,9 +152,7 @@ class RaftCore(LibraryCore):
         self.has_proposals = library.now_s() - began_s >= self._append_period_s
 
     def forget(self, answer: LibraryCallback) -> None:
-        """Remove a proposal's answer from the library's tables, which it never
-        cleans.
-        """
+        """Remove the callback from the library's tables, which it never cleans up."""
         for key in [k for k, waiting in self.forwarded.items() if waiting is answer]:
             del self.forwarded[key]
         entries = self.uncommitted
@@ -180,11 +180,11 @@ class RaftCore(LibraryCore):
         return min(commit, self._journal.durable_index) if self.is_leader else commit
 
     def send_updates(self) -> None:
-        """As leader, send new entries that the disk is taking, and a newer commit
-        index.
+        """As leader, send newly written entries and the newest commit index.
 
-        Both go into one message, since each additional message costs every replica a
-        turn.
+        Entries are sent as soon as the log worker has them, before they are synced.
+        Entries and commit index share one message, since each additional message costs
+        every replica a turn.
         """
         if not self.is_leader:
             return
@@ -253,7 +253,7 @@ class RaftCore(LibraryCore):
                 answer(None, FAIL_REASON.UNKNOWN_OUTCOME)
 
     def commit_up_to(self, index: int) -> None:
-        """Commit what a snapshot covers: it contains committed entries only."""
+        """Advance the commit index to a snapshot's index, which is always committed."""
         self.commit_index = max(self.commit_index, index)
         self._journal.setRaftCommitIndex(self.commit_index)
 
@@ -292,9 +292,9 @@ class RaftCore(LibraryCore):
     def _forget_unsynced_commits(self) -> None:
         """Take back commits that counted our copy before it was on our disk.
 
-        The only voter commits what it has in memory (see ``committed_index``). Once
-        there are other voters, that leader can lose the lead before its disk has that
-        entry.
+        A leader that is the only voter commits entries that it has only in memory (see
+        ``committed_index``). Once there are other voters, that leader can lose the lead
+        before those entries are on its disk.
         """
         synced = min(self.commit_index, self._journal.durable_index)
         self.commit_index = max(synced, self.applied_index)
@@ -302,7 +302,10 @@ class RaftCore(LibraryCore):
     # -- changes of the members
 
     def member_change_in(self, command: bytes) -> Members | None:
-        """See LibraryCore. Followers judge nothing: `member_lists` reads their log."""
+        """See LibraryCore. Only the leader checks changes of the members.
+
+        On followers, `member_lists` reads the changes from the log.
+        """
         if command[:1] != MEMBERS or not self.is_leader:
             return None
         return members.decode(memoryview(command)[1:])

@@ -1,4 +1,4 @@
-"""Whether the data directory has room, and a reserve for the moment when it has none.
+"""Watches free disk space, and keeps a reserve for when the disk is full.
 
 | what runs out | noticed by                                       | code            |
 | ------------- | ------------------------------------------------ | --------------- |
@@ -45,7 +45,7 @@ ASK_AGAIN_S = 30.0
 
 
 class DiskRoom:
-    """What the disk has left, as of the last ``check``."""
+    """The free space and inodes of the disk, as of the last ``check``."""
 
     def __init__(
         self,
@@ -55,7 +55,7 @@ class DiskRoom:
         *,
         log_lacks: Callable[[], str],
     ) -> None:
-        """``log_lacks()`` is what the log waits for now, as a code."""
+        """``log_lacks()`` returns the `exhaustion` code that blocks the log, or ""."""
         self.free_bytes: int | None = None
         # None while unknown, and if the file system does not limit inodes.
         self.free_inodes: int | None = None
@@ -70,7 +70,8 @@ class DiskRoom:
         self._log_lacks = log_lacks
         self._is_reserve_refused = False
         self._ask_at_s = 0.0
-        # `disk_low` and its causes, without what the log lacks.
+        # `disk_low` and its causes as ``check`` found them. The code of a failed log
+        # write is not included.
         self._scarce: tuple[str, ...] = ()
         self._reported: tuple[str, ...] = ()
         self._is_unknown = False
@@ -105,7 +106,7 @@ class DiskRoom:
         return f"{_TEXTS[codes[-1]]} to take writes"
 
     def check(self) -> None:
-        """Look at the disk; keep a reserve while there is enough room."""
+        """Measure the free space, and take the reserve if there is enough room."""
 
         def look() -> tuple[int, int | None]:
             return self._files.free_bytes(), self._files.free_inodes()
@@ -131,14 +132,15 @@ class DiskRoom:
             self._report("disk low" if codes else "disk no longer low", fields)
 
     def _look_failed(self, error: BaseException) -> None:
-        # Not fatal: the next check tries again. What was known may be wrong by now.
+        # Not fatal: the next check tries again. The old measurements may be wrong by
+        # now, so drop them.
         self.free_bytes = self.free_inodes = None
         if not self._is_unknown:
             self._is_unknown = True
             self._report("could not check the free disk space", {"error": str(error)})
 
     def _hold_back(self) -> None:
-        """Take the reserve, or give it to the log if that lacks space."""
+        """Take the reserve, or release it if the log cannot be written for space."""
         if self._closed or self.is_making_snapshot:
             return
         lacks = self._log_lacks()

@@ -1,4 +1,4 @@
-"""The proof that replicas have the same state: equal CRCs at equal indexes."""
+"""Detects replicas whose states have diverged, by comparing CRCs at equal indexes."""
 
 from collections import OrderedDict
 from collections.abc import Callable
@@ -25,7 +25,7 @@ class Divergence:
         return next(reversed(checks.items())) if checks else (0, 0)
 
     def leader_said(self, index: int, crc: int) -> None:
-        """Compare with the leader's CRC at ``index``, now or once that is applied."""
+        """Compare with the leader's CRC at ``index``, as soon as we have our own."""
         if index == 0:
             return
         if index in self._ledger.checks:

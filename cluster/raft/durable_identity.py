@@ -13,7 +13,10 @@ from cluster.raft.log_writer import LogWriter
 
 
 class DurableIdentity:
-    """Invariant: ``identity`` is on disk. ``changed()`` is called after each change."""
+    """Holds this replica's identity, and writes each change to disk before using it.
+
+    Invariant: ``identity`` is on disk. ``changed()`` is called after each change.
+    """
 
     def __init__(
         self,
@@ -23,7 +26,7 @@ class DurableIdentity:
         report: Report,
     ) -> None:
         self.identity = identity
-        # The last identity that was given to the disk, whether it is there yet or not.
+        # The last identity that was submitted for writing. It may not be on disk yet.
         self._newest = identity
         self._writer = writer
         self._changed = changed

@@ -19,7 +19,8 @@ from cluster.raft.wire import NewerTerm, PreVote, PreVoteGranted
 
 SOON_MIN_S = 0.02
 SOON_SPREAD_S = 0.12
-# A round counts as under way for this share of the shortest election timeout.
+# For this share of the shortest election timeout after we ask for pre-votes, a peer's
+# request counts as simultaneous with ours.
 RIVAL_SHARE = 0.2
 
 
@@ -114,7 +115,8 @@ class Election:
         _, last_index, last_term = self._journal.log[-1]
         theirs, ours = (message.last_term, message.last_index), (last_term, last_index)
         if theirs < ours:
-            self._ask_soon()  # there is no leader, and our log is better
+            # There is no leader, and our log is newer than the peer's.
+            self._ask_soon()
         elif theirs > ours or not self._goes_before(peer):
             self._yield()
             self._outbox.send_when_synced(peer, PreVoteGranted(message.round))
@@ -180,10 +182,10 @@ class Election:
     def on_newer_term(self, _: str, message: NewerTerm) -> None:
         """Adopt a newer term; a leader does so only in answer to its own append."""
         if not self._core.is_leader or message.to_append:
-            self.learn_term(message.term)  # and steps down
+            self.learn_term(message.term)  # A newer term also makes a leader step down.
 
     def learn_term(self, term: int) -> None:
-        """Ignore leaders of terms before ``term``."""
+        """Step down and adopt ``term`` if it is newer, so older leaders are ignored."""
         core = self._core
         if term > core.term:
             core.set_term(term, None)

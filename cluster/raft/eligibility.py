@@ -28,7 +28,7 @@ LEAVE_S = 3.0
 
 
 class Eligibility:
-    """One replica's right to lead."""
+    """Decides whether this replica may vote, campaign, and remain the leader."""
 
     def __init__(
         self,
@@ -144,7 +144,7 @@ class Eligibility:
             self._hang_up(peer)  # so that peers that still hear us notice at once
 
     def hand_over_if_unfit(self) -> None:
-        """Ask one peer after the other to take the lead from us."""
+        """If this leader is leaving or low on disk, ask peers in turn to take over."""
         peers = self._others()
         if self._is_fit() or not peers or not self._core.is_leader:
             return

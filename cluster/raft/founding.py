@@ -5,8 +5,8 @@
     empty --the cluster has elected, one of each majority was heard--> joining
     joining --caught up--> member
 
-A replica may have voted, and acknowledged entries, before it lost its disk. Each rule
-prevents that this breaks a promise:
+A replica may have voted, and acknowledged entries, before it lost its disk. These rules
+keep it from breaking those promises:
 
 1. An empty replica becomes a full member at once only if *all* peers have just answered
    that no election was ever held. Otherwise a majority of wiped replicas could found a
@@ -40,7 +40,7 @@ ROUND_S = 0.2
 
 
 class Seen(NamedTuple):
-    """What a hello of a peer said of its cluster."""
+    """The cluster id, term and member list from a peer's hello."""
 
     cluster_id: str
     term: int
@@ -81,18 +81,19 @@ class Founding:
         self.founded_s: float | None = None
         self._round = 0
         self._next_round_s = 0.0
-        # The identity after ``empty``, once it is decided. It changes only once per
-        # process.
+        # The identity that replaces ``empty``, once it is decided. It is decided only
+        # once per process.
         self._becoming: Identity | None = None
         self._answers: dict[str, FoundState] = {}
         # Peers in clusters that have held an election, while this replica has no
         # cluster.
         self._seen: dict[str, Seen] = {}
-        # The replicas of rule 5.
+        # Peers that belong to a cluster but are not in our settings. While there are
+        # any, we take no part in founding (rule 5).
         self._unlisted_members: set[str] = set()
 
     def tick(self, now_s: float) -> None:
-        """Begin a round of questions if one is due, and this replica is to ask."""
+        """Send FoundQuery to all peers if a round is due and this replica must ask."""
         if now_s < self._next_round_s or not self._is_mine_to_ask(self._current()):
             return
         me = self._current()
@@ -130,26 +131,29 @@ class Founding:
         term: int = 0,
     ) -> None:
         if self._becoming is not None:
-            return  # decided already, and on its way to the disk
+            return  # The identity is decided already, and is being written.
         self._becoming = msgspec.structs.replace(
             me, cluster_id=cluster_id, standing=standing
         )
         if standing is Standing.MEMBER:
             self.founded_s = library.now_s()
         self._report(event, {"cluster_id": cluster_id})
-        self._learn_term(term)  # first: a replica that is not empty does not ask again
+        # The term must reach the disk first: a replica that is no longer empty does not
+        # ask for it again.
+        self._learn_term(term)
         self._adopt(self._becoming)
 
     def on_query(self, peer: str, message: FoundQuery) -> None:
         """Answer with our cluster and term, unless rule 5 forbids founding."""
         if self._unlisted_members and self._becoming is None:
             return
-        mine = self._becoming or self._current()  # even if it is not on the disk yet
+        # Use the new identity even if it is not on disk yet.
+        mine = self._becoming or self._current()
         state = FoundState(message.round, mine.cluster_id, self._term())
         self._send(peer, state)
 
     def on_state(self, peer: str, message: FoundState) -> None:
-        """Take an answer; decide once all peers have answered this round."""
+        """Record a peer's answer; decide once all peers have answered this round."""
         if message.round != self._round:
             return
         me = self._current()
@@ -181,10 +185,11 @@ class Founding:
     def on_cluster_seen(self, peer: str, seen: Seen) -> None:
         """Take a peer's hello; join its cluster if enough of its members were heard.
 
-        Their list of members counts, since ours is from the settings.
+        The peers' member list is used, since ours comes only from the settings.
         """
         me = self._current()
-        # from before the peer's restart, in which it may have lost its disk
+        # Forget what the peer said before: it may have restarted and lost its disk
+        # since.
         self._answers.pop(peer, None)
         self._seen.pop(peer, None)
         self._unlisted_members.discard(peer)
@@ -210,9 +215,7 @@ class Founding:
         return library.now_s() >= self._joins_from_s
 
     def must_hear(self, peer: str) -> bool:
-        """True if we need a new hello of a peer in a cluster, because we may join
-        now.
-        """
+        """True if we may join now, but still need a new hello from ``peer``."""
         return self._may_join() and peer not in self._seen
 
     @property

@@ -35,7 +35,8 @@ from cluster.status import (
     other_history_text,
 )
 
-# These messages do not depend on the log.
+# These messages do not depend on the log, so a replica handles them even without a
+# cluster, or after its disk went back in time.
 _QUESTIONS = (wire.Question, wire.Answer)
 _BEFORE_A_CLUSTER = (
     wire.KeepAlive,
@@ -48,7 +49,8 @@ _BEFORE_A_CLUSTER = (
 # These messages say what a peer knows, and ask for nothing.
 _STATUS_MESSAGES = (wire.KeepAlive, wire.LogEnd, wire.Condition)
 _OF_VOTERS = (wire.RequestVote, wire.PreVote)
-# Most of these messages leave no work for a turn.
+# These messages rarely leave work for a turn, so the node is woken only if there is
+# work.
 _ROUTINE = (
     wire.Append,
     wire.Ack,
@@ -95,13 +97,13 @@ class Node(Protocol):
         """As leader, note how far the followers' logs reach."""
 
     def save_addresses(self) -> None:
-        """Write down where the members are, if that has changed."""
+        """Save the members' addresses to disk if they have changed."""
 
     def wake(self) -> None:
-        """Ask for a turn, soon."""
+        """Schedule a turn of the node (see `cluster.raft.node`)."""
 
     def wake_if_due(self) -> None:
-        """Ask for a turn if there is work for one."""
+        """Schedule a turn of the node if a turn would have work to do."""
 
 
 class Gateway:
@@ -226,7 +228,7 @@ class Gateway:
         return reason
 
     def _compare_logs(self, peer: str, said: Hello) -> None:
-        """Learn from a peer of our cluster what it knows of our log, and of its own."""
+        """Compare our log with a peer's hello, to detect a rolled-back disk."""
         me, logs = self._node.identity, said.logs
         if logs is None or not me.cluster_id or said.cluster_id != me.cluster_id:
             return
@@ -246,7 +248,8 @@ class Gateway:
 
     def _on_new_life(self, peer: str) -> None:
         """The peer's former process has ended, even if its links still look alive."""
-        self._node.note_acks()  # before the acks are forgotten
+        # Save the high-water marks before the acks are forgotten.
+        self._node.note_acks()
         self._node.transport.forget_acks(peer)
         self._node.outbox.forget(peer)
         self._links.drop(peer)
@@ -438,7 +441,7 @@ class Gateway:
         self.send_keep_alives()
 
     def outdated_peers(self, voters: tuple[str, ...]) -> tuple[str, ...]:
-        """Return the voters that the settings lack, or list at a former address."""
+        """Return the voters that our settings omit, or list at an outdated address."""
         listed, moved = self._node.config.members, self._links.moved()
         return tuple(one for one in voters if one not in listed or one in moved)
 

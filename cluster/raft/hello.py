@@ -36,7 +36,7 @@ REFUSALS = {
 
 
 class Logs(msgspec.Struct, frozen=True, array_like=True):
-    """What a replica knows of its own log, and of those of others."""
+    """What a hello says about the sender's log, and about the other members' logs."""
 
     reaches: HighWater
     commit_index: Count

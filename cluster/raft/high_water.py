@@ -5,9 +5,9 @@ acknowledged entries, and votes. Only its peers can know. So each replica tells 
 every second how far its synced log reaches, they write that down, and every hello
 repeats it to the replica that it is about (see `rollback`).
 
-The file is a help, not a promise. If it is missing, damaged, of another cluster or of a
-newer version, nothing is remembered, and the replica starts all the same. Damage is
-reported, since the disk may spoil other files, too.
+The file is only a best effort. If it is missing, damaged, of another cluster or of a
+newer version, the replica starts without marks. Damage is reported, since the disk may
+corrupt other files, too.
 """
 
 from collections.abc import Callable, Collection
@@ -27,7 +27,7 @@ DAMAGE_SHOWN_S = 3_600.0
 
 
 class HighWater(NamedTuple):
-    """The term that a replica was in, and the last entry of its log, all synced."""
+    """A replica's term and the last entry of its log, as synced to its disk."""
 
     term: Count
     last_term: Count
@@ -35,15 +35,15 @@ class HighWater(NamedTuple):
 
     @property
     def end(self) -> tuple[int, int]:
-        """The end of the log, in Raft's order: a newer term counts more."""
+        """The last entry as (term, index), which compares as Raft compares logs."""
         return self.last_term, self.last_index
 
     def is_beyond(self, other: "HighWater") -> bool:
-        """True if ``other`` lacks something: part of the log, or votes."""
+        """True if this mark has a newer log or a higher term than ``other``."""
         return self.end > other.end or self.term > other.term
 
     def joined(self, other: "HighWater | None") -> "HighWater":
-        """Return the higher term, and the newer end."""
+        """Merge two marks: return the higher term, and the newer end of the log."""
         if other is None:
             return self
         return HighWater(max(self.term, other.term), *max(self.end, other.end))
@@ -62,7 +62,7 @@ _decoder = msgspec.msgpack.Decoder(Remembered)
 
 
 def read(files: Files, cluster_id: str) -> Remembered | None:
-    """Return what the file says of this cluster; None if it says nothing of it.
+    """Return the saved marks; None if the file has no usable ones for this cluster.
 
     Raises small_file.Damaged.
     """
@@ -71,7 +71,7 @@ def read(files: Files, cluster_id: str) -> Remembered | None:
         return None
     try:
         found = _decoder.decode(content)
-    except (msgspec.MsgspecError, UnicodeDecodeError):  # of a newer version
+    except (msgspec.MsgspecError, UnicodeDecodeError):  # A newer version wrote it.
         return None
     is_ours = found.format == FORMAT and found.cluster_id == cluster_id
     return found if is_ours else None
@@ -85,8 +85,8 @@ def write(files: Files, remembered: Remembered) -> None:
 class HighWaterMarks:
     """The marks of the other replicas, and their file.
 
-    Invariant: a mark never goes back, so a replica that has lost part of its log cannot
-    talk its peers out of what they know.
+    Invariant: a mark never decreases, so a replica that has lost part of its log cannot
+    make its peers forget how far that log once reached.
     """
 
     def __init__(
@@ -100,9 +100,9 @@ class HighWaterMarks:
         report: Report,
         damaged_s: float | None = None,
     ) -> None:
-        """``content(marks)`` adds what else belongs into the file.
+        """``content(marks)`` returns the whole content of the file for these marks.
 
-        ``damaged_s``: when the file was found damaged, if it was.
+        ``damaged_s`` is the time at which the file was found damaged, or None.
         """
         self._damaged_s = damaged_s
         self._marks = {} if remembered is None else dict(remembered.marks)
@@ -128,7 +128,7 @@ class HighWaterMarks:
         return {peer: mark for peer, mark in self._marks.items() if peer in peers}
 
     def save_if_due(self, now_s: float) -> None:
-        """Write the file if something has changed, and the last time is long ago."""
+        """Write changed marks to the file, at most once per ``save_every_s``."""
         if now_s >= self._next_s:
             self._next_s = now_s + self._save_every_s
             self.save()

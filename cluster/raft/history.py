@@ -22,12 +22,15 @@ from typing import NamedTuple
 from cluster.entry import LogEntry
 from cluster.raft.wire import Count
 
-# A hello has room for so many. Older ones are forgotten, and not compared.
+# The most runs that fit into a hello. Older runs are forgotten, and not compared.
 MAX_RUNS = 64
 
 
 class Run(NamedTuple):
-    """Entries of one term. ``check`` is the CRC of the second one, 0 if unknown."""
+    """Consecutive entries of one term.
+
+    ``check`` is the CRC of the run's second entry, or 0 if that is unknown.
+    """
 
     term: Count
     first_index: Count
@@ -37,7 +40,7 @@ class Run(NamedTuple):
 class History:
     """The runs of one replica's log, including those that a snapshot has replaced.
 
-    The first run may have begun earlier than it says.
+    The first run may have begun before its ``first_index``.
     """
 
     def __init__(self, log: Iterable[LogEntry] = ()) -> None:
@@ -72,11 +75,11 @@ class History:
         return _until(self._runs, index)
 
     def extend_back(self, older: Sequence[Run], committed_index: int) -> None:
-        """Learn what was before our first run.
+        """Prepend the runs of ``older`` that precede our first run.
 
-        ``older`` is of the same cluster, and committed up to ``committed_index``. It
-        may end before our first run if that is of the same term: terms never go back,
-        so everything between the two is of that term.
+        ``older`` comes from the same cluster, and is committed up to
+        ``committed_index``. It may end before our first run if both have the same term
+        there: terms never decrease, so every entry in the gap has that term.
         """
         if not self._runs:
             return
@@ -91,7 +94,7 @@ class History:
     def contradicts(
         self, commit_index: int, theirs: Sequence[Run], their_commit_index: int
     ) -> bool:
-        """True if one of the two logs must not replace the other."""
+        """True if the logs contradict each other, so neither may replace the other."""
         if _have_two_leaders(self._runs, theirs):
             return True
         both = min(commit_index, their_commit_index)
@@ -127,8 +130,9 @@ def _until(runs: Sequence[Run], index: int) -> tuple[Run, ...]:
 
 
 def _since(runs: Sequence[Run], index: int) -> list[tuple[int, int]]:
-    """Return term and first index of the runs from ``index`` on, which the first run
-    must cover.
+    """Return (term, first index) of each run from ``index`` on.
+
+    The first of ``runs`` must begin at or before ``index``.
     """
     covering = [run for run in runs if run.first_index <= index][-1]
     later = [run[:2] for run in runs if run.first_index > index]

@@ -118,7 +118,7 @@ class RaftJournal(Journal):
         self._synced_bytes = self._taken_bytes
         if truncations == self._truncations:
             self.durable_index = last_index
-        # else: see invariant 2
+        # Otherwise the log was truncated during the sync: see invariant 2.
 
     def _append(self, record: Record) -> None:
         self._pending.append(record)
@@ -133,9 +133,10 @@ class RaftJournal(Journal):
             del self.log[:offset]
 
     def write_commit(self) -> bool:
-        """Make a record of the commit index if no other record will take it along.
+        """Queue a Commit record, unless a pending write will include one anyway.
 
-        A replica that returns alone must know which of its entries were acknowledged.
+        A replica that restarts without its peers must know which of its entries were
+        acknowledged.
         """
         if self._commit_index == self._commit_written or self._pending:
             return False
@@ -153,7 +154,7 @@ class RaftJournal(Journal):
         self._append(Reset(index, term))
 
     def learn_history(self, meta: SnapshotMeta) -> None:
-        """Learn from a snapshot which terms the log had before its entries here."""
+        """Extend the history of terms backwards with the runs that a snapshot lists."""
         older = [Run(*run) for run in meta.history or ()]
         self.history.extend_back(older, meta.index)
 

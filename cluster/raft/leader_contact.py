@@ -40,7 +40,7 @@ class LeaderContact:
         return self._seen != (self._core.leader, self._core.term)
 
     def is_settled(self) -> bool:
-        """True if it caught up so long ago that a new cluster should have a schema."""
+        """True if this replica caught up at least FIRST_SCHEMA_WITHIN_S ago."""
         since_s = library.now_s() - self._caught_up_s
         return self.caught_up and since_s >= FIRST_SCHEMA_WITHIN_S
 
@@ -79,7 +79,7 @@ class LeaderContact:
         return core.applied_term == heard_term and core.applied_index >= heard_commit
 
     def led_until(self, heard_s: float) -> None:
-        """We led until now, and a majority last answered at ``heard_s``."""
+        """Note that we stopped leading, and a majority last answered at ``heard_s``."""
         self._led_until_s = heard_s
 
     def append_age_s(self) -> float | None:
@@ -92,16 +92,17 @@ class LeaderContact:
         return self._age_s(max((h for h in heard if h is not None), default=None))
 
     def complete_age_s(self) -> float | None:
-        """Seconds since we had all that a leader had committed, or led.
+        """Seconds since our log last reached a leader's commit index, or we led.
 
-        A leader sends only some MiB to a replica that does not answer, such as one with
-        a full disk. After that it is heard, but our state gets old.
+        A leader sends only a few MiB of entries to a replica that does not acknowledge
+        them, for example because its disk is full. After that the replica still hears
+        the leader, but its state grows stale.
         """
         complete = (self._transport.complete_s, self._led_until_s)
         return self._age_s(max((c for c in complete if c is not None), default=None))
 
     def is_heard_since(self, at_s: float) -> bool:
-        """True if a leader was heard after ``at_s``; of a leader, if a majority was."""
+        """True if we heard a leader after ``at_s``, or as leader heard a majority."""
         core = self._core
         if core.is_leader:
             return not core.quorum.voters or core.quorum.heard_s() > at_s

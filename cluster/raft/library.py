@@ -35,7 +35,8 @@ __all__ = ["FAIL_REASON", "Journal", "Node", "SyncObjConf", "Transport"]
 
 SUPPORTED_VERSION = "0.3.17"
 
-# The library puts a function for Windows in its place, on every system.
+# On import, the library replaces ``socket.inet_ntop`` with its own version for Windows,
+# on every system. Restore the original.
 socket.inet_ntop = _socket.inet_ntop
 
 # The library's states, as ``LibraryCore.state_changed`` gets them.
@@ -84,8 +85,10 @@ GLOBALS = (
 
 
 class NodeId(str, Node):
-    """A node that is its id, so that C code compares and hashes it: the library keeps
-    what it knows of a peer in dictionaries by node.
+    """A node that is a plain string, so that C code compares and hashes it.
+
+    This is for speed: the library keeps its state per peer in dictionaries keyed by
+    node.
     """
 
     __slots__ = ()
@@ -95,7 +98,7 @@ class NodeId(str, Node):
     __str__ = str.__str__
 
     def __init__(self, _: str) -> None:
-        """Keep nothing beside the id."""
+        """Skip the constructor of ``Node``: the string itself is the only state."""
 
     @property
     def id(self) -> str:
@@ -125,8 +128,8 @@ def _private(name: str) -> Any:
 class LibraryCore(SyncObj):
     """The library's Raft core with plain names for its state and its steps.
 
-    A subclass repairs a step by overriding it. Steps that this project never uses
-    raise.
+    A subclass fixes a step by overriding it. Steps that this project never uses raise
+    an error.
     """
 
     def __init_subclass__(cls) -> None:
@@ -135,7 +138,8 @@ class LibraryCore(SyncObj):
             if step in vars(cls):
                 setattr(cls, name, vars(cls)[step])
 
-    # The library's constructor reads all attributes before it has set these.
+    # The library's constructor reads every attribute of the object before it has set
+    # these, so they need defaults.
     _SyncObj__newAppendEntriesTime = 0.0
     _SyncObj__commandsLocalCounter = 0
     _SyncObj__commandsWaitingCommit = _SyncObj__commandsWaitingReply = None
@@ -152,7 +156,8 @@ class LibraryCore(SyncObj):
     # True after a leader has asked this replica to take over.
     is_asked_to_lead: bool = _private("transferInProgress")
 
-    # The other members, and those to which messages can be sent.
+    # The other voters, the members that do not vote yet, and the members to which
+    # messages can be sent.
     other_voters: set[NodeId] = _private("otherNodes")
     joining_members: set[NodeId] = _private("readonlyNodes")
     connected_members: set[NodeId] = _private("connectedNodes")
@@ -165,7 +170,8 @@ class LibraryCore(SyncObj):
     # Proposals that were forwarded to the leader and not answered yet, by request id.
     forwarded: dict[int, LibraryCallback] = _private("commandsWaitingReply")
     last_request_id: int = _private("commandsLocalCounter")
-    # Proposals with a place in the log, by index: (term of the entry, answer).
+    # Proposals that have a log index but are not applied yet. Maps the index to (term
+    # of the entry, callback).
     uncommitted: dict[int, list[tuple[int, LibraryCallback]]] = _private(
         "commandsWaitingCommit"
     )
@@ -211,7 +217,7 @@ class LibraryCore(SyncObj):
         super()._SyncObj__applyLogEntries()
 
     def send_appends(self) -> None:
-        """As leader, send every follower an append, if only as a sign of life."""
+        """As leader, send every follower an append; an empty one is a heartbeat."""
         super()._SyncObj__sendAppendEntries()
 
     def queue_proposal(
@@ -245,7 +251,7 @@ class LibraryCore(SyncObj):
 
 
 def missing_names(library: ModuleType, version: str, optimised: bool) -> list[str]:
-    """Return all differences from the release that our repairs were made for."""
+    """Return all differences from the release that our fixes were written for."""
     syncobj = library.SyncObj
     known = set(syncobj.__init__.__code__.co_names)
     wrong = [] if version == SUPPORTED_VERSION else [f"its version is {version}"]
@@ -286,13 +292,13 @@ def install(
     """Give the library our clock and random numbers, and stubs for what we replace.
 
     Call this once per process; the simulation calls it for each run. Raises
-    StartRefused if the library is not the release that our repairs were made for.
+    StartRefused if the library is not the release that our fixes were written for.
     """
     if wrong := missing_names(_library, VERSION, optimised=not __debug__):
         message = f"pysyncobj {SUPPORTED_VERSION} is needed: " + "; ".join(wrong)
         raise StartRefused(message)
     _library.monotonicTime = now
-    # Each append draws an election time-out. SystemRandom would make a system call.
+    # Each append draws an election timeout. SystemRandom would make a system call.
     _library.random = rng if rng is not None else random.Random()
     _library.createPoller = lambda _: _NoPoller()
     _library.pickle = _NoPickle()

@@ -3,8 +3,8 @@
 Records that arrive during a sync form the next one, so syncs cover more records as the
 load grows.
 
-While the disk is full, or refuses for another reason that may pass, the sync under way
-is not over: `RetryingWorker` repeats it. Messages that need that sync keep waiting.
+While the disk is full, or fails with another temporary error, the current sync stays
+unfinished, and `RetryingWorker` repeats it. Messages that need that sync keep waiting.
 """
 
 import asyncio
@@ -80,16 +80,16 @@ class LogWriter:
         return library.now_s() - self._began_s if self._is_busy else 0.0
 
     def hanging_s(self) -> float:
-        """How long the disk has not answered; 0 if nothing was asked of it."""
+        """How long the current write attempt has been blocked; 0 if there is none."""
         return library.now_s() - self._tried_s if self._is_busy else 0.0
 
     @property
     def lacks(self) -> str:
-        """What the log waits for, as a code of `exhaustion`; else empty."""
+        """The `exhaustion` code of what keeps the log from being written, or ""."""
         return "" if self._worker.error is None else lacking(self._worker.error)
 
     def repeat(self) -> None:
-        """Try again what the disk refused. Call it about once a second."""
+        """Retry a write that the disk refused. Call this about once a second."""
         error = self._worker.error
         if (error is not None) != self._is_waiting:
             self._is_waiting = error is not None
@@ -101,8 +101,9 @@ class LogWriter:
             self._tried_s = library.now_s()
 
     def write_identity(self, identity: Identity, done: Callable[[], None]) -> None:
-        """Make ``identity`` durable, and before it the records that wait, unless a sync
-        is under way; then call ``done``.
+        """Write ``identity`` durably, then call ``done``.
+
+        Pending records of the journal are written first, unless a sync is in progress.
         """
         self.write()
         self._worker.submit(
@@ -112,7 +113,8 @@ class LogWriter:
     async def wait_synced(self, *, unless_refused: bool = False) -> None:
         """Return once everything that is in the journal now is on disk.
 
-        With ``unless_refused``, also return when the disk is full. A stop uses that.
+        With ``unless_refused``, also return when the disk refuses writes, for example
+        because it is full. A replica that is stopping uses this.
         """
         mark = self._journal.mark
         while self._journal.synced_mark < mark:
@@ -122,9 +124,10 @@ class LogWriter:
             await asyncio.sleep(0.001)
 
     def failed(self, error: BaseException) -> None:
-        """End the process, since no message that depends on the failed write was sent.
+        """End the process after a disk error.
 
-        No retry on a broken disk: the next start reads what is really there.
+        This is safe, since no message that depends on the failed write was sent. A
+        broken disk gets no retry: the next start reads what is really there.
         """
         if isinstance(error, MemoryError):
             self._fatal("no memory is left: raise the process's or container's limit")

@@ -30,11 +30,12 @@ FORMAT = 1
 class MemberAddress(msgspec.Struct, frozen=True, array_like=True):
     """Where one member is. Each field is ``host:port``, or empty if it is unknown."""
 
-    # From its hello. This may be valid only on its own host (``localhost``).
+    # The address in the member's hello. It may be valid only on the member's own host
+    # (``localhost``).
     announced: str = ""
-    # The IP address at which this replica was last connected to it.
+    # The IP address at which this replica was last connected to the member.
     reached: str = ""
-    # What our settings said when this was written.
+    # The member's address in our settings when this record was written.
     configured: str = ""
 
 
@@ -47,13 +48,16 @@ class _Content(msgspec.Struct, frozen=True, array_like=True):
 def read(
     files: Files, cluster_id: str, config: ClusterConfig
 ) -> dict[str, MemberAddress]:
-    """Return the addresses that still count, by node id. Raises small_file.Damaged."""
+    """Return the saved addresses that are still valid, by node id.
+
+    Raises small_file.Damaged.
+    """
     data = small_file.read(files, FILE)
     if data is None:
         return {}
     try:
         found = msgspec.msgpack.decode(data, type=_Content)
-    except (msgspec.MsgspecError, UnicodeDecodeError):  # of a newer version
+    except (msgspec.MsgspecError, UnicodeDecodeError):  # A newer version wrote it.
         return {}
     if found.format != FORMAT or found.cluster_id != cluster_id:
         return {}
@@ -84,7 +88,7 @@ class MemberAddresses:
         self._writes = 0
 
     def dial(self) -> None:
-        """Dial each remembered member that is not where the settings say."""
+        """Dial each member whose saved address differs from the one in the settings."""
         links = self._surroundings.links
         for peer in sorted(self._known.keys() & self._peers.members):
             one = self._known[peer]
@@ -119,7 +123,8 @@ class MemberAddresses:
         self._is_unsaved = False
 
     def _failed(self, error: BaseException) -> None:
-        # Not fatal: only the next start needs the file, and perhaps not even that.
+        # Not fatal: only the next start reads the file, and the settings may suffice
+        # then.
         self._writes -= 1
         if not self._is_unsaved:
             event = "could not write down where the members are"

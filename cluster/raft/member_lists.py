@@ -13,7 +13,9 @@ from cluster.members import Members
 
 
 class MemberLists:
-    """Invariants:
+    """Tracks the committed member list, and the newer lists in the log.
+
+    Invariants:
 
     1. ``committed`` is a committed list, at least as new as the applied state.
     2. ``present`` is the list that counts, and ``changed(present)`` is called at each
@@ -37,7 +39,7 @@ class MemberLists:
         return not self._pending
 
     def added(self, command: bytes, index: int) -> None:
-        """Take the list of an entry that was appended.
+        """Record the member list in an entry that was just appended.
 
         A list that is no newer than the committed list is known, or will be truncated.
         """
@@ -67,7 +69,7 @@ class MemberLists:
             self._notify()
 
     def learn(self, committed: Members) -> bool:
-        """Take a committed list; return False if it is known already."""
+        """Adopt a committed list; return False if it is not newer than ours."""
         if committed.epoch <= self.committed.epoch:
             return False
         self.committed = committed

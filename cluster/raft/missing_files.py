@@ -26,7 +26,7 @@ class MissingFiles:
         *,
         snapshot: Callable[[], SnapshotMeta | None],
     ) -> None:
-        """``snapshot()`` is the newest one that was written."""
+        """``snapshot()`` returns the newest snapshot that was written, or None."""
         self.names: tuple[str, ...] = ()
         self._wal = wal
         self._files = surroundings.files
@@ -35,14 +35,15 @@ class MissingFiles:
         self._snapshot = snapshot
 
     def check(self) -> None:
-        """Look at the directory, in the worker that begins and removes segments."""
+        """List the directory in the log worker, which creates and removes segments."""
         snapshot = self._snapshot()
 
         def look() -> tuple[str, ...]:
-            # A listing can miss both snapshots while another thread replaces one.
+            # List twice: one listing can miss both the old and the new snapshot while
+            # another thread replaces the snapshot.
             return self._missing(snapshot) and self._missing(snapshot)
 
-        # `disk_room` reports a directory that cannot be looked at.
+        # Errors are ignored here, since `disk_room` reports an unreadable directory.
         self._log_worker.submit(look, self._seen, lambda _: None)
 
     def _missing(self, snapshot: SnapshotMeta | None) -> tuple[str, ...]:

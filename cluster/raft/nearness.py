@@ -26,14 +26,16 @@ from cluster.raft.peers import Peers
 from cluster.raft.transport import RaftTransport
 from cluster.raft.wire import IndexAnswer, IndexQuery, Message
 
-# A replica that is near asks once in so many append periods, any other in each.
+# A replica that is near asks the leader once in this many append periods. Any other
+# replica asks in every period.
 ASK_EVERY_PERIODS = 5
-# Answers whose index is not applied yet. A further one replaces the newest.
+# The most answers to keep whose index is not applied yet. When the queue is full, a new
+# answer replaces the newest one.
 MAX_ANSWERS = 1_024
 
 
 class Nearness:
-    """Asks the leader for its index, and as leader answers."""
+    """Measures a follower's lag by asking the leader; on the leader, answers."""
 
     def __init__(
         self,
@@ -46,15 +48,16 @@ class Nearness:
         first_number: int,
         report: Report,
     ) -> None:
-        """``first_number`` is random, so that no answer to a former process counts."""
+        """``first_number`` is random, so answers to a former process are ignored."""
         self._core = core
         self._transport = transport
         self._peers = peers
         self._send = send
         self._timing = timing
         self._report = report
-        # A question's number counts milliseconds from these two. So the answer says
-        # when it was asked, and questions that are under way take no memory.
+        # A query's number is ``first_number`` plus the milliseconds since ``_began_s``.
+        # So the answer, which repeats the number, says when we asked, and open queries
+        # take no memory.
         self._first_number = first_number
         self._began_s = library.now_s()
         self._asked_s = float("-inf")
@@ -76,7 +79,7 @@ class Nearness:
         return None if self._complete_s is None else library.now_s() - self._complete_s
 
     def is_near(self) -> bool:
-        """True if the state has all that was committed ``Timing.near_s`` ago."""
+        """True if the state has every write committed up to ``Timing.near_s`` ago."""
         lag_s = self.lag_s()
         return lag_s is not None and lag_s <= self._timing.near_s
 
@@ -86,9 +89,13 @@ class Nearness:
             self._complete_s = at_s
 
     def check(self) -> bool:
-        """While catching up: return True if near now; if not, ask the leader again."""
+        """Return True if this replica is near; ask the leader again if that is due.
+
+        Called while the replica is catching up.
+        """
         now_s = library.now_s()
-        # A proposal is a question, too, and is given up sooner than ``near_s``.
+        # An applied proposal of our own proves as much as an answered query. It was
+        # made at most ``attempt_s`` ago, which is less than ``near_s``.
         if self._core.has_applied_own:
             self.was_complete(now_s - self._timing.attempt_s)
             return True
@@ -127,8 +134,8 @@ class Nearness:
     def is_majority_near(self) -> bool:
         """True if most voters are known to be near, without counting this replica.
 
-        Versions up to 0.3.0 do not tell. Such a peer counts only as the leader, which
-        must be alive if another peer is near.
+        Versions up to 0.3.0 do not report whether they are near. Such a peer counts
+        only if it is the leader, which must be alive if another peer is near.
         """
         near, quorum = self._peers.near(), self._core.quorum
         if near:
@@ -147,7 +154,7 @@ class Nearness:
         if said.knows_index_query:
             since_ms = int((now_s - self._began_s) * 1000)
             self._send(leader, IndexQuery(self._first_number + since_ms))
-        elif heard_s is not None:  # An older version: its last append must do.
+        elif heard_s is not None:  # An older leader: use its last append instead.
             self._keep(heard_s, self._transport.leader_commit)
 
     def on_query(self, peer: str, query: IndexQuery) -> None:
@@ -160,7 +167,7 @@ class Nearness:
             self._send(peer, IndexAnswer(query.number, index))
 
     def on_answer(self, _peer: str, answer: IndexAnswer) -> None:
-        """Note the leader's index, unless a former process has asked."""
+        """Record the leader's index, unless the query came from a former process."""
         asked_s = self._began_s + (answer.number - self._first_number) / 1000
         if self._began_s <= asked_s <= library.now_s():
             self._keep(asked_s, answer.index)

@@ -1,4 +1,4 @@
-"""One replica's Raft: the parts assembled, and its turns.
+"""Assembles the parts of one replica's Raft, and runs them in turns.
 
 Everything here runs on the event loop. A *turn* hands waiting records to the log
 worker, ticks the core, and hands over the records that the tick added. Proposals,
@@ -43,11 +43,12 @@ from cluster.raft.snapshot_sender import SnapshotSender
 from cluster.raft.transport import RaftTransport
 
 HOUSEKEEPING_S = 1.0
-# No log is kept for a follower that has not answered for so long.
+# No log is kept for a follower that has not answered for this long.
 FOLLOWER_GONE_S = 30.0
 # The timer's shortest wait: the loop's timers are no finer.
 MIN_WAIT_S = 0.001
-# Its longest wait: short enough to notice a hanging disk, and to send keep-alives.
+# The timer's longest wait: short enough to notice a hanging disk, and to send
+# keep-alives.
 MAX_WAIT_S = 0.05
 
 
@@ -63,7 +64,7 @@ class NodeEvents(Protocol):
         """The state now contains all entries up to ``index``."""
 
     def ticked(self) -> None:
-        """A turn ended."""
+        """The node has finished a turn."""
 
 
 class RaftNode:
@@ -88,7 +89,8 @@ class RaftNode:
         self._turn_asked = self.is_closed = False
         self._next_housekeeping_s = 0.0
         self.elections_won = 0
-        # The first identity with a cluster, while it is on its way to the disk.
+        # The identity with which this replica enters a cluster, while that identity is
+        # being written to disk.
         self._entering: Identity | None = None
         self._guarded_turn = fail_stop(self._turn, surroundings.fatal)
         self._timer = Timer(
@@ -276,7 +278,7 @@ class RaftNode:
     # -- running
 
     def start(self) -> None:
-        """Begin to take turns."""
+        """Dial the members, and start the timer that schedules turns."""
         self.gateway.follow_members()
         self.addresses.dial()
         self._on_timer()
@@ -308,13 +310,13 @@ class RaftNode:
         self._timer.set(due_s, now_s=now)
 
     def wake(self) -> None:
-        """Ask for a turn, soon."""
+        """Schedule a turn on the event loop, unless one is scheduled already."""
         if not self._turn_asked and not self.is_closed:
             self._turn_asked = True
             self._loop.call_soon(self._guarded_turn)
 
     def wake_if_due(self) -> None:
-        """Ask for a turn if there is work for one."""
+        """Schedule a turn if a turn would have work to do."""
         if not self._turn_asked and self._has_work():
             self.wake()
 
@@ -359,13 +361,15 @@ class RaftNode:
         if self.is_closed or self.identity.standing is Standing.EMPTY:
             return
         if not self.core.is_leader:
-            self.writer.write()  # so that the disk works while entries are applied
+            # Write first, so that the disk works while entries are applied.
+            self.writer.write()
         self._tick()
         self._note_leader()
         self.rollback.check()
         self._events.ticked()
         now = library.now_s()
-        # An election may have come nearer, for example when a link broke.
+        # The election deadline may have moved earlier, for example because a link
+        # broke.
         self._timer.advance(self._next_due_s(now), now_s=now)
 
     def _tick(self) -> None:
@@ -426,7 +430,7 @@ class RaftNode:
             and not self.rollback.is_behind
         )
 
-    # -- what peers once had
+    # -- high-water marks of the peers
 
     def note_acks(self) -> None:
         """As leader, note how far the followers' logs reach.
@@ -446,7 +450,7 @@ class RaftNode:
                 self.high_water.reached(str(peer), mark)
 
     def _to_remember(self, marks: dict[str, HighWater]) -> Remembered:
-        """Return the content of the file of marks."""
+        """Return the content of the high-water file: the marks of current members."""
         kept = {peer: marks[peer] for peer in sorted(marks.keys() & self.peers.members)}
         return Remembered(FORMAT, self.identity.cluster_id, kept)
 
@@ -458,13 +462,13 @@ class RaftNode:
         return self.durable_identity.identity
 
     def save_addresses(self) -> None:
-        """Write down where the members are, if that has changed."""
+        """Save the members' addresses to disk if they have changed."""
         me = self._entering or self.identity
         members = {*me.members, *self.journal.member_lists.present.ids}
         self.addresses.save(me.cluster_id, members)
 
     def _enter_cluster(self, identity: Identity) -> None:
-        # The addresses go first: the next start needs them once it finds the identity.
+        # Save the addresses first: a restart that finds the new identity needs them.
         self._entering = identity
         self.save_addresses()
         self.durable_identity.adopt(identity)
@@ -487,7 +491,8 @@ class RaftNode:
     def _needed_by_followers(self) -> set[tuple[int, str]]:
         """As leader, return the indexes after which live followers will continue.
 
-        That is where a follower's log ends, or a snapshot beyond that.
+        For each follower these are the end of its log, and the index of any later
+        snapshot that it was offered or has accepted.
         """
         core, now_s = self.core, library.now_s()
         needed: set[tuple[int, str]] = set()
@@ -506,7 +511,7 @@ class RaftNode:
         self.wake()
 
     async def write_rest(self) -> None:
-        """Before a stop, write the marks and the commit index without delay."""
+        """Before stopping, save high-water marks, addresses and the commit index."""
         if self.identity.standing is Standing.EMPTY:
             return
         self.high_water.save()
@@ -515,7 +520,7 @@ class RaftNode:
         await self.writer.wait_synced(unless_refused=True)
 
     def close(self) -> None:
-        """Take no more turns."""
+        """Stop taking turns, and cancel snapshot transfers and other pending work."""
         self.is_closed = True
         self._timer.stop()
         self.sender.stop_all()
@@ -548,6 +553,6 @@ class Timer:
             self.set(due_s, now_s=now_s)
 
     def stop(self) -> None:
-        """Do not ring."""
+        """Cancel the timer."""
         if self._timer is not None:
             self._timer.cancel()

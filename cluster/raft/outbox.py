@@ -1,4 +1,4 @@
-"""When a message may leave this replica: no promise leaves before it is on disk.
+"""Holds back outgoing messages until what they promise is on this replica's disk.
 
 1. Votes, terms and acks wait until every record is synced that the journal had when the
    message was made.
@@ -17,10 +17,11 @@ from collections.abc import Callable
 from cluster.raft.journal import RaftJournal
 from cluster.raft.wire import Append, Forward, ForwardAnswer, Message, TimeoutNow
 
-# They promise nothing about this disk.
+# These messages promise nothing about our disk, so they need not wait for a sync.
 _PROMISE_NOTHING = (Forward, ForwardAnswer, TimeoutNow)
 
-# At most so many messages wait for a sync. The oldest are dropped: Raft repeats them.
+# The most messages that may wait for a sync. Beyond that the oldest are dropped, and
+# Raft repeats them.
 MAX_HELD = 10_000
 
 
@@ -74,9 +75,9 @@ class Outbox:
         return True
 
     def forget(self, peer: str) -> None:
-        """Drop what waits for a peer whose process has ended.
+        """Drop the held messages for a peer whose process has ended.
 
-        The next one may be of an older version, and not understand it.
+        The peer's next process may run an older version that does not understand them.
         """
         self._held = deque(held for held in self._held if held[1] != peer)
 

@@ -11,7 +11,8 @@ from cluster.status import OTHER_HISTORY, Condition, MemberView
 REPORT_EVERY_S = 60.0
 # The most refusals to remember: the ids in them come from outside.
 MAX_REPORTED = 1_000
-# A refusal is shown for this long: a replica that is refused dials every second.
+# A refusal is shown for this long. That is enough, since a refused replica dials again
+# every second.
 REFUSAL_COUNTS_S = 2.5
 # A peer that was heard within this time is alive; another process with its id is
 # refused.
@@ -56,7 +57,7 @@ class Peers:
         contradicts: Callable[[str, Hello], bool],
         report: Report,
     ) -> None:
-        """``contradicts(peer, hello)``: the peer's log and ours exclude each other."""
+        """``contradicts(peer, hello)`` is true if the two logs conflict."""
         self._peers = {peer: Peer() for peer in ids}
         # Ids of the other members.
         self.members = frozenset(ids)
@@ -81,7 +82,7 @@ class Peers:
         return self._peers.get(peer) or Peer()
 
     def become(self, members: frozenset[str]) -> None:
-        """Take these as the other members from now on."""
+        """Replace the set of the other members' ids."""
         for peer in members - self.members:
             self._peers.setdefault(peer, Peer())
         self.members = members
@@ -112,7 +113,7 @@ class Peers:
             self._refusals[peer] = reason, self._now_s()
 
     def refusal_of(self, peer: str) -> str:
-        """Return why the two of us have just refused to connect; empty if we did not.
+        """Return why we and ``peer`` recently refused to connect; empty if we did not.
 
         The peer need not be a member.
         """
@@ -167,13 +168,13 @@ class Peers:
         return True
 
     def said(self, peer: str, condition: Condition, *, is_near: bool) -> None:
-        """Keep what a peer says of itself."""
+        """Store the health report that a peer has sent about itself."""
         known = self._peers[peer]
         known.condition, known.condition_s = condition, self._now_s()
         known.is_near = is_near
 
     def near(self) -> frozenset[str]:
-        """Ids of the connected peers that have just said that they are near."""
+        """Ids of the connected peers that recently reported being near the leader."""
         since_s = self._now_s() - CONDITION_COUNTS_S
         return frozenset(
             name
@@ -205,7 +206,7 @@ class Peers:
         return {n: p.refused_us for n, p in self._of_members() if p.refused_us}
 
     def with_other_history(self) -> list[str]:
-        """Ids of the replicas that have acknowledged other writes than we, sorted.
+        """Sorted ids of the replicas whose acknowledged writes conflict with ours.
 
         Includes replicas that are no members: our list may be from an old image of the
         disk.

@@ -1,4 +1,4 @@
-"""Asks all members a question of this package's user, without a leader or the log.
+"""Sends the application's questions to all members, without a leader or the log.
 
 Questions and answers are opaque bytes, and are never repeated. They share the links
 with Raft, so their size and their number are bounded.
@@ -14,9 +14,10 @@ from cluster.ports import Report
 from cluster.raft.peers import Peers
 from cluster.raft.wire import MAX_BODY_BYTES, Answer, Message, Question
 
-# Questions on one topic that wait for one member's answer. Others wait for their turn.
+# The most unanswered questions per member and topic. Further questions are queued.
 MAX_ASKING = 4
-# Questions of all peers that are being answered. Further ones get no answer.
+# The most questions from all peers that are handled at once. Further questions get no
+# answer.
 MAX_ANSWERING = 128
 # A handler is cancelled after this time.
 ANSWER_WITHIN_S = 10.0
@@ -25,7 +26,7 @@ Handler = Callable[[bytes], Awaitable[bytes]]
 
 
 class Questions:
-    """Asks for this replica, and answers its peers."""
+    """Sends this replica's questions, and answers those of its peers."""
 
     def __init__(
         self,
@@ -36,7 +37,7 @@ class Questions:
         first_number: int,
         report: Report,
     ) -> None:
-        """``first_number`` is random, so that no answer to a former process counts."""
+        """``first_number`` is random, so answers to a former process are ignored."""
         self.handlers: Mapping[str, Handler] = {}
         self._node_id = node_id
         self._peers = peers
@@ -103,18 +104,20 @@ class Questions:
                 return body
             reason = "the answer is too large"
         except Exception as error:
-            reason = type(error).__name__  # Its text might quote a secret.
+            # Report only the type: the error's text might quote a secret.
+            reason = type(error).__name__
         self._report(
             "cannot answer a member", {"topic": question.topic, "reason": reason}
         )
         return None
 
     def _send(self, peer: str, message: Message) -> bool:
-        # This holds for answers, too: the peer may have restarted in an older version.
+        # Check the peer's version before sending answers, too: the peer may have
+        # restarted with an older version.
         said = self._peers.find(peer).hello
         return said is not None and said.knows_questions and self._put(peer, message)
 
     def close(self) -> None:
-        """Cancel the handlers that work for peers."""
+        """Cancel the handlers that are answering questions of peers."""
         for task in self._answering:
             task.cancel()

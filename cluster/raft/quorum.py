@@ -27,7 +27,7 @@ class Quorum:
         self.follow(members)
 
     def follow(self, members: Members) -> None:
-        """Take these members from now on.
+        """Switch to this member list.
 
         A leader still sends the log to a removed member until ``let_go``, so that the
         member learns of its removal, and what became of its last proposals.
@@ -91,6 +91,6 @@ class Quorum:
 
 
 def _become(nodes: set[NodeId], wanted: set[NodeId]) -> None:
-    """Change a set of the library in place."""
+    """Make ``nodes`` equal to ``wanted`` in place, since the library owns the set."""
     nodes -= nodes - wanted
     nodes |= wanted - nodes

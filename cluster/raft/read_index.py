@@ -11,8 +11,8 @@ has begun:
 3. all of them have the same list of members, and no change of it is under way.
 
 A replica that may have forgotten a vote, because its disk was lost or went back in
-time, neither asks nor answers. No clock is involved. A round may never end, so its user
-needs a deadline, and then a barrier in the log.
+time, neither asks nor answers. No clock is involved. A round may never end, so the
+caller needs a deadline, and then falls back to a barrier in the log.
 """
 
 import asyncio
@@ -30,7 +30,8 @@ class _Round:
     answer: asyncio.Future[int]
     term: int
     epoch: int
-    # The voters that were asked and have not confirmed yet, and how many of them must.
+    # The voters that were asked and have not confirmed yet, and how many more
+    # confirmations are needed.
     asked: set[str]
     needed: int
     # The leader's commit index; 0 until it is known.
@@ -38,7 +39,7 @@ class _Round:
 
 
 class ReadIndex:
-    """Asks for this replica's reads, and answers its peers."""
+    """Runs ReadIndex rounds for this replica's reads, and answers those of peers."""
 
     def __init__(
         self,
@@ -50,7 +51,7 @@ class ReadIndex:
         knows_its_votes: Callable[[], bool],
         first_number: int,
     ) -> None:
-        """``first_number`` is random, so that no answer to a former process counts."""
+        """``first_number`` is random, so answers to a former process are ignored."""
         self._core = core
         self._lists = lists
         self._peers = peers
@@ -60,9 +61,10 @@ class ReadIndex:
         self._rounds: dict[int, _Round] = {}
 
     def begin(self) -> "asyncio.Future[int] | None":
-        """Return a future of the index, which its user cancels to give the round up.
+        """Begin a round, and return a future of the index that the read must wait for.
 
-        None if no round can succeed now.
+        The caller cancels the future to abandon the round. Returns None if no round can
+        succeed now.
         """
         core, index = self._core, self._own_index()
         voters = [str(voter) for voter in core.quorum.voters]
@@ -110,7 +112,7 @@ class ReadIndex:
         return is_voter and self._lists.is_settled and self._knows_its_votes()
 
     def _own_index(self) -> int:
-        """Return the commit index if this replica leads, and may tell it; else 0."""
+        """Return the commit index if we lead and applied an entry of our term, or 0."""
         core = self._core
         may_tell = core.is_leader and core.applied_term == core.term
         return core.committed_index if may_tell else 0

@@ -34,7 +34,8 @@ from cluster.storage.wal import Wal
 T = TypeVar("T")
 
 RESTORE_SLICE_S = 0.002
-# A restore reads ahead as much as so many pieces of a transfer have.
+# While a snapshot is loaded, the worker reads ahead this many times
+# ``Limits.snapshot_piece_bytes``.
 READ_AHEAD_PIECES = 8
 # A file that exists while `offline` fills an empty directory.
 RESTORING = "restoring"
@@ -50,9 +51,9 @@ class Recovery:
     identity: Identity
     journal: RaftJournal
     torn_bytes: int
-    # What this replica knew of its peers' logs; None if nothing is written down.
+    # The saved high-water marks of the peers' logs; None if there are none.
     remembered: Remembered | None = None
-    # True if that is because their file is damaged.
+    # True if ``remembered`` is None because the high-water file is damaged.
     has_damaged_marks: bool = False
     # Where the other members were before this start.
     addresses: dict[str, MemberAddress] = field(default_factory=dict)
@@ -85,7 +86,7 @@ async def restore_in_slices(
     """Replace the state without blocking the event loop. Raises ValueError.
 
     The new state grows beside the old one, so the file is not held in memory as well:
-    the worker reads a few chunks ahead. It also raises what ``on_disk`` raises.
+    the worker reads a few chunks ahead. Errors of ``on_disk`` are raised to the caller.
     """
     ahead: deque[bytes] = deque()
 

@@ -14,8 +14,8 @@ from cluster.raft import library
 from cluster.raft.leader_contact import LeaderContact
 from cluster.status import removal_text
 
-# Kubernetes asks every 3 s, and takes a replica out of its service after the second
-# failure. Then the proxies on all machines have to follow.
+# Kubernetes probes readiness every 3 s, and takes a replica out of its service after
+# the second failure. Then the proxies on all machines need time to learn of that.
 STOPS_AFTER_S = 10.0
 
 
@@ -50,7 +50,7 @@ class Removal:
         """True from the moment at which this replica learns of its removal.
 
         The peer that reported the removal may not know yet that this replica was added
-        again. So a leader that sends us entries afterwards is right.
+        again. So hearing a leader afterwards cancels the removal.
         """
         if not self._is_listed():
             return True
@@ -58,7 +58,7 @@ class Removal:
         return since_s is not None and not self._leader_contact.is_heard_since(since_s)
 
     def has_lasted(self, seconds: float) -> bool:
-        """True if this replica has known of its removal for longer."""
+        """True if this replica has known of its removal for more than ``seconds``."""
         since_s = self._since_s
         return since_s is not None and library.now_s() - since_s > seconds
 
@@ -76,8 +76,8 @@ class Removal:
     def check(self, now_s: float) -> None:
         """Stop this replica once its clients had time to go elsewhere.
 
-        But not while a leader sends something: then it was added again, and its own log
-        will say so.
+        The replica keeps running while a leader sends it appends: it was then added
+        again, and its own log will soon say so.
         """
         if not self.is_removed:
             self._since_s = None

@@ -76,9 +76,11 @@ class Rollback:
         now_s = library.now_s()
         self._greeted_by_s = now_s + GREETING_TIMEOUTS * timing.election_max_s
         self._hears_from_s = now_s + timing.vote_counts_s
-        # How far our log once reached; None unless we are behind.
+        # How far our log once reached, according to the peers; None unless we are
+        # behind.
         self._lost: HighWater | None = None
-        # The terms of the peers that were heard since then.
+        # The terms of the peers that were heard since we found that we are behind (rule
+        # 1).
         self._terms: dict[str, int] = {}
         self._is_following = False
         # Term and index of the newest entry that is known to be committed.
@@ -88,7 +90,7 @@ class Rollback:
 
     @property
     def is_behind(self) -> bool:
-        """True while this replica lacks something that it once promised."""
+        """True while this replica's disk lacks entries or votes that it once had."""
         return self._lost is not None
 
     @property
@@ -97,7 +99,7 @@ class Rollback:
         return self._lost is not None and not self._is_following
 
     def remembered(self, peer: str, mark: HighWater) -> None:
-        """A peer says how far our log once reached."""
+        """Compare our log with a peer's record of how far our log once reached."""
         is_member = self._identity().standing is Standing.MEMBER
         reaches = self._journal.reaches
         if not is_member or self._leader_contact.has_leaders_log:
@@ -118,13 +120,14 @@ class Rollback:
         self._core.step_down()
 
     def heard_committed(self, end: tuple[int, int]) -> None:
-        """A member of our cluster says that the entry of this term and index is
-        committed.
-        """
+        """Note the (term, index) of an entry that a member reports as committed."""
         self._committed_end = max(self._committed_end, end)
 
     def compared(self, peer: str, theirs: HighWater) -> None:
-        """Apply rule 7 to a peer's log, which does not contradict ours."""
+        """Step down if the peer has more entries of our term as leader (rule 7).
+
+        The peer's log must not contradict ours.
+        """
         core, ours = self._core, self._journal.reaches
         if core.is_leader and theirs.last_term == core.term and theirs.end > ours.end:
             event = "another replica has newer writes, so this one leads no more"
@@ -166,7 +169,7 @@ class Rollback:
         return self.may_vote(self._journal.reaches.end)
 
     def may_vote(self, candidate_end: tuple[int, int]) -> bool:
-        """True if this replica may vote for a candidate whose log ends there."""
+        """True if we may vote for a candidate whose log ends at this (term, index)."""
         if not self._core.quorum.voters:
             return True  # no other replica could elect a leader
         if candidate_end < self._committed_end:

@@ -24,7 +24,7 @@ from cluster.storage.incoming_snapshot import IncomingSnapshot
 from cluster.storage.snapshot_file import SnapshotMeta
 from cluster.storage.snapshots import SnapshotStore
 
-# Pause before the next snapshot is taken when the disk had no room for one.
+# After the disk had no room for a received snapshot, offers are ignored for this long.
 FULL_PAUSE_S = 10.0
 
 
@@ -38,7 +38,9 @@ class _Transfer:
 
 
 class SnapshotReceiver:
-    """``is_known(index, term)`` is true if this replica has the offered state already.
+    """Receives a snapshot from the leader, and has it installed.
+
+    ``is_known(index, term)`` is true if this replica has the offered state already.
 
     ``install`` gets a verified snapshot. ``installed`` must be called once it has
     replaced the state.
@@ -77,16 +79,17 @@ class SnapshotReceiver:
         transfer = self._transfer
         if transfer is not None:
             if transfer.whole:
-                # It is being verified or installed. A new leader that offers one
-                # meanwhile sends no appends until its offer is answered, so answer it
-                # afterwards.
+                # The received snapshot is being verified or installed. A new leader
+                # that offers a snapshot meanwhile sends no appends until its offer is
+                # answered, so remember to answer it afterwards.
                 self._also_offered.add((peer, offer.index))
                 return
             if (transfer.peer, transfer.offer) == (peer, offer):
                 self._ack(peer, SnapshotAck(offer.index, 0, finished=False))
                 return
             if (transfer.peer, transfer.offer.index) == (peer, offer.index):
-                self._drop(transfer)  # "finished" would end the new transfer, too
+                # Drop it without an ack: "finished" would end the new transfer, too.
+                self._drop(transfer)
             else:
                 self._abandon(transfer)
         if self._now_s() < self._not_before_s:
@@ -110,7 +113,7 @@ class SnapshotReceiver:
             or transfer.received_bytes < piece.offset
             or transfer.whole
         ):
-            return  # of a transfer that has ended
+            return  # The piece belongs to a transfer that has ended.
 
         def written(_: None) -> None:
             if self._transfer is transfer and not transfer.whole:
@@ -118,7 +121,8 @@ class SnapshotReceiver:
                 self._ack(peer, SnapshotAck(piece.index, offset, finished=False))
 
         if piece.offset < transfer.received_bytes:
-            # Through the worker, which may not have written the first copy yet.
+            # This piece is a duplicate. Its ack goes through the worker's queue, since
+            # the worker may not have written the first copy yet.
             self._worker.submit(lambda: None, written, self._failed)
             return
         transfer.received_bytes += len(piece.data)
@@ -142,8 +146,9 @@ class SnapshotReceiver:
             self._answer_finished(transfer)
 
     def _answer_finished(self, transfer: _Transfer) -> None:
-        """Let the senders continue with appends; they offer again what we still
-        lack.
+        """Tell each leader that offered a snapshot to continue with appends.
+
+        If we still lack entries, the leader offers a snapshot again.
         """
         offers = {(transfer.peer, transfer.offer.index), *self._also_offered}
         self._also_offered.clear()

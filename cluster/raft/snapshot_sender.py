@@ -48,7 +48,7 @@ class SnapshotSender:
         self._now_s = now_s
         self._failed = failed
         self._active: dict[str, _Outgoing] = {}
-        # The index of the last snapshot that each peer began to take.
+        # The index of the last snapshot that each peer has accepted.
         self._accepted: dict[str, int] = {}
         # Transfers finished, for the metrics.
         self.sent = 0
@@ -64,10 +64,10 @@ class SnapshotSender:
         return True
 
     def indexes(self, peer: str) -> list[int]:
-        """Return where the snapshots end with which ``peer`` may go on.
+        """Return the indexes of the snapshots from which ``peer`` may continue.
 
-        These are the last one that it accepted, and the one on offer. They differ if an
-        install takes longer than SILENCE_S.
+        These are the last snapshot that the peer accepted, and the snapshot on offer.
+        They differ if an install takes longer than SILENCE_S.
         """
         offered = [self._active[peer].index] if peer in self._active else []
         accepted = [self._accepted[peer]] if peer in self._accepted else []
@@ -80,7 +80,9 @@ class SnapshotSender:
         try:
             file = self._store.open_raw(meta)
         except OSError:
-            return  # just replaced, or no descriptor is free: offered again later
+            # The file was just replaced, or no descriptor is free. A snapshot is
+            # offered again later.
+            return
         outgoing = _Outgoing(meta.index, file, file.size(), heard_s=self._now_s())
         self._active[peer] = outgoing
         self._send(
@@ -125,7 +127,7 @@ class SnapshotSender:
         """End the transfer to ``peer``, if there is one."""
         outgoing = self._active.pop(peer, None)
         if outgoing is not None:
-            # In the worker, after the reads that are still queued.
+            # Close the file in the worker, after the reads that are still queued.
             self._worker.submit(outgoing.file.close, lambda _: None, self._failed)
 
     def stop_all(self) -> None:

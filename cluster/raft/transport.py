@@ -1,4 +1,4 @@
-"""Translates between the library's messages and ours, and repairs its protocol.
+"""Translates between the library's messages and ours, and fixes its protocol.
 
 P1 to P7 are the defects of PySyncObj 0.3.17 as docs/internals/raft.md numbers them.
 """
@@ -24,7 +24,8 @@ from cluster.raft.wire import (
 
 # ``ForwardAnswer.error`` is this plus a ``Denial`` if a change of members was refused.
 DENIED = 100
-# Several times what a leader sends without an answer.
+# A follower drops new entries while more than this is unsynced. It is several times
+# what a leader sends without an ack.
 MAX_UNSYNCED_BYTES = 16 * 1024 * 1024
 
 
@@ -49,13 +50,14 @@ class RaftTransport(Transport):
         self.nodes = library.Nodes({peer: NodeId(peer) for peer in peers})
         # When the last append of a leader came (the library's time).
         self.last_append_s: float | None = None
-        # When the last append came whose commit index our log reaches.
+        # When we last got an append whose commit index our log had reached.
         self.complete_s: float | None = None
         # (term, leader's commit index) at the first matching append of that term.
         self.first_match: tuple[int, int] = (0, 0)
         # The commit index in the last append of a leader.
         self.leader_commit = 0
-        # As leader: the entry behind which each follower last asked us to continue.
+        # As leader: by follower, the index after which its last ack asked us to
+        # continue.
         self.follower_ends: dict[str, int] = {}
         self.stale_dropped = 0
         self._journal = journal
@@ -98,9 +100,10 @@ class RaftTransport(Transport):
 
     def _ack(self, message: LibraryMessage) -> Ack:
         next_index, reset = message["next_node_idx"], message["reset"]
-        if self._ack_instead is not None:  # P2: claim only what this append proved
+        # Defect P2: acknowledge only the entries that this append has confirmed.
+        if self._ack_instead is not None:
             next_index, reset = self._ack_instead, False
-        elif reset:  # P4: every leader has what is committed here
+        elif reset:  # P4: rewind to our commit index; every leader has those entries.
             committed = max(self.core.commit_index, self.core.applied_index)
             next_index = committed + 1
         return Ack(
@@ -122,11 +125,11 @@ class RaftTransport(Transport):
     # -- incoming
 
     def on_append(self, peer: str, message: Append) -> None:
-        """Take an append of the present or a newer term.
+        """Handle an append of the current or a newer term.
 
-        Entries beyond what may wait for the disk are lost, as if the link had dropped
-        them. A leader sends a window of entries after each new connection, and the disk
-        may be full for days.
+        While more than MAX_UNSYNCED_BYTES wait for the disk, new entries are dropped as
+        if the link had lost them. Memory would otherwise grow: a leader sends a window
+        of entries after each new connection, and the disk may be full for days.
         """
         self.last_append_s = library.now_s()
         self.leader_commit = message.commit_index
@@ -139,7 +142,7 @@ class RaftTransport(Transport):
             match = self._matching(prev, entries)
             if match == prev + len(entries):
                 self._deliver_known(peer, message, match)
-            else:  # new entries, or a conflict, begin behind ``match``
+            else:  # New or conflicting entries begin after ``match``.
                 term = self._journal.term_at(match)
                 new = entries[match - prev :]
                 self._deliver(peer, message, match, term, new, message.commit_index)
@@ -152,9 +155,10 @@ class RaftTransport(Transport):
             self.first_match = (message.term, message.commit_index)
 
     def _deliver_known(self, peer: str, message: Append, match: int) -> None:
-        # P2: our log has all entries of this message. The library would cut the log
-        # behind the message, although that part may be acknowledged. So keep the log,
-        # but acknowledge and commit only as far as this message reaches.
+        # Defect P2: our log has all entries of this message. The library would truncate
+        # the log after the message's last entry, although later entries may be
+        # acknowledged. So keep the log, but acknowledge and commit only as far as this
+        # message reaches.
         last = self._journal.last_index
         commit_index = min(message.commit_index, match)
         self._ack_instead = match + 1
@@ -221,7 +225,7 @@ class RaftTransport(Transport):
             self._appends.answered(peer, ack.next_index)
         if success and not reset and ack.next_index - 1 > self._journal.durable_index:
             self._hold(peer, ack)
-            # Until our own copy is synced, the ack only shows that the peer lives.
+            # Until our own copy is synced, the ack only shows that the peer is alive.
             success = False
         next_index = core.next_index
         before = next_index[node]
@@ -233,7 +237,8 @@ class RaftTransport(Transport):
             success=success,
         )
         if success and next_index[node] < before:
-            next_index[node] = before  # P7: do not send again what is under way
+            # Defect P7: do not resend entries that are in flight.
+            next_index[node] = before
         core.continue_sending(peer)
 
     def _hold(self, peer: str, ack: Ack) -> None:
@@ -244,7 +249,8 @@ class RaftTransport(Transport):
     def forget_acks(self, peer: str) -> None:
         """The peer has restarted, maybe on an empty disk: discard its former acks."""
         self._held_acks.pop(peer, None)
-        self._forwarded.pop(peer, None)  # its request ids have another base
+        # The new process numbers its requests from another base.
+        self._forwarded.pop(peer, None)
         self._recent_acks.forget(peer)
         node, core = self.nodes[peer], self.core
         if node in core.match_index:
@@ -370,8 +376,9 @@ class RecentAcks:
         return False
 
     def forget(self, peer: str) -> None:
-        """Repeat the next ack: the peer has restarted, or may have missed the last
-        one.
+        """Make sure that the next ack to ``peer`` is sent, even if it is a repeat.
+
+        The peer has restarted, or may have missed the last ack.
         """
         self._sent.pop(peer, None)
 

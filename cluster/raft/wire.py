@@ -16,12 +16,13 @@ from cluster.entry import MEMBERS, NO_OP, REGULAR
 Count = Annotated[int, msgspec.Meta(ge=0, lt=2**62)]
 Id = Annotated[str, msgspec.Meta(min_length=1, max_length=128)]
 
-# A word is a version, or a code of what is wrong.
+# A `Word` is a short string: a version, a problem code, a digest or a topic.
 MAX_WORD = 64
 MAX_CODES = 16
 Word = Annotated[str, msgspec.Meta(max_length=MAX_WORD)]
 
-# A question or an answer delays Raft's messages no longer than a full batch does.
+# With this limit, a question or an answer delays Raft's messages no longer than a full
+# batch does.
 MAX_BODY_BYTES = 256 * 1024
 Body = Annotated[bytes, msgspec.Meta(max_length=MAX_BODY_BYTES)]
 
@@ -42,7 +43,7 @@ class Message(
 
 
 class Append(Message, frozen=True, gc=False, tag=1):
-    """Entries from the leader; an empty append shows that the leader lives."""
+    """Entries from the leader; an empty append is a heartbeat."""
 
     term: Count
     commit_index: Count
@@ -115,7 +116,10 @@ class PreVoteGranted(Message, frozen=True, gc=False, tag=9):
 
 
 class NewerTerm(Message, frozen=True, gc=False, tag=10):
-    """The receiver's term is old. ``to_append``: this answers an append."""
+    """Says that the receiver's term is outdated.
+
+    ``to_append`` is true if this message answers an append, and not a pre-vote.
+    """
 
     term: Count
     to_append: bool
@@ -135,7 +139,7 @@ class KeepAlive(Message, frozen=True, gc=False, tag=11):
 
 
 class SnapshotOffer(Message, frozen=True, gc=False, tag=12):
-    """The leader's log no longer has the entries that the receiver needs."""
+    """Offers a snapshot, as the leader's log lacks entries that the receiver needs."""
 
     term: Count
     index: Count
@@ -207,7 +211,7 @@ class Condition(Message, frozen=True, gc=False, tag=19, forbid_unknown_fields=Fa
 
 
 class IndexQuery(Message, frozen=True, gc=False, tag=20):
-    """Asks how far the leader is. Goes only to a leader that knows this message."""
+    """Asks for the leader's index. Goes only to a leader that knows this message."""
 
     number: Count
 
@@ -226,7 +230,7 @@ class ReadQuery(Message, frozen=True, gc=False, tag=22):
 
 
 class ReadAnswer(Message, frozen=True, gc=False, tag=23):
-    """The sender's term and list of members. Only a leader's ``index`` is not 0."""
+    """The sender's term and member list epoch; ``index`` is 0 except from a leader."""
 
     number: Count
     term: Count
