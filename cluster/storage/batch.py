@@ -6,7 +6,7 @@
    written. So a stale block, or client data that looks like a batch, is never read as
    one.
 2. The synced length is how much of the segment was on disk when the batch was written.
-   Damage before it is rot; later damage may be an unfinished write.
+   Damage before it is bit rot; later damage may be an unfinished write.
 """
 
 import struct
@@ -20,7 +20,7 @@ HEAD_BYTES = _HEAD.size
 
 
 class Batch(NamedTuple):
-    """The place of a valid batch's payload, and its synced length."""
+    """The byte range of a valid batch's payload, and the batch's synced length."""
 
     start: int
     end: int
@@ -52,10 +52,10 @@ def read_batch(data: bytes, offset: int, sequence: int) -> Batch | None:
 
 
 def proves_synced(data: bytes, bad_offset: int, sequence: int) -> bool:
-    """True if a later batch proves that the damage at ``bad_offset`` is rot."""
+    """True if a later batch proves that the damaged ``bad_offset`` had been synced."""
     place = data.find(MAGIC, bad_offset + 1)
     while place >= 0:
-        # The cheap test first: client data may contain many magics.
+        # Run the cheap test first: client data may contain the magic bytes many times.
         if place + HEAD_BYTES <= len(data):
             synced_bytes = _HEAD.unpack_from(data, place)[3]
             if bad_offset < synced_bytes <= place and read_batch(data, place, sequence):

@@ -1,8 +1,8 @@
-"""Errors of a disk that lacks something for now, as opposed to a broken one.
+"""Disk errors that mean a temporary lack of a resource, not a broken disk.
 
-Space, inodes, quotas and descriptors can be had again, and a file system that was made
-read-only can become writable again. So these errors do not end the replica: what failed
-is done again later (see `retrying_worker`).
+Space, inodes, quotas and descriptors can become available again, and a file system that
+was made read-only can become writable again. So these errors do not end the replica:
+the failed operation is retried later (see `retrying_worker`).
 """
 
 import errno
@@ -13,7 +13,7 @@ DISK_READ_ONLY = "disk_read_only"
 NO_DESCRIPTORS = "no_descriptors"
 
 _CODES = {
-    # Also without inodes.
+    # ENOSPC is also the error when no inode is free.
     errno.ENOSPC: DISK_FULL,
     errno.EDQUOT: DISK_FULL,
     errno.EROFS: DISK_READ_ONLY,
@@ -30,5 +30,5 @@ def lacking(error: BaseException) -> str:
 
 
 def is_full(error: BaseException) -> bool:
-    """True if no space, no inode, or nothing of a quota is left."""
+    """True if the error means that space, inodes or a quota have run out."""
     return lacking(error) == DISK_FULL

@@ -153,9 +153,10 @@ class DirectoryFiles:
             os.close(descriptor)
 
     def _check_place(self) -> None:
-        """Raise OSError if another directory is there now.
+        """Raise OSError if the path leads to another directory than at first.
 
-        After its volume was unmounted, the log would continue in the mount point.
+        Otherwise, after the volume was unmounted, the log would continue in the mount
+        point.
         """
         found = os.stat(self._directory)
         place = (found.st_dev, found.st_ino)
@@ -175,9 +176,9 @@ def _allocate(descriptor: int, size: int) -> None:
     """Make a file occupy ``size`` bytes: by fallocate, or else by writing them.
 
     ext4, XFS, Btrfs and tmpfs allocate blocks, and overlayfs passes the call on. ZFS
-    only looks if there is room, and makes a hole. Over old versions of NFS the C
-    library writes zeros, which a compressing file system does not store. There only
-    bytes that cannot be compressed take up space.
+    only checks that there is room, and makes a sparse file. Over old versions of NFS
+    the C library writes zeros, which a compressing file system does not store. So the
+    fallback writes random bytes, which cannot be compressed.
     """
     os.ftruncate(descriptor, 0)
     if sys.platform != "darwin":
@@ -192,5 +193,6 @@ def _allocate(descriptor: int, size: int) -> None:
     for start in range(0, size, _FILLED_AT_ONCE):
         piece = os.urandom(min(_FILLED_AT_ONCE, size - start))
         _write_all(descriptor, piece, start)
-        # The log is synced to the same disk, and must not wait for all of this.
+        # Sync each piece, so that a sync of the log on the same disk never waits for
+        # the whole file.
         _sync(descriptor)

@@ -47,7 +47,7 @@ def prepare_directory(path: Path) -> None:
 
 def _reason(error: OSError) -> str:
     if error.errno == errno.EROFS:
-        # The unit lets the service write only where it says so.
+        # Under systemd, the service may write only to the paths that its unit lists.
         return f"{error.strerror}. Under systemd, ReadWritePaths= must name it"
     return error.strerror or str(error)
 

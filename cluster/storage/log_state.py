@@ -55,7 +55,7 @@ class LogState:
             (header.term, header.voted_for) == (self.term, self.voted_for)
             and header.commit_index == self.commit_index
             and header.last_index == self.last_index
-            # 0 means unknown.
+            # A last term of 0 means unknown, and matches any term.
             and (
                 header.last_term == self.last_term
                 or 0 in (header.last_term, self.last_term)
@@ -89,7 +89,7 @@ class LogState:
                 runs[:] = [(record.index, record.term)]
 
     def forget_before(self, index: int) -> None:
-        """Forget terms that only entries before ``index`` have."""
+        """Forget the terms that have no entry at or after ``index``."""
         while len(self._runs) > 1 and self._runs[1][0] <= index:
             del self._runs[0]
 

@@ -88,8 +88,8 @@ def _encode_hard_state(record: HardState) -> bytes:
 def decode(data: bytes, start: int, end: int) -> list[Record]:
     """Return the records in ``data[start:end]``.
 
-    Raises ValueError for anything that ``encode`` does not write. The checksum was
-    right, so that is not damage, but the record of another program.
+    Raises ValueError for anything that ``encode`` does not write. The batch's checksum
+    was right, so such data is not damage: another program wrote it.
     """
     records: list[Record] = []
     place = start

@@ -67,7 +67,7 @@ class Recovered:
 
 @dataclass(slots=True)
 class LiveSegment:
-    """A segment on disk. Later entries than ``last_index`` in it were truncated."""
+    """A segment on disk. Any entries after ``last_index`` in it were truncated."""
 
     sequence: int
     last_index: int
@@ -95,7 +95,7 @@ class EndMarker:
     """
 
     def __init__(self, files: Files, names: list[str]) -> None:
-        """``names`` are the files that are there."""
+        """``names`` are the names of all files in the data directory."""
         self._files = files
         self._names = [name for name in names if _MARKER.fullmatch(name)]
 
@@ -125,7 +125,7 @@ class EndMarker:
         except OSError as error:
             if not lacking(error):
                 raise
-            return  # The next segment tries again.
+            return  # The marker is moved again when the next segment begins.
         self._names[-1:] = [name]
 
 
@@ -192,7 +192,7 @@ class Replay:
             raise DiskCorrupt(f"{name}: does not continue the segment before it")
 
     def check_end(self, newest: SegmentHeader) -> None:
-        """Raise DiskCorrupt if a later segment than ``newest`` was there."""
+        """Raise DiskCorrupt if the marker shows that a later segment has been lost."""
         cluster_id = newest.identity.cluster_id
         if later := self.marker.names_later(newest.sequence, cluster_id):
             missing = segment_name(newest.sequence + 1)
@@ -224,7 +224,7 @@ class Replay:
 
 
 def note_records(segments: list[LiveSegment], records: Sequence[Record]) -> None:
-    """Update ``last_index`` of the segments after ``records`` in the last one."""
+    """Update the segments' ``last_index`` for ``records`` added to the last segment."""
     for record in records:
         if isinstance(record, EntryRecord):
             segments[-1].last_index = record.index
@@ -240,8 +240,8 @@ def note_records(segments: list[LiveSegment], records: Sequence[Record]) -> None
 def replay(files: Files) -> Replay:
     """Read the whole log, and prepare its end for appending.
 
-    Raises DiskCorrupt or StartRefused (see the table above). Until then it changes
-    nothing, except that it removes temporary files.
+    Raises DiskCorrupt or StartRefused (see the module's table). Until the whole log is
+    verified, it changes nothing except that it removes temporary files.
     """
     names = files.names()
     result = Replay(EndMarker(files, names))

@@ -11,7 +11,8 @@ from cluster.ports import Files
 from cluster.storage.exhaustion import is_full
 
 RESERVE_NAME = "reserve"
-# Empty files: an inode each. The next segment and the next snapshot need one.
+# These empty files reserve one inode each, since the next segment and the next snapshot
+# need inodes.
 _INODES = tuple(f"reserve-{number}" for number in range(1, 8))
 
 

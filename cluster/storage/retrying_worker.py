@@ -3,8 +3,8 @@
 To the rest of the replica this looks like a slow disk: nothing that depends on the job
 happens before it is done, and later jobs wait behind it.
 
-1. Jobs have numbers, and run in their order. A job whose predecessor is not done does
-   nothing and comes back, so that no later job writes behind a gap.
+1. Jobs are numbered, and run in that order. A job whose predecessor is not done is
+   skipped and queued again, so that no later job writes after a gap.
 2. ``_next`` belongs to the thread, everything else to the event loop.
 """
 
@@ -23,9 +23,9 @@ class _OutOfTurn(Exception):
 
 
 class RetryingWorker:
-    """A worker whose jobs can be repeated after such an error.
+    """A worker that keeps jobs for a retry after an `exhaustion` error.
 
-    ``repeat`` must be called now and then.
+    The owner must call ``repeat`` periodically.
     """
 
     def __init__(self, worker: Worker) -> None:
@@ -33,7 +33,7 @@ class RetryingWorker:
         # The number of the next job to be submitted, and of the next one to be done.
         self._submitted = 0
         self._next = 0
-        # Jobs that came back, by number, with their callbacks.
+        # The jobs that wait for a retry, by number, with their callbacks.
         self._waiting: dict[int, Callable[[], None]] = {}
         self._is_repeating = False
         # Why the first waiting job failed; None if no job waits.
@@ -47,7 +47,7 @@ class RetryingWorker:
     ) -> None:
         """Run ``job`` after those before it, then ``done(result)``.
 
-        ``failed(error)`` is only for errors that waiting does not mend.
+        ``failed(error)`` is called only for errors that waiting cannot fix.
         """
         self._submitted += 1
         self._start(self._submitted - 1, job, done, failed)
@@ -59,8 +59,8 @@ class RetryingWorker:
         done: Callable[[T], None],
         failed: Callable[[BaseException], None],
     ) -> None:
-        # These functions form no cycle: one for each write of the log would make the
-        # garbage collector pause the loop every few seconds.
+        # These closures must form no reference cycle. A cycle for each write of the log
+        # would make the garbage collector pause the event loop every few seconds.
         def run() -> T:
             if number != self._next:
                 raise _OutOfTurn

@@ -1,7 +1,7 @@
 """One file of the log: its name, its header, and its valid content.
 
 A segment is written under a temporary name, synced, and then renamed. So a damaged
-header is always rot, and a crash leaves at most a temporary file.
+header is always bit rot, and a crash leaves at most a temporary file.
 """
 
 import re

@@ -9,7 +9,7 @@ from contextlib import closing
 from cluster.ports import Files
 from cluster.storage.synced_writer import SyncedWriter
 
-# Far above what the largest cluster needs.
+# This limit is far above what the largest cluster needs.
 MAX_FILE_BYTES = 64 * 1024
 
 
@@ -35,7 +35,7 @@ def read(files: Files, name: str) -> bytes | None:
 def write(files: Files, name: str, content: bytes) -> None:
     """Replace the file durably. Raises OSError."""
     temporary = name + ".tmp"
-    if temporary in files.names():  # from a crash
+    if temporary in files.names():  # A crash has left this file.
         files.unlink(temporary)
     writer = SyncedWriter(files, temporary)
     try:

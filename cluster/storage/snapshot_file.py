@@ -31,7 +31,7 @@ _HEADER, _CHUNK, _TRAILER_KIND = 1, 2, 3
 
 
 class SnapshotMeta(msgspec.Struct, frozen=True):
-    """A snapshot contains everything up to the entry ``index`` of ``term``.
+    """Describes a snapshot of the state up to the entry with ``index`` and ``term``.
 
     ``size_bytes`` is the size of the file, for snapshots on disk. ``joining`` is
     written only if there are members that do not vote yet. ``history`` has the terms of
@@ -124,8 +124,8 @@ def read_saved_meta(file: ReadFile) -> SavedMeta:
 def read_saved_ends(file: ReadFile) -> SavedMeta:
     """Return a saved file's header after checking only its first and last frame.
 
-    So a file that was cut off is detected at once, however large it is. Damage between
-    the two is not. Raises as ``read_meta``.
+    This detects a truncated file at once, however large it is, but no damage between
+    those two frames. Raises as ``read_meta``.
     """
     meta = read_saved_meta(file)
     place = meta.size_bytes - _FRAME.size - _TRAILER.size

@@ -79,9 +79,9 @@ class SnapshotStore:
     ) -> SnapshotMeta:
         """Write and publish a snapshot, remove older ones; return it with its size.
 
-        ``is_only_copy``: read it back before, as no other replica has the state. After
-        an error the former snapshot still exists. Raises OSError, and DiskCorrupt if
-        what was read back is not what was written.
+        With ``is_only_copy``, the file is read back and verified before it is
+        published, as no other replica has the state. After an error the former snapshot
+        still exists. Raises OSError, and DiskCorrupt if the verification fails.
         """
         self._check_newer(meta.index)
         temporary = snapshot_name(meta.index) + ".tmp"
@@ -107,7 +107,7 @@ class SnapshotStore:
             yield from read_chunks(file)
 
     def open_raw(self, meta: SnapshotMeta) -> ReadFile:
-        """Open the file to send it; it stays readable after a newer snapshot."""
+        """Open the file for sending; it stays readable if a newer one replaces it."""
         return self._files.open_read(snapshot_name(meta.index))
 
     def receiver(
@@ -144,7 +144,8 @@ class SnapshotStore:
             raise ValueError(f"a snapshot up to {newest} is there, {index} is older")
 
     def _remove_before(self, index: int) -> None:
-        # Not synced: if one reappears after a power cut, it is removed again.
+        # The removal is not synced: an old snapshot that reappears after a power cut is
+        # removed with the next snapshot.
         for each in self._indexes():
             if each < index:
                 self._files.unlink(snapshot_name(each))
@@ -152,7 +153,7 @@ class SnapshotStore:
 
 @contextmanager
 def _judged(name: str) -> Iterator[None]:
-    """Raise the errors of a reader as reasons to stop the replica."""
+    """Turn errors of reading a snapshot into DiskCorrupt or StartRefused."""
     try:
         yield
     except SnapshotDamaged as error:

@@ -49,7 +49,8 @@ class SyncedWriter:
     def abort(self) -> None:
         """Remove the file, if the disk allows it."""
         self._file.close()
-        # The error that led here matters more, and the next start removes the file.
+        # Ignore errors: the error that caused the abort matters more, and the next
+        # start removes the file.
         with suppress(OSError):
             self._files.unlink(self._name)
 

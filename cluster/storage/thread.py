@@ -1,8 +1,9 @@
 """A thread for work that waits for the disk. Implements `cluster.ports.Worker`.
 
-Each commit passes through it. So it uses one C queue and one ``call_soon_threadsafe``,
-which take 14 to 20 us for both ways; the futures of an executor take half as much
-again. It is not a daemon thread, so the interpreter does not end during a write.
+Each commit passes through this thread. So it uses one C queue and one
+``call_soon_threadsafe``, which take 14 to 20 us per round trip; the futures of an
+executor take 50% longer. It is not a daemon thread, so the interpreter does not exit
+during a write.
 """
 
 import asyncio
@@ -16,7 +17,8 @@ from cluster.errors import StartRefused
 
 T = TypeVar("T")
 
-# Far more than ever wait: each user waits for its last job before the next.
+# The limit of the job queue. It is far above the usual length, since callers wait for
+# their jobs before they submit more.
 _WAITING_JOBS = 1024
 
 
@@ -55,7 +57,7 @@ class ThreadWorker:
         done: Callable[[T], None],
         failed: Callable[[BaseException], None],
     ) -> None:
-        """Run ``job`` in the thread, then ``done(result)`` or ``failed(error)`` here.
+        """Run ``job`` in the thread, then ``done`` or ``failed`` on the event loop.
 
         Raises RuntimeError if the worker is closed, or too many jobs wait.
         """

@@ -35,16 +35,16 @@ from cluster.storage.segment import (
     segment_name,
 )
 
-# So many zeros are written ahead. More would make segments longer, and that sync
-# slower.
+# This many zero bytes are preallocated after the end of the log. More would make
+# segments longer, and the sync of the zeros slower.
 AHEAD_BYTES = 256 * 1024
 
 
 class Wal:
     """The log's segments.
 
-    Invariant: all of them are synced completely whenever no call is under way, but for
-    what lies behind ``size_bytes`` of the newest one while ``_has_loose_end``.
+    Invariant: between calls, all segments are completely synced. The exception is the
+    data after ``size_bytes`` of the newest segment while ``_has_loose_end`` is set.
     """
 
     def __init__(self, files: Files, segment_bytes: int, found: Replay) -> None:
@@ -55,10 +55,11 @@ class Wal:
         self._identity = found.identity
         self._marker = found.marker
         self._file: AppendFile | None = found.file
-        # The newest segment has zeros written ahead up to here.
+        # The offset up to which the newest segment is preallocated with zeros.
         self._prepared_bytes = 0
         self._has_loose_end = False
-        # Segments up to this one may be gone, though their removal is not synced yet.
+        # Segments up to this sequence number may be deleted already, although the
+        # deletion is not synced yet.
         self._dropped_sequence = 0
         self._failure: BaseException | None = None
         # Bytes of the log found at the start and written since; never decreases.
@@ -165,7 +166,7 @@ class Wal:
         try:
             file.prepare(ahead_bytes)
         except OSError as error:
-            # Only an optimisation: the batch itself may still have space.
+            # Preallocation is only an optimisation: the batch itself may still fit.
             if not is_full(error):
                 raise
 
@@ -173,8 +174,8 @@ class Wal:
         """Begin the next segment."""
         self._cut_loose_end()
         if self._file is not None:
-            # Older segments end with their last batch, so that a gap at the end means
-            # rot.
+            # Trim the zeros: older segments must end with their last batch, so that
+            # anything else at their end means bit rot.
             self._file.trim()
         last = self._segments[-1] if self._segments else LiveSegment(0, 0, 0)
         state = self._state
@@ -202,10 +203,11 @@ class Wal:
     def _drop_before(self, index: int) -> None:
         while len(self._segments) > 1 and self._segments[0].last_index < index:
             self._dropped_sequence = self._segments[0].sequence
-            with suppress(FileNotFoundError):  # It was removed, but not synced.
+            # An earlier attempt may have removed the file, and then failed to sync.
+            with suppress(FileNotFoundError):
                 self._files.unlink(segment_name(self._segments[0].sequence))
-            # After each one: a power cut could undo an earlier removal and keep a later
-            # one. The gap would look like a lost segment.
+            # Sync after each removal. Otherwise a power cut could undo an earlier
+            # removal and keep a later one, and the gap would look like a lost segment.
             self._files.sync_directory()
             del self._segments[0]
         self._state.forget_before(index)

@@ -1,1 +1,1 @@
-"""Authenticated, sealed connections between replicas; they carry opaque frames."""
+"""Authenticated, encrypted connections between replicas; they carry opaque frames."""

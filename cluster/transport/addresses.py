@@ -33,7 +33,7 @@ class Resolved:
 
 
 def literal(host: str, port: int) -> Resolved | None:
-    """Return the address if ``host`` is an IP address, which needs no look-up."""
+    """Return the address if ``host`` is an IP address, which needs no lookup."""
     for family, rest in ((socket.AF_INET, ()), (socket.AF_INET6, (0, 0))):
         try:
             socket.inet_pton(family, host)
@@ -59,7 +59,7 @@ def render(address: Address) -> str:
 
 
 class AddressBook:
-    """Where each peer may be, the likeliest address first.
+    """The addresses at which each peer may be, the likeliest first.
 
     1. The names: the one in the peer's hello may be newer than the one in the settings,
        or valid only on the peer's host (``localhost``). A cache may answer with a
@@ -97,7 +97,9 @@ class AddressBook:
             self._guesses[peer] = {address: 0}
 
     def hint(self, peer: str, text: str) -> bool:
-        """Keep where another member reaches a peer; True if that is new and valid.
+        """Store an address at which another member reaches ``peer``.
+
+        Returns True if the address is new and valid.
 
         A host name is not valid here, as each member may resolve it differently.
         """
@@ -135,7 +137,7 @@ class AddressBook:
 class Resolver:
     """Resolves one peer's names, again for each attempt.
 
-    Invariant: at most one look-up per name is under way. The system's resolver cannot
+    Invariant: at most one lookup per name is in progress. The system's resolver cannot
     be interrupted, and may take much longer than our deadline. So the next attempt
     waits for the same answer instead of using another thread.
     """
@@ -166,7 +168,7 @@ class Resolver:
         return list(dict.fromkeys(found))[:MAX_ADDRESSES]
 
     def close(self) -> None:
-        """Stop waiting for answers."""
+        """Cancel the pending lookups."""
         for pending in self._pending.values():
             pending.cancel()
         self._pending.clear()

@@ -23,10 +23,11 @@ outcome: ContextVar[Outcome | None] = ContextVar("outcome", default=None)
 
 
 class AlertingObject(ssl.SSLObject):
-    """Reports a failed handshake as one that waits for the other side.
+    """Delays the error of a failed handshake, so that the TLS alert is sent first.
 
-    The event loop then sends what is there, the alert, and the other side closes. If it
-    sends more instead, the error is raised.
+    The first failure is reported as "wants to read". The event loop then sends the
+    buffered alert, and the other side closes. If the other side sends more instead, the
+    real error is raised.
     """
 
     _failure: ssl.SSLError | None = None

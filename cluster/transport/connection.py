@@ -33,7 +33,7 @@ class Connection(asyncio.Protocol, ABC):
     """One TCP or TLS connection.
 
     Invariant: after ``end`` no frame is delivered, though the transport may still send
-    a farewell. ``ended`` is done when the socket is released.
+    a last message with the reason. ``ended`` is done when the socket is released.
     """
 
     def __init__(
@@ -53,7 +53,7 @@ class Connection(asyncio.Protocol, ABC):
         self._timer: asyncio.TimerHandle | None = None
         # True once the connection has ended, or is about to.
         self.is_closing = False
-        # One deadline for everything, including the TLS handshake.
+        # One deadline covers the whole setup, including the TLS handshake.
         self._late_at_s = self._loop.time() + limits.handshake_s
 
     @abstractmethod
@@ -77,7 +77,7 @@ class Connection(asyncio.Protocol, ABC):
         """An established connection has ended."""
 
     def _may_leave(self, _exc: Exception | None) -> bool:
-        """True if the other side may end the handshake here without a reason."""
+        """True if the peer may disconnect at this stage of the handshake."""
         return False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -100,7 +100,7 @@ class Connection(asyncio.Protocol, ABC):
             self._fail(failed)
 
     def data_received(self, data: bytes) -> None:
-        """Cut the bytes into messages and frames."""
+        """Split the received bytes into handshake messages and frames."""
         reader = self._reader
         if self.is_closing:
             return
@@ -187,8 +187,8 @@ class Connection(asyncio.Protocol, ABC):
         if failed.peer_refusal is not None:
             self._on_refused(failed.peer_refusal)
         if failed.farewell:
-            # The transport closes once this is sent; the timer ends a peer that does
-            # not read.
+            # The transport closes once this message is sent. If the peer does not read
+            # it, the handshake timer aborts the connection.
             self._transport.write(framed(failed.farewell))
             self._transport.close()
         else:
@@ -196,7 +196,7 @@ class Connection(asyncio.Protocol, ABC):
 
     def _late(self) -> None:
         if self.is_closing:
-            # The peer does not read our farewell.
+            # The peer has not read our last message in time.
             assert self._transport is not None
             self._transport.abort()
         else:

@@ -67,7 +67,7 @@ class _Certificates:
         return self.lifetime is not None and self.lifetime.ends_s <= time.time()
 
     def also_trust(self, other: "_Certificates") -> None:
-        """Accept certificates of the other's authorities from now on, too."""
+        """Also accept certificates that the authorities of ``other`` have signed."""
         for context in (self.accepting, self.dialling):
             trust(context, other.authorities)
 
@@ -87,7 +87,7 @@ class _Refused(ConfigError):
 
 
 class Credentials:
-    """Everything in force was read from valid files, and is accepted by peers.
+    """Holds the keys and certificates in use, and changed ones that await a trial.
 
     A changed certificate, or another first key, is only offered until a peer has
     accepted it (`trials`): ``ways`` lists the new one first, and the former one next.
@@ -103,8 +103,9 @@ class Credentials:
     ) -> None:
         """Read the files. Raises ConfigError if one is invalid, or nothing is there.
 
-        ``on_read(trouble, accepts)`` is called after a change of the files, with an
-        empty text if they are valid, and what ``accepts`` returns now.
+        ``on_read(trouble, accepts)`` is called after a change of the files. ``trouble``
+        is empty if the files are valid, and ``accepts`` is the new result of
+        ``accepts()``.
         """
         self._node_id = node_id
         self._on_read = on_read
@@ -135,7 +136,7 @@ class Credentials:
 
     @property
     def lifetime(self) -> Lifetime | None:
-        """From when to when peers accept our certificate, if we have a certificate."""
+        """The validity period of our certificate; None if we have no certificate."""
         certificates = self.look()._certificates
         return None if certificates is None else certificates.lifetime
 
@@ -153,7 +154,7 @@ class Credentials:
 
     @property
     def offered(self) -> tuple[str, ...]:
-        """What no peer has accepted yet: ``certificate``, ``key``, both or nothing."""
+        """The changed credentials not yet in force: ``certificate`` or ``key``."""
         found = {CERTIFICATE: self._offered, KEY: self._offered_keys}
         return tuple(name for name, offer in found.items() if offer is not None)
 
@@ -165,7 +166,7 @@ class Credentials:
             self._without_tls, self._offered_keys = self._offered_keys, None
 
     def ways(self) -> tuple[Way, ...]:
-        """Return how to dial now, the best way first."""
+        """Return the ways to secure an outgoing connection now, the best first."""
         self.look()
         return tuple(self._ways())
 
@@ -180,7 +181,7 @@ class Credentials:
             yield Way(self._without_tls)
 
     def accepts(self) -> tuple[str, ...]:
-        """Return what peers can authenticate themselves by now, the best first."""
+        """Return the kinds of credentials that peers may use now, the best first."""
         return self.look()._accepts()
 
     def _accepts(self) -> tuple[str, ...]:
@@ -204,7 +205,7 @@ class Credentials:
         return Way(self._tls, self._certificates.accepting)
 
     def look(self) -> "Credentials":
-        """Read the files again if they have changed; before each handshake."""
+        """Read the files again if they have changed. Called before each handshake."""
         self._recheck_flaw()
         if self._offered and self._certificates and self._certificates.has_ended:
             self.settle(CERTIFICATE)
@@ -219,10 +220,10 @@ class Credentials:
         return self
 
     def is_changed_unseen(self) -> bool:
-        """True if files that look unchanged cannot be read any more, or can again.
+        """True if the files' readability has changed, although their stat has not.
 
-        For example, an access list or a bad disk can keep a restart from reading them.
-        May be called in a thread, as this can take a while.
+        For example, an access list or a bad disk can keep a restart from reading the
+        files. This check can take a while, so it may be called in a thread.
         """
         try:
             self._read_certificates()
@@ -246,7 +247,7 @@ class Credentials:
         self._certificates = replace(present, flaw=flaw)
 
     def _read(self, *, is_start: bool = False) -> list[str]:
-        """Use or offer what is valid, and return what is wrong with the rest."""
+        """Use or offer the valid files, and return the errors of the invalid ones."""
         problems: list[ConfigError] = []
         try:
             self._take_certificates(self._read_certificates())

@@ -57,7 +57,7 @@ class Dialer:
         self._setback = ""
         # Why the peer cannot be reached now; None if it can.
         self.problem: Trouble | None = None
-        # True if the peer was last found elsewhere than where the settings lead.
+        # True if the peer was last found at another address than the settings give.
         self.has_moved = False
 
     async def run(self) -> None:
@@ -72,13 +72,13 @@ class Dialer:
             self._resolver.close()
 
     def reached(self) -> None:
-        """The handshake has succeeded."""
+        """Clear the connection problem, since a handshake has succeeded."""
         if self.problem:
             self.problem = None
             self._report("peer is reached again", {"peer": self._peer})
 
     def hurry(self) -> None:
-        """Dial now unless there is a connection: the peer has just been met."""
+        """Dial now unless connected: the peer has dialled us, or has a new address."""
         if self._race is not None:
             self._race.restart()
         elif self._link is None or self._link.is_closing:
@@ -124,7 +124,7 @@ class Dialer:
             self._backoff.reset()
 
     async def _compare_with_settings(self, link: OutgoingLink) -> None:
-        """Set ``has_moved``. Another name for the same address is no move."""
+        """Set ``has_moved``. A new name for the same IP address is not a move."""
         configured = self._book.disputed(self._peer)
         if configured is None:
             self.has_moved = False

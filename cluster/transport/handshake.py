@@ -96,7 +96,7 @@ class Step:
 
 
 class Share:
-    """One side's part of the exchange; used only once."""
+    """One side's ephemeral X25519 key and nonce; used for a single handshake."""
 
     def __init__(self) -> None:
         self._private = X25519PrivateKey.generate()

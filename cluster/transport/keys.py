@@ -74,7 +74,7 @@ def _parse_key(line: str, where: str) -> SharedKey:
     if encoded == line:
         raise ConfigError(f"{where}: a key begins with {PREFIX!r}")
     try:
-        # The strict decoder: the default one skips invalid characters.
+        # Use the strict decoder, since the default one skips invalid characters.
         bare = encoded.rstrip("=").encode("ascii")
         padded = bare + b"=" * (-len(bare) % 4)
         secret = base64.b64decode(padded, altchars=b"-_", validate=True)
@@ -90,9 +90,9 @@ def _parse_key(line: str, where: str) -> SharedKey:
 def exposure(mode: int, owner_uid: int, our_uid: int) -> str | None:
     """Return how a key file is exposed, None if it is private enough.
 
-    Only the owner may read it. A file of root that we read through our group is
-    accepted as well: Kubernetes mounts secrets like that for a process without root,
-    which could not change it. PostgreSQL has the same rule.
+    Only the owner may read the file. A file that root owns and that we read through our
+    group is accepted as well: Kubernetes mounts secrets like that for a non-root
+    process, which could not change the mode. PostgreSQL has the same rule.
     """
     if mode & stat.S_IRWXO:
         return "others may access it"

@@ -1,7 +1,7 @@
-"""From when to when a certificate is accepted.
+"""The period in which peers accept a certificate.
 
-That ends with the first certificate of its chain: an authority that has expired makes
-all certificates worthless that it has signed.
+The period ends as soon as any certificate of the chain expires: an expired authority
+invalidates all certificates that it has signed.
 """
 
 from collections.abc import Iterator
@@ -31,8 +31,8 @@ class Lifetime(NamedTuple):
 def lifetime_of(own: bytes, authorities: bytes = b"") -> Lifetime | None:
     """Return the lifetime of the first certificate in ``own``.
 
-    Its issuers are looked for behind it and among the ``authorities``; both are PEM.
-    None if ``own`` does not begin with a certificate that is well formed.
+    Its issuers are looked up in the rest of ``own`` and in ``authorities``; both are
+    PEM. Returns None if ``own`` does not begin with a well-formed certificate.
     """
     try:
         certificate = x509.load_pem_x509_certificate(own)
@@ -70,7 +70,8 @@ def _issuers(certificate: x509.Certificate, pem: bytes) -> Iterator[x509.Certifi
         issuers = [one for one in known if _has_signed(one, certificate)]
         if not issuers or certificate in issuers:
             return
-        # A renewed authority may stand beside the former one, with the same key.
+        # The file may hold both a renewed authority and the former one, with the same
+        # key. Use the one that expires last.
         certificate = max(issuers, key=lambda one: one.not_valid_after_utc)
         yield certificate
 

@@ -32,8 +32,8 @@ ACCEPTS_PER_TURN = 64
 ACCEPT_RETRY_S = 0.1
 RESOLVE_S = 5.0
 NO_IPV6 = (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL)
-# The first byte of a TLS connection (RFC 8446, 5.1). An offer of ours never begins with
-# it: that would be a frame of 350 MB.
+# The first byte of a TLS connection (RFC 8446, 5.1). Our own handshake never begins
+# with this byte, since it would announce a frame of 350 MB.
 TLS_HANDSHAKE = b"\x16"
 # A fatal alert: handshake_failure (RFC 8446, 6).
 TLS_REFUSED = bytes((21, 3, 3, 0, 2, 2, 40))
@@ -104,10 +104,10 @@ def _listen(address: Resolved) -> socket.socket:
 class Listener:
     """Accepts connections, and keeps them until they are authenticated.
 
-    Invariant: ``strangers``, the unauthenticated ones, never exceed their limit; a
-    further connection is closed at once. ``make(remote)`` returns the protocol of a new
-    connection. Its first byte shows whether it is secured by TLS. Call ``admit`` when
-    its handshake is over.
+    Invariant: ``strangers``, the unauthenticated connections, never exceed their limit;
+    a further connection is closed at once. ``make(remote)`` returns the protocol of a
+    new connection. A connection's first byte shows whether it uses TLS. Call ``admit``
+    when its handshake is over.
     """
 
     def __init__(
@@ -134,11 +134,11 @@ class Listener:
             self._loop.add_reader(sock, self._accept, sock)
 
     def admit(self, link: IncomingLink) -> None:
-        """Remove a connection from the strangers."""
+        """Stop counting a connection as unauthenticated."""
         self.strangers.discard(link)
 
     async def close(self) -> None:
-        """Release the port and end all strangers. A second call has no effect."""
+        """Release the port and end unauthenticated connections. May be called twice."""
         for handle in self._retries:
             handle.cancel()
         while self._sockets:
@@ -179,7 +179,7 @@ class Listener:
 
     def _on_served(self, sock: socket.socket, task: asyncio.Task[None]) -> None:
         self._tasks.discard(task)
-        # A task that is cancelled before its first step has closed nothing.
+        # A task that was cancelled before its first step has not closed its socket.
         if task.cancelled():
             sock.close()
 

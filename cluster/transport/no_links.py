@@ -5,7 +5,7 @@ from cluster.status import Trouble
 
 
 class NoLinks:
-    """Opens no port and dials no peer. Has the status of `TcpLinks`, too."""
+    """Opens no port and dials no peer. Also has the status methods of `TcpLinks`."""
 
     files_error = unchecked = flaw = ""
 

@@ -16,7 +16,7 @@ LOOKS_PER_SILENCE = 4
 
 
 class OutgoingLink(Connection):
-    """Sends frames to one peer; those of one turn of the loop leave together.
+    """Sends frames to one peer; frames of one event loop turn share one write.
 
     The peer sends nothing here. So the link ends if the kernel accepts no bytes for
     ``silence_s``, or the peer's host acknowledges none (TCP_USER_TIMEOUT).

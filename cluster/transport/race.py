@@ -26,10 +26,10 @@ from cluster.transport.verdicts import (
     why_untrusted,
 )
 
-# The next attempt starts when the last one has made no progress for so long.
+# The next attempt starts when the last one has made no progress for this long.
 NEXT_ATTEMPT_S = 0.2
 
-# The name that OpenSSL gives to the answer of a peer without certificates.
+# OpenSSL's name for the alert that a peer without certificates sends.
 NO_CERTIFICATE = "ALERT_HANDSHAKE_FAILURE"
 
 # After these failures, no other way to secure the connection is tried.
@@ -51,7 +51,7 @@ class _Attempt:
     address: Address
     resolved: Resolved | None = None
     task: asyncio.Task[bool] | None = None
-    # Set once a connection is accepted there.
+    # Set once the TCP connection to this address is open.
     link: OutgoingLink | None = None
     # This stays False if another attempt had already dialled the same address.
     has_failed: bool = False
@@ -100,7 +100,8 @@ class Race:
         self._winner: _Attempt | None = None
         self._next_at_s = 0.0
         self._changed = asyncio.Event()
-        # Why the attempts failed: whether there was an answer, and the trouble.
+        # For each failed attempt: whether anything answered at the address, and what
+        # went wrong.
         self._problems: list[tuple[bool, Trouble]] = []
         # Why the connection uses the key although we have a certificate.
         self.setback = ""
@@ -130,9 +131,9 @@ class Race:
                 attempt.end()
 
     def restart(self) -> None:
-        """Begin again, since the peer has just been met: it may have moved.
+        """Start over with the current addresses, since the peer may have moved.
 
-        Attempts whose connection was accepted go on.
+        Attempts that already have a TCP connection continue.
         """
         if self._winner is not None:
             return
@@ -200,7 +201,7 @@ class Race:
             try:
                 found = await self._resolver.resolve(attempt.address)
             except (OSError, TimeoutError, UnicodeError):
-                # The next attempt asks again.
+                # The next attempt resolves the name again.
                 self._note(attempt, Trouble("the host name cannot be resolved"))
                 return False
             attempt.resolved = found[0]
@@ -220,7 +221,7 @@ class Race:
                 return False
             problem = await self._secure(attempt, sock, way)
             if problem is None:
-                # `trials` report a changed certificate that is refused.
+                # If a changed certificate was refused here, `trials` reports that.
                 is_by_key = way.context is None
                 self.setback = combined(troubles).text if is_by_key else ""
                 return True

@@ -25,7 +25,7 @@ class Reason(StrEnum):
     # The certificate is valid, but for another node id.
     WRONG_CERTIFICATE = "wrong_certificate"
     TLS_FAILED = "tls_failed"
-    # A frame did not open: wrong key, or altered, replayed or reflected bytes.
+    # A frame failed authentication: wrong key, or altered, replayed or reflected bytes.
     FORGED = "forged"
     LATE = "handshake_late"
     # The other side closed before the handshake was over.

@@ -70,8 +70,8 @@ class AeadSealer:
 class AeadOpener:
     """Opens what the other side's AeadSealer sealed.
 
-    The counter is not sent. So a frame that was repeated, left out, moved, or sent back
-    to its sender does not open.
+    The counter is not sent. So a frame fails authentication if frames were repeated,
+    dropped, reordered, or reflected to their sender.
     """
 
     overhead_bytes = TAG_BYTES

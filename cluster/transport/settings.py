@@ -60,9 +60,10 @@ Security = NoSecurity | SharedKeys | Tls
 class TlsAndKey:
     """Certificates, and a shared key for peers that have none.
 
-    So replicas change from the key to certificates, or back, one after the other. They
-    prefer certificates. While they accept the key, a process with it can pose as any
-    member; deleting the key file ends that. `Credentials` says what missing files mean.
+    This lets replicas switch from the key to certificates, or back, one at a time.
+    Replicas prefer certificates. While they accept the key, a process that has the key
+    can pose as any member; deleting the key file ends that. The module `credentials`
+    says what missing files mean.
     """
 
     tls: Tls
@@ -71,9 +72,10 @@ class TlsAndKey:
 
 @dataclass(frozen=True, slots=True)
 class Way:
-    """How to secure one connection. ``context`` is there if ``security`` is TLS.
+    """How to secure one connection. ``context`` is set if ``security`` is TLS.
 
-    ``is_offered``: with a new certificate or key that no peer has accepted yet.
+    ``is_offered`` is true if this way uses a changed certificate or key that is not in
+    force yet.
     """
 
     security: Security
@@ -83,30 +85,31 @@ class Way:
 
 @dataclass(frozen=True, slots=True)
 class LinkLimits:
-    """Bounds and deadlines."""
+    """Size limits and timeouts of the links."""
 
     # A longer frame ends the link as soon as its length is known.
     frame_bytes: int = 2 * MIB
     hello_bytes: int = 4 * KIB
-    # If more waits to be sent to a peer, its link ends.
+    # If more bytes than this wait to be sent to a peer, its link ends.
     buffer_bytes: int = 16 * MIB
     # The most connections in their handshake; further ones are closed at once.
     unauthenticated: int = 64
     handshake_s: float = 3.0
-    # The connect time-out for each address; a name may have several.
+    # The connect timeout for each address; a name may have several.
     connect_s: float = 2.0
     resolve_s: float = 2.0
-    # A link ends if nothing was received, or the kernel accepted no waiting bytes, for
-    # so long.
+    # A link ends if for this long nothing was received, or the kernel accepted none of
+    # the waiting bytes.
     silence_s: float = 4.0
     retry_min_s: float = 0.05
     retry_max_s: float = 1.0
     # A link that was up this long resets the back-off.
     lasted_s: float = 1.0
-    # The pause between two replacements of a connection by key with one by TLS.
+    # Connections that use the shared key are replaced by TLS connections one at a time,
+    # with at least this pause in between.
     replace_every_s: float = 1.0
-    # How often the files of keys and certificates are looked at. After a change, and at
-    # intervals, `trials` show whether peers accept new connections.
+    # How often the key and certificate files are checked for changes. After a change,
+    # and every ``try_every_s``, `trials` tests whether peers accept new connections.
     look_every_s: float = 1.0
     try_every_s: float = 300.0
 

@@ -102,11 +102,11 @@ class TcpLinks:
         self.port = config.bind[1]
         # Why the present files cannot be used; empty if they can.
         self._unusable = ""
-        # Why peers refuse what the files hold, by ``certificate`` or ``key``; an empty
-        # text if no peer has answered yet.
+        # Why peers refuse the changed ``certificate`` or ``key``, under that name. The
+        # text is empty if no peer has refused it yet.
         self._opinions: dict[str, str] = {}
-        # This comes last: if the files have just changed, it calls back into this
-        # object.
+        # This call must come last: if the files have just changed, it calls back into
+        # this object.
         self._in_force = self._credentials.accepts()
         if self._in_force:
             report("Raft connections are authenticated", {"by": self._in_force})
@@ -159,7 +159,7 @@ class TcpLinks:
         return {peer: render(at) for peer, at in found.items() if at is not None}
 
     def moved(self) -> frozenset[str]:
-        """Return the peers that have left the address in our settings."""
+        """Return the peers that are no longer at the address in our settings."""
         return frozenset(peer for peer, d in self._dialers.items() if d.has_moved)
 
     def forget(self, peer: str) -> None:
@@ -220,17 +220,18 @@ class TcpLinks:
         )
 
     def certificate(self) -> Lifetime | None:
-        """Return from when to when peers accept our certificate, if there is one.
+        """Return the validity period of our certificate; None if we have none.
 
-        This looks at the files now, since lasting links may not read them for months.
+        This checks the files now, since long-lived links may not cause a read for
+        months.
         """
         return self._credentials.lifetime
 
     @property
     def files_error(self) -> str:
-        """Why the present files are not used; empty if they are, or may be soon.
+        """Why the current key or certificate files are rejected; empty if they are not.
 
-        Their former content is used instead.
+        The former content of rejected files stays in use.
         """
         self._credentials.look()
         refused = [self._opinions.get(name, "") for name in self._credentials.offered]
@@ -421,9 +422,9 @@ def source_host(link: IncomingLink) -> str:
 class Replacement:
     """Replaces connections that use the shared key once certificates may work.
 
-    It ends them one by one, and they are dialled again, by TLS first. Invariant: no
-    connection is ended until the last one is back. So a replica is never without all
-    its peers, whatever is wrong with the certificates.
+    Connections are ended one by one, and dialled again with TLS first. Invariant: no
+    connection is ended until the previous one is back. So a replica never loses all its
+    peers at once, whatever is wrong with the certificates.
 
     ``is_due(peer)`` tells if the peer's connection uses the key although we have a
     certificate; ``is_up(peer)`` if there is a connection, or none is wanted any more;
@@ -449,19 +450,19 @@ class Replacement:
         self._timer: asyncio.TimerHandle | None = None
 
     def ask(self, peers: Iterable[str]) -> None:
-        """Replace the connections to these peers, where that is due."""
+        """Queue the connections to these peers for replacement, if ``is_due``."""
         self._waiting |= dict.fromkeys(peer for peer in peers if self._is_due(peer))
         if self._waiting and self._timer is None:
             self._wait()
 
     def close(self) -> None:
-        """Replace nothing more."""
+        """Cancel all pending replacements."""
         self._waiting.clear()
         if self._timer is not None:
             self._timer.cancel()
 
     def _wait(self) -> None:
-        # The random part keeps several replicas apart.
+        # The jitter keeps several replicas from reconnecting at the same moment.
         after_s = self._every_s * (1 + self._random.random())
         self._timer = asyncio.get_running_loop().call_later(after_s, self._next)
 

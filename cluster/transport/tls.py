@@ -53,7 +53,7 @@ def peer_names(der: bytes | None) -> frozenset[str]:
     try:
         return certificate_names(x509.load_der_x509_certificate(der))
     except MALFORMED:
-        # Signed by our authority, but not well formed.
+        # Our authority has signed the certificate, but it is malformed.
         return frozenset()
 
 
@@ -79,19 +79,21 @@ def trust(context: ssl.SSLContext, authorities: str) -> None:
 def flaw_of(accepting: ssl.SSLContext, dialling: ssl.SSLContext) -> str:
     """Return why a peer with the same CA file would refuse our certificate, or nothing.
 
-    Both contexts have it. They greet each other in memory, so the certificate is
-    checked for both purposes, and exactly as a peer does it.
+    Both contexts hold our certificate. They run a handshake with each other in memory,
+    so the certificate is checked for server and client use, exactly as a peer checks
+    it.
     """
     to_server, to_client = ssl.MemoryBIO(), ssl.MemoryBIO()
     server = accepting.wrap_bio(to_server, to_client, server_side=True)
     client = dialling.wrap_bio(to_client, to_server)
-    # The caller may be about to accept a connection: this is not its handshake.
+    # The caller may be about to accept a connection. Keep the errors of this test
+    # handshake out of that connection's `Outcome`.
     token = outcome.set(None)
     try:
         for side in (client, server, client, server):
             with suppress(ssl.SSLWantReadError):
                 side.do_handshake()
-        # The object of the server raises its error at the second call.
+        # The server's `AlertingObject` raises its error only at the second call.
         server.do_handshake()
     except ssl.SSLError as error:
         return why_untrusted(error)
@@ -117,7 +119,7 @@ def _context(protocol: int, tls: Tls, node_id: str) -> ssl.SSLContext:
     # root. The CA file may hold other certificates, which must not be trusted alone.
     context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST
     if protocol == ssl.PROTOCOL_TLS_SERVER:
-        # Tickets are useless, as links last long.
+        # Session tickets are useless, as links are long-lived.
         context.num_tickets = 0
         context.sslobject_class = AlertingObject
     _load(
@@ -167,8 +169,8 @@ def _read(path: Path, what: str) -> bytes:
         content = path.read_bytes()
     except OSError as error:
         raise ConfigError(f"{what} {path} cannot be read: {error.strerror}") from error
-    # OpenSSL skips a certificate behind such a mark without a word. One of several
-    # authorities may be enough.
+    # OpenSSL silently skips a certificate that follows a UTF-8 byte-order mark. That is
+    # tolerated in a CA file with several authorities, since the others may be enough.
     is_hidden = content.startswith(codecs.BOM_UTF8 + _BEGIN)
     is_only = what != _AUTHORITIES or content.count(_BEGIN) == 1
     is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))

@@ -45,7 +45,9 @@ ASK_AGAIN_S = 0.5
 
 
 class Trials:
-    """``addresses()`` returns each peer's address; None if the peer is not connected.
+    """Runs trial handshakes with the connected peers.
+
+    ``addresses()`` returns each peer's address; None if the peer is not connected.
 
     ``knows_trials(peer)`` is false for an older version, which logs each trial as a
     rejected connection. So such a peer is tried only after a change, and until it
@@ -75,18 +77,19 @@ class Trials:
         self._judged = judged
         self._report = report
         self._changed = False
-        # Why peers refuse what is offered, by ``certificate`` or ``key``, then by peer.
+        # Why peers refuse the offered credentials, keyed by ``certificate`` or ``key``,
+        # and then by peer.
         self._refusals: dict[str, dict[str, str]] = {}
         # By peer, why a new connection to it would fail.
         self.problems: dict[str, Trouble] = {}
 
     def hurry(self) -> None:
-        """Try soon: the files have changed."""
+        """Run the next trial soon, since the files have changed."""
         self._changed = True
         self._refusals.clear()
 
     async def run(self) -> None:
-        """Try again and again until cancelled."""
+        """Watch the files, and run rounds of trials, until cancelled."""
         loop, limits = asyncio.get_running_loop(), self._limits
         due_at_s, retry_s = loop.time() + limits.try_every_s, limits.look_every_s
         while True:
@@ -108,7 +111,7 @@ class Trials:
             retry_s = min(2 * retry_s, RETRY_MAX_S)
 
     async def round(self) -> None:
-        """Try all connected peers once, and settle what they accept."""
+        """Try each connected peer once, and put accepted credentials in force."""
         ways = [way for way in self._credentials.ways() if name_of(way.security)]
         peers = self._addresses()
         has_offer = any(way.is_offered for way in ways)
@@ -181,7 +184,7 @@ class Trials:
         return said
 
     async def _greet(self, peer: str, address: Address, way: Way) -> Trouble | None:
-        """Return why the peer and we refuse each other, or None.
+        """Run one trial handshake; return why it was refused, or None if it succeeds.
 
         Raises _NoAnswer.
         """

@@ -42,7 +42,7 @@ _BY_ALERT = {
     "UNKNOWN_CA": UNKNOWN_AUTHORITY,
     "DECRYPT_ERROR": OTHER_AUTHORITY,
     "UNSUPPORTED_CERTIFICATE": WRONG_PURPOSE,
-    # OpenSSL sends it for a certificate that is not valid yet, too.
+    # OpenSSL also sends this alert for a certificate that is not valid yet.
     "BAD_CERTIFICATE": NOT_YET_VALID,
 }
 _BY_REASON = {
@@ -84,8 +84,8 @@ def explained(failed: HandshakeFailed) -> Trouble:
 def combined(troubles: Collection[Trouble]) -> Trouble:
     """Combine the failures of several ways to secure one connection.
 
-    The codes describe one refused certificate at most. The peer's comes first, as we
-    know exactly what is wrong with it.
+    The codes describe at most one refused certificate. The peer's certificate takes
+    precedence over ours, as we know exactly what is wrong with it.
     """
     refusals = [one for one in troubles if one.certificate_problem]
     refusals.sort(key=lambda one: TroubleCode.OUR_CERTIFICATE in one.codes)
