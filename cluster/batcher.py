@@ -33,16 +33,16 @@ from cluster.state_machine import LEFT_OUT, POSITIONS_PER_INDEX, Applied, Withdr
 # Time between two checks of the deadlines. One check takes at most about 4 ms, with
 # 16,384 callers.
 SWEEP_S = 0.05
-# A batch is large if it and the commands that wait have this size together: about two
-# registrations or a dozen heartbeats.
+# A batch counts as large if the batch and the waiting commands together reach this
+# size: about two registrations or a dozen heartbeats.
 LARGE_BATCH_BYTES = 512
 # The pause after a large batch ends early when the waiting commands reach this share of
-# its size.
+# the size that was measured for LARGE_BATCH_BYTES.
 ENOUGH_SHARE = 0.9
 # Longest pause after a large batch, as a share of the time that the batch took.
 PAUSE_SHARE = 0.25
-# Bounds of that pause: timers of the loop are no finer, and the batch may have waited
-# for an election.
+# Bounds of the pause after a large batch. The event loop's timers are no finer than the
+# minimum. The maximum is needed because the batch may have waited for an election.
 MIN_PAUSE_S, MAX_PAUSE_S = 0.001, 0.01
 # Pause before a refused batch is proposed again, unless the leader changes earlier.
 RETRY_S = 0.01
@@ -91,7 +91,7 @@ class Waiter(msgspec.Struct):
         return [c for place, c in enumerate(self.commands) if place not in left_out]
 
     def resolve(self, position: int, outcomes: list[bytes]) -> None:
-        """Answer with the outcomes of the commands that were taken."""
+        """Give the caller its outcomes, with LEFT_OUT for each withdrawn command."""
         if self.future.done():
             return
         if self.withdrawn is None:
@@ -201,7 +201,7 @@ class BatchInFlight:
         self.maybe_logged = False
 
     def resolve(self, result: BatchResult) -> None:
-        """Give every waiter its place and outcome."""
+        """Give every waiter the log position and the outcomes of its commands."""
         base = result.index * POSITIONS_PER_INDEX
         place = 0
         for waiter in self.waiters:
@@ -233,7 +233,7 @@ class BatchInFlight:
 
 
 class Batcher:
-    """Gathers commands into numbered batches, and proposes each until its end.
+    """Gathers commands into numbered batches, and proposes one batch at a time.
 
     ``submit(payload, answer)`` proposes once, and calls ``answer`` at most once. It
     returns a function that cancels the call.
@@ -277,7 +277,7 @@ class Batcher:
         self.attempts = 0
         self.expired = 0
 
-    # -- asking
+    # -- proposing
 
     def propose(
         self, command: bytes, deadline_s: float
@@ -290,9 +290,10 @@ class Batcher:
     ) -> "asyncio.Future[Applied[list[bytes]]]":
         """Like ``propose``, for a group of commands that go into one entry.
 
-        Several commands may have ``command_bytes`` together. Those that are
-        ``withdrawn`` when the entry is made are left out, and get the outcome LEFT_OUT.
-        The position is that of the first remaining command; 0 if none remains.
+        The commands of a group may total at most ``Limits.command_bytes``. Commands
+        that are ``withdrawn`` when the entry is built are left out, and get the outcome
+        LEFT_OUT. The position is that of the first remaining command, or 0 if none
+        remains.
         """
         if not 0 < len(commands) <= POSITIONS_PER_INDEX:
             raise ValueError(f"a group has 1 to {POSITIONS_PER_INDEX} commands")
@@ -303,7 +304,7 @@ class Batcher:
         return self._enqueue((), deadline_s)
 
     def raise_schema(self, schema: int) -> None:
-        """Let the next batches raise the agreed schema to ``schema``; 0 ends that."""
+        """Make the next batches raise the agreed schema to ``schema``; 0 cancels."""
         self._raise_to = schema
         if schema and self._flight is None and not self._closed:
             self._launch_soon()
@@ -330,14 +331,14 @@ class Batcher:
         return future
 
     def _check_large(self, commands: Sequence[bytes], size_bytes: int) -> None:
-        """Raise TooLarge unless this is one command that may be so large."""
+        """Raise TooLarge unless this is a single command with a higher size limit."""
         max_bytes = self._limits.command_bytes
         if len(commands) == 1 and self._may_be_large(commands[0], self._schema()):
             max_bytes = self._limits.large_command_bytes
         if size_bytes > max_bytes:
             raise TooLarge(f"{size_bytes} bytes are more than {max_bytes}")
 
-    # -- the batch under way
+    # -- the batch in flight
 
     def _launch_soon(self) -> None:
         if not self._launching:
@@ -422,7 +423,7 @@ class Batcher:
         self._pause(RETRY_S, float("inf"))
 
     def _pause(self, seconds: float, awaited_bytes: float) -> None:
-        """Start no batch for a while, or until ``awaited_bytes`` wait."""
+        """Start no batch for ``seconds``, or until ``awaited_bytes`` are queued."""
         self._cancel_timer()
         self._awaited_bytes = awaited_bytes
         self._timer = self._loop.call_later(seconds, self._end_pause)
@@ -460,7 +461,7 @@ class Batcher:
             self._timer.cancel()
             self._timer = None
 
-    # -- deadlines, pausing, the end
+    # -- deadlines, pausing and closing
 
     def _sweep(self) -> None:
         self._sweeper = None
@@ -506,7 +507,7 @@ class Batcher:
             self._launch_soon()
 
     def close(self) -> None:
-        """Accept nothing more. What has been accepted still gets its outcome."""
+        """Refuse new commands. Commands that were accepted still get their outcome."""
         self._closed = True
 
     def refuse_waiting(self, error: Refused) -> None:
@@ -519,4 +520,4 @@ class Batcher:
 
 
 def _nothing() -> None:
-    """No attempt is open."""
+    """Stand in for the cancel function while no attempt is in flight."""

@@ -9,7 +9,7 @@ MIB = 1024 * KIB
 
 @dataclass(frozen=True, slots=True)
 class Timing:
-    """Raft's times. They suit one data centre; double them where it is noisy.
+    """Raft's timeouts. They suit one data centre; double them on noisy networks.
 
     Invariant: ``election_min_s`` > 3 * ``append_period_s``, as PySyncObj demands.
     """
@@ -21,38 +21,42 @@ class Timing:
     leader_fallback_s: float = 0.5
     tick_s: float = 0.01
     keep_alive_s: float = 1.0
-    # A proposal without an answer is repeated, under its number, after this long.
+    # A proposal that gets no answer for this long is repeated with the same batch
+    # number.
     attempt_s: float = 1.0
-    # How far the peers' logs reach is written down this often, if it has changed.
+    # Interval at which the peers' high-water marks (how far their logs reach) are saved
+    # to disk, if they have changed.
     marks_written_s: float = 10.0
 
     @property
     def vote_counts_s(self) -> float:
         """A candidate counts votes for this long after its request.
 
-        A replica that lost its disk joins later than that, so a vote that it gave
-        before can no longer elect a leader. The time suffices for a sync on both sides
-        and the way. A replica with a slower disk may not lead anyway.
+        A replica that lost its disk waits this long before it joins, so a vote that it
+        gave before can no longer elect a leader. The time suffices for a disk sync on
+        both sides plus the network round trip. A replica with a slower disk may not
+        lead anyway.
         """
         return 3 * self.election_max_s
 
     @property
     def near_s(self) -> float:
-        """A replica is near the leader if it has all that was committed so long ago.
+        """The largest lag at which a replica still counts as near the leader.
 
-        Longer than an attempt, so every replica that can complete a write is near.
+        This is longer than ``attempt_s``, so every replica that can complete a write is
+        near.
         """
         return 2 * self.attempt_s
 
     @property
     def lagging_s(self) -> float:
-        """A replica that hears its leader, but is so far behind, reports that."""
+        """The lag at which a replica that hears its leader reports ``lagging``."""
         return 5 * self.near_s
 
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """Bounds, and the error or the reaction when each is reached."""
+    """Size limits of a replica, and what happens when each is reached."""
 
     # An entry is applied as a whole; this many commands take 1 to 2 ms. At most 256:
     # see POSITIONS_PER_INDEX.
@@ -60,8 +64,8 @@ class Limits:
     entry_bytes: int = 256 * KIB
     # A larger command is refused with TooLarge.
     command_bytes: int = 128 * KIB
-    # The same for a command that ``ClusterConfig.may_be_large``. One that exceeds
-    # ``entry_bytes`` has an entry to itself.
+    # The size limit of a command for which ``ClusterConfig.may_be_large`` is true. A
+    # command that exceeds ``entry_bytes`` gets an entry to itself.
     large_command_bytes: int = 640 * KIB
     waiting_commands: int = 16_384
     # More waiting proposals are refused with Overloaded.
@@ -69,21 +73,22 @@ class Limits:
     segment_bytes: int = 16 * MIB
     # No snapshot is made before this much log was written since the last one.
     snapshot_log_min_bytes: int = 8 * MIB
-    # A snapshot is made when this much log was written since the last one; earlier,
-    # when it is SNAPSHOT_RATIO times the last one's size.
+    # A snapshot is made when this much log was written since the last snapshot, or
+    # earlier if that log is SNAPSHOT_RATIO times the size of the last snapshot.
     snapshot_log_max_bytes: int = 64 * MIB
-    # Entries kept behind a snapshot, so that a follower a little behind needs no
-    # snapshot. Both bounds hold.
+    # How much of the log that a snapshot covers is kept, so that a follower that is a
+    # little behind needs no snapshot. Both limits apply.
     trailing_entries: int = 1_000
     trailing_bytes: int = 16 * MIB
-    # A leader keeps more for a follower that needs it: CATCH_UP_RATIO times the last
-    # snapshot's size, but at most this. A follower that needs more gets a snapshot.
+    # A leader keeps more log for a follower that needs it: CATCH_UP_RATIO times the
+    # last snapshot's size, up to this limit. A follower that needs more gets a
+    # snapshot.
     catch_up_max_bytes: int = 256 * MIB
     # With less free disk, writes are refused with DiskLow and leadership is handed
     # over.
     disk_low_bytes: int = 64 * MIB
-    # Disk space that is kept for a snapshot, which shortens the log, when the disk is
-    # full.
+    # Disk space that is reserved so that a snapshot, which shortens the log, can still
+    # be written when the disk is full.
     reserve_bytes: int = 64 * MIB
     snapshot_piece_bytes: int = 256 * KIB
 
@@ -108,8 +113,10 @@ class ClusterConfig:
     # ``host:port`` where peers reach this replica. They learn it from the hello, since
     # their settings may be old.
     address: str = ""
-    # Gets a command and the agreed schema. It must be False for each schema that a
-    # member with a lower limit on the wire may have: that member would end the link.
+    # Says whether a command, under the agreed schema, may exceed
+    # ``Limits.command_bytes``. It must return False for every schema under which a
+    # member may still have a lower size limit on the wire: that member would close the
+    # link.
     may_be_large: Callable[[bytes, int], bool] = none_is_large
     # Once this schema is agreed, the cluster may grow beyond FORMER_MAX_MEMBERS.
     max_members_schema: int = 1

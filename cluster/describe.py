@@ -31,7 +31,8 @@ from cluster.status import (
 from cluster.upgrade import NONE_YET
 
 LEADER_SILENT_S = 1.0
-# A write to the disk that takes so long is reported; later it ends the process.
+# A disk write that hangs this long is reported as `disk_hangs`. After DISK_HANGS_S it
+# ends the process.
 HANG_REPORTED_S = 3.0
 # How many unapplied entries `may_apply` searches.
 MAX_SEARCHED_ENTRIES = 64
@@ -72,7 +73,7 @@ def glance(node: RaftNode) -> Glance:
 
 
 def describe(node: RaftNode, *, stopping: bool) -> ClusterView:
-    """Return the status of a replica that takes part."""
+    """Return the status of a replica that has read its disk and runs Raft."""
     core, identity, nearness = node.core, node.identity, node.nearness
     lag_s = nearness.lag_s() or 0.0
     voters = identity.member_list.voters
@@ -88,7 +89,8 @@ def describe(node: RaftNode, *, stopping: bool) -> ClusterView:
     members = sorted([me, *node.peers.status()], key=lambda one: one.node_id)
     for place, member in enumerate(members):
         votes, trouble = member.node_id in voters, _trouble(node, member.node_id)
-        if (votes, trouble) != (member.votes, member.trouble):  # A copy is slow.
+        # Copying is slow, so copy only the members that change.
+        if (votes, trouble) != (member.votes, member.trouble):
             members[place] = replace(member, votes=votes, trouble=trouble)
     waiting_code, waiting_for = _waiting_for(node)
     return ClusterView(
@@ -118,7 +120,7 @@ def describe(node: RaftNode, *, stopping: bool) -> ClusterView:
 
 
 def awaits_schema(node: RaftNode) -> bool:
-    """True while requests must wait, since they would meet the oldest rules."""
+    """True while requests must wait for a new cluster to agree on its first schema."""
     has_none = node.ledger.min_schema == NONE_YET < node.config.schema
     return has_none and not node.leader_contact.is_settled()
 
@@ -167,10 +169,11 @@ def _trouble(node: RaftNode, peer: str) -> Trouble | None:
 
 
 def _stands_aside(node: RaftNode) -> bool:
-    """True if a majority has another history, or the conflict leaves us no leader.
+    """True if this replica must wait for an operator to resolve conflicting logs.
 
-    A replica that hears a leader may be wrong, too: if it was the only voter when the
-    image of its disk was made, it leads itself.
+    That is the case if a majority has another history, or if any peer has one and no
+    leader is heard. Hearing a leader is not enough: a replica that was the only voter
+    when the image of its disk was made leads itself.
     """
     others = len(node.peers.with_other_history())
     is_outvoted = 2 * others > 1 + len(node.peers.members)
@@ -219,7 +222,7 @@ def _waiting_for(node: RaftNode) -> tuple[str, str]:
 
 
 def _is_alone_in_cluster(node: RaftNode) -> bool:
-    """True if this replica began a cluster, and too few others are in it to elect."""
+    """True if no election was held yet, and no majority has this cluster's id."""
     peers, cluster_id = node.peers, node.identity.cluster_id
     hellos = [peers[name].hello for name in peers.members]
     others = sum(h is not None and h.cluster_id == cluster_id for h in hellos)
@@ -231,7 +234,8 @@ def _degraded(node: RaftNode) -> tuple[str, ...]:
     # After a removal, peers may not know yet that we, or they, were added again.
     codes -= {REMOVED, "left"}
     codes.discard(OTHER_HISTORY)
-    if _stands_aside(node):  # Otherwise the peer with that history reports it.
+    # Otherwise the peer that has the other history reports the conflict.
+    if _stands_aside(node):
         codes.add(OTHER_HISTORY)
     if node.rollback.is_behind:
         codes.add(ROLLED_BACK)
@@ -267,7 +271,7 @@ def counters(node: RaftNode) -> dict[str, float]:
         "snapshot_bytes": 0 if newest is None else newest.size_bytes,
         "syncs": node.writer.syncs,
         "slow_syncs": node.writer.slow_syncs,
-        # Otherwise a sync that hangs would never show.
+        # Include the sync in progress; otherwise a sync that hangs would never show.
         "last_sync_seconds": max(node.writer.last_sync_s, node.writer.hanging_s()),
         "elections_won": node.elections_won,
         "pre_vote_rounds": node.election.rounds,

@@ -1,4 +1,4 @@
-"""The kinds of log entries. The first byte says which one it is, as in PySyncObj."""
+"""The kinds of log entries. An entry's first byte is its kind, as in PySyncObj."""
 
 # A batch follows (see `ledger`).
 REGULAR = b"\x00"

@@ -1,7 +1,7 @@
 """Callbacks that end the process if they raise.
 
-The event loop would only log the exception. What the callback had still to do would be
-missing: a sync would never count, or no further snapshot would be made.
+The event loop would only log the exception, and the rest of the callback would never
+run: a finished sync would never be counted, or no further snapshot would be made.
 """
 
 from collections.abc import Callable

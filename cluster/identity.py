@@ -20,7 +20,7 @@ _RESTORED = re.compile(r"[0-9a-f]{16}-([0-9a-f]{1,16})")
 
 
 def new_cluster_id(bits: int, *, first_index: int = 1) -> str:
-    """Return the id of a new cluster; ``bits`` are 64 random ones."""
+    """Return the id of a new cluster; ``bits`` is a random 64-bit number."""
     return f"{bits:016x}" + ("" if first_index == 1 else f"-{first_index:x}")
 
 

@@ -33,8 +33,8 @@ REMEMBERED_INCARNATIONS = 4
 PIECE_BYTES = 512 * 1024
 CHECK_EVERY = 16
 CHECKS_KEPT = 256
-# The outcome if a handler raises an ordinary exception, the same on every replica:
-# msgpack [1].
+# The outcome of a command whose handler raises an ordinary exception. It is the same on
+# every replica: the list [1] in msgpack.
 INTERNAL_REFUSAL = b"\x91\x01"
 
 
@@ -104,7 +104,7 @@ class Ledger:
         self.min_schema = 1
         # The newest schema that this replica understands.
         self.schema = schema
-        # Copies of batches, which were not applied again, for the metrics.
+        # Counts the duplicate batches that were skipped, for the metrics.
         self.duplicates = 0
         # Commands for which the handler raised, for the metrics.
         self.refusals = 0
@@ -139,7 +139,7 @@ class Ledger:
             return known
         if session and batch.number <= next(reversed(session)) - REMEMBERED_BATCHES:
             self.duplicates += 1
-            return None  # applied or abandoned long ago
+            return None  # The batch was applied or abandoned long ago.
         if batch.raise_to > self.min_schema:
             self.min_schema = batch.raise_to
             self._machine.agreed(batch.raise_to)
@@ -158,7 +158,7 @@ class Ledger:
                 self._machine.apply_all(position, commands, outcomes)
             except (MemoryError, RecursionError, UnknownCommand):
                 raise
-            except Exception:  # the same on every replica
+            except Exception:  # Every replica gets the same exception.
                 self.refusals += 1
                 outcomes.append(INTERNAL_REFUSAL)
         return outcomes
@@ -185,7 +185,7 @@ class Ledger:
             session.popitem(last=False)
 
     def begin_anew(self, index: int) -> None:
-        """Become the initial state of a new cluster, at ``index``.
+        """Make the current state the initial state of a new cluster, at ``index``.
 
         No batch of the former cluster is proposed again. The caller must move the state
         machine to the same index.

@@ -97,7 +97,7 @@ class MemberChanges:
 
     @property
     def is_joining_cluster(self) -> bool:
-        """True if this replica does not vote yet, and should."""
+        """True if this replica is still joining, and has yet to become a voter."""
         node = self._node
         is_joining = node.identity.standing is Standing.JOINING
         return is_joining or self._me in node.journal.member_lists.committed.joining
@@ -123,14 +123,15 @@ class MemberChanges:
             member_list.promote(self._me) if self._me in member_list.joining else None
         )
 
-    # -- one step after another
+    # -- proposing changes
 
     async def _reach(
         self, step: Callable[[Members], Members | None], deadline_s: float
     ) -> Members:
-        """Propose ``step(members)`` until it returns None, because nothing is missing.
+        """Propose ``step(members)`` until it returns None, meaning the change is done.
 
-        Raises subclasses of Refused, or OutcomeUnknown once an answer was missing.
+        Raises subclasses of Refused, or OutcomeUnknown if any attempt may have taken
+        effect.
         """
         loop, lists = asyncio.get_running_loop(), self._node.journal.member_lists
         failed: ChangeRefused | OutcomeUnknown | None = None

@@ -15,7 +15,7 @@ from typing import Self
 
 import msgspec
 
-# More members only slow each write.
+# More members would only slow down each write.
 MAX_MEMBERS = 7
 # Older versions do not start with more peers. So this is the limit while a replica may
 # still be rolled back: see ``ClusterConfig.max_members_schema``.
@@ -23,7 +23,10 @@ FORMER_MAX_MEMBERS = 5
 
 
 class Members(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_fields=True):
-    """One list. Invariant: ``ids`` are sorted, and ``joining`` is a subset."""
+    """One version of the member list.
+
+    Invariant: ``ids`` are sorted, and ``joining`` is a subset of ``ids``.
+    """
 
     epoch: int
     ids: tuple[str, ...]
@@ -50,7 +53,7 @@ class Members(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
         return all(one.every_majority_has_one_of(some) for one in (self, *next_ones))
 
     def with_other_voters(self) -> list[Self]:
-        """Return each list that may follow this one and has other voters."""
+        """Return each possible next list whose voters differ from this list's."""
         promoted = [self.promote(one) for one in self.joining]
         return promoted + [self.remove(one) for one in self.voters]
 
@@ -80,7 +83,7 @@ class Members(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
         )
 
 
-# Before any list is known.
+# Stands for the member list until a real one is known.
 NO_MEMBERS = Members(0, ())
 
 

@@ -35,9 +35,11 @@ from cluster.storage.snapshot_file import (
 from cluster.storage.snapshots import SnapshotStore
 from cluster.storage.wal import Wal
 
-# No log grows this fast, so an index made of the time is beyond all former ones.
+# No log grows this fast, so an index derived from the wall clock is beyond all former
+# indexes.
 INDEXES_PER_MS = 10
-# If the clock was set back: no cluster has added so many entries since the state.
+# Added to the state's index if the clock was set back. No cluster has appended this
+# many entries since that state was saved.
 LEAP = 1_000_000_000
 # A restored log begins beyond this index, even if the clock says 1970.
 RESTORED_BEYOND = 10**12
@@ -55,8 +57,8 @@ class Held:
 def first_index_at(now_ms: int, *, after: int) -> int:
     """Return where a new cluster's log begins if its state is that of index ``after``.
 
-    No client may have seen that index before: neither in the cluster of that state, nor
-    in another one that began with it, as a file can be restored several times.
+    The result must be an index that no client has seen: neither in the cluster that the
+    state comes from, nor in another cluster that was restored from the same file.
     """
     by_time, after = now_ms * INDEXES_PER_MS, max(after, RESTORED_BEYOND)
     return by_time if by_time > after else after + LEAP
@@ -74,10 +76,10 @@ def is_empty(files: Files) -> bool:
 
 
 def read(files: Files, ledger: Ledger) -> Held:
-    """Bring ``ledger`` to the end of the log in a directory.
+    """Apply the snapshot and the whole log of a data directory to ``ledger``.
 
-    Not only to the commit index on the disk: that is written late, and acknowledged
-    entries may follow it. Raises StartRefused, as a start would.
+    It does not stop at the commit index on the disk: that index is written late, and
+    acknowledged entries may follow it. Raises StartRefused, as a start would.
     """
     wal, found = Wal.recover(files)
     wal.close()
@@ -85,8 +87,8 @@ def read(files: Files, ledger: Ledger) -> Held:
     newest, identity = store.newest(), found.identity
     known = "" if identity is None else identity.cluster_id
     if newest is not None and newest.begins_cluster and newest.cluster_id != known:
-        # No replica has started on it yet, or ``begin`` was interrupted before it
-        # removed the log.
+        # The snapshot begins a new cluster. Either no replica has started on this
+        # directory yet, or ``begin`` was interrupted before it removed the old log.
         _restore(ledger, store.chunks(newest))
         begun = Identity("", newest.cluster_id, standing=Standing.MEMBER)
         return Held(begun, newest.index, newest.term)
@@ -131,10 +133,10 @@ def _restore(ledger: Ledger, chunks: Iterator[bytes]) -> None:
 
 @contextmanager
 def restoring(files: Files) -> Iterator[None]:
-    """Let no replica start in an empty directory while a cluster is begun there.
+    """Mark an empty directory so that no replica starts in it during a restore.
 
-    The same holds if that was interrupted: the replica would found a cluster without
-    the state.
+    The mark stays if the restore is interrupted. Otherwise a replica would found a
+    cluster without the restored state.
     """
     files.open_append(RESTORING).close()
     files.sync_directory()
@@ -146,14 +148,15 @@ def restoring(files: Files) -> Iterator[None]:
 def begin(files: Files, ledger: Ledger, *, bits: int) -> SnapshotMeta:
     """Make this the directory of a new cluster that begins with the ledger's state.
 
-    The ledger (``begin_anew``) and its state machine must begin at the new first index
-    before. ``bits`` are 64 random ones.
+    The caller must first move the ledger (``begin_anew``) and its state machine to the
+    new first index. ``bits`` is a random 64-bit number.
     """
     cluster_id = new_cluster_id(bits, first_index=ledger.index)
-    # the first start adds the members
+    # The member list stays empty here; the replica's first start fills it in.
     meta = SnapshotMeta(ledger.index, 0, cluster_id, 0, ())
     store = SnapshotStore(files)
-    store.release_reserve()  # a full disk may be what ended the other replicas
+    # This disk may be full, too, if a full disk is what stopped the other replicas.
+    store.release_reserve()
     meta = store.write(meta, ledger.snapshot(), is_only_copy=True)
     for name in files.names():  # oldest first, so that the rest has no gap
         if sequence_of(name) is not None or name == member_addresses.FILE:

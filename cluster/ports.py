@@ -1,7 +1,8 @@
 """The interfaces between the cluster and its surroundings.
 
-`storage` and `links` implement them, and the simulation has others. Time and timers
-come from the running event loop, which has virtual time in the simulation.
+The packages `storage` and `transport` implement them, and the simulation has its own
+versions. Time and timers come from the running event loop, which has virtual time in
+the simulation.
 """
 
 from collections.abc import Callable
@@ -21,7 +22,7 @@ class AppendFile(Protocol):
         """Append all of ``data``, or raise OSError (the tail is then unknown)."""
 
     def prepare(self, ahead_bytes: int) -> None:
-        """Write zeros behind the end of the file, and sync them.
+        """Preallocate space: write zeros after the end of the file, and sync them.
 
         Later writes into that range change neither the size nor the block map of the
         file. So their sync costs one flush of the disk instead of two on most file
@@ -32,7 +33,7 @@ class AppendFile(Protocol):
         """Cut off prepared zeros that were not overwritten, durably."""
 
     def cut(self, size: int) -> None:
-        """Cut off everything behind ``size``, durably; later writes follow there."""
+        """Truncate the file durably to ``size``; later writes continue from there."""
 
     def sync(self) -> None:
         """Return once everything written so far survives a power cut (fdatasync)."""
@@ -54,7 +55,7 @@ class ReadFile(Protocol):
         """Bytes in the file."""
 
     def close(self) -> None:
-        """Close."""
+        """Close the file."""
 
 
 class Files(Protocol):
@@ -119,9 +120,9 @@ class LinkEvents(Protocol):
         """Return None to accept a peer's authenticated hello, or a short reason."""
 
     def knows_trials(self, peer: str) -> bool:
-        """True if ``peer`` takes a handshake that ends early for a mere trial.
+        """True if ``peer`` treats a handshake that ends early as a harmless trial.
 
-        Older versions log it as a rejected connection.
+        Older versions log such a handshake as a rejected connection.
         """
 
     def on_refused(self, peer: str, reason: str) -> None:
@@ -168,10 +169,10 @@ class Links(Protocol):
         """
 
     def peer_addresses(self) -> dict[str, str]:
-        """Return ``host:port`` of each connected peer: where it is, not its name."""
+        """Return the resolved ``host:port`` of each connected peer, not its name."""
 
     def moved(self) -> frozenset[str]:
-        """Return the peers that have left the address in our settings."""
+        """Return the peers that are no longer at the address in our settings."""
 
     def forget(self, peer: str) -> None:
         """End the links with ``peer``, and stop dialling it; it may still dial us."""
@@ -203,7 +204,8 @@ class Surroundings:
     ``fatal`` ends the process (or the simulated node) and does not return. It is called
     with the cause when it would be unsafe to continue. ``on_sync`` gets the duration of
     each sync of the log. ``retire`` is called with the reason once the owner should
-    stop this replica. ``condition`` is asked each second for what the peers may show.
+    stop this replica. ``condition`` is called each second for the health report that
+    this replica sends to its peers.
     """
 
     files: Files

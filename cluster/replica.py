@@ -51,7 +51,8 @@ from cluster.waiters import IndexWaiters
 
 HAND_OVER_S = 2.0
 DRAIN_S = 4.0
-# With HAND_OVER_S and DRAIN_S: a stop takes at most 9 s.
+# Timeout for closing links and workers. Together with HAND_OVER_S and DRAIN_S, a stop
+# takes at most 9 s.
 CLOSE_S = 3.0
 # A removed replica waits this long for the outcome of its last batch.
 LAST_ANSWER_S = 0.3
@@ -172,9 +173,9 @@ class Replica:
         self._waiters.close()
 
     def _is_last_one(self, node: RaftNode) -> bool:
-        """True if this replica stops, and most others are gone already.
+        """True if this replica is stopping, and no majority or leader is left.
 
-        Then its callers would wait for a leader until it is killed.
+        Its callers would otherwise wait for a leader until the process is killed.
         """
         if not self._stopping:
             return False
@@ -200,7 +201,7 @@ class Replica:
         return self._node
 
     async def _started(self, deadline_s: float) -> Batcher:
-        """Wait until this replica takes part, and return its batcher.
+        """Wait until this replica has read its disk, and return its batcher.
 
         Raises subclasses of Refused.
         """
@@ -269,7 +270,8 @@ class Replica:
     async def read_barrier(self, *, deadline_s: float) -> int:
         """Like ``barrier``, but it usually writes nothing; see `read_index`.
 
-        So it does not wait for the commands that this replica has yet to propose.
+        Unlike ``barrier``, it usually does not wait for the commands that are queued in
+        this replica's batcher.
         """
         await self._started(deadline_s)
         now_s = asyncio.get_running_loop().time()
@@ -280,7 +282,7 @@ class Replica:
         return index
 
     async def catch_up(self, *, deadline_s: float) -> int | None:
-        """Like ``read_barrier``, but it returns None where that would write."""
+        """Like ``read_barrier``, but return None instead of writing to the log."""
         if (asking := self._running().read_index.begin()) is not None:
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(deadline_s):
@@ -313,8 +315,9 @@ class Replica:
     async def _hear_from_all(self, node: RaftNode, deadline_s: float) -> None:
         """Wait for a frame from each connected member. Raises SchemaNotAgreed.
 
-        A link stays open for seconds after its peer was cut off. Such a member would
-        miss the agreement, and go on answering by the former rules.
+        A link stays open for seconds after its peer was partitioned. Such a member
+        would miss the agreement, and keep serving requests by the former schema's
+        rules.
         """
         loop = asyncio.get_running_loop()
         began_s = loop.time()
@@ -329,7 +332,7 @@ class Replica:
         return await self._changing.add(node_id, deadline_s=deadline_s)
 
     def refusal_of(self, node_id: str) -> str:
-        """Return the code with which another replica was just refused, if it was."""
+        """Return the code with which that replica was recently refused, or ""."""
         return "" if self._node is None else self._node.peers.refusal_of(node_id)
 
     async def remove_member(self, node_id: str, *, deadline_s: float) -> Members:
@@ -364,7 +367,8 @@ class Replica:
     def may_apply(self, part: bytes) -> bool:
         """False if no unapplied entry in this replica's log contains ``part``.
 
-        True while it joins, as the log on a lost disk may have been longer.
+        Always True while this replica is joining, as the log on its lost disk may have
+        been longer.
         """
         if self._node is None or not self._node.eligibility.may_vote():
             return True
@@ -465,8 +469,8 @@ class Replica:
         if node is not None:
             node.close()
         closing = asyncio.create_task(self._close(node))
-        # Wait twice: after a SIGSTOP, the disk's answer may have come and not be read
-        # yet.
+        # Wait in two halves: after a SIGSTOP, the first timeout may fire although the
+        # disk has finished and its result is only waiting to be read.
         for _ in range(2):
             await asyncio.wait({closing}, timeout=CLOSE_S / 2)
         if not closing.done():
@@ -536,7 +540,7 @@ class Leadership:
 
 
 async def _in_pieces(frames: Iterator[bytes], worker: Worker) -> AsyncIterator[bytes]:
-    """Draw the frames in the worker, and yield them joined to larger pieces."""
+    """Read the frames in the worker, and yield them joined into larger pieces."""
 
     def draw() -> bytes:
         piece = bytearray()

@@ -13,24 +13,25 @@ import msgspec
 # An entry holds at most this many commands: position = index * 256 + place.
 POSITIONS_PER_INDEX = 256
 
-# Bytes, as the state machine returned them, or what a user decoded from them.
+# A command's result: the bytes that the state machine returned, or what the application
+# decoded from them.
 Outcome = TypeVar("Outcome")
 
-# Returns the places in a group of commands that their proposer no longer wants. It must
-# not raise. They get the outcome LEFT_OUT.
+# Returns the positions, within a group, of the commands that their proposer no longer
+# wants. Those commands get the outcome LEFT_OUT. The function must not raise.
 Withdrawn = Callable[[], Collection[int]]
 LEFT_OUT = b""
 
-# Takes the machine's chunks of a snapshot, and returns those that a backup shall have.
-# Any thread may use the result.
+# Takes the state machine's snapshot chunks, and returns the chunks to put into a
+# backup. The result may be iterated in any thread.
 ChunkEdit = Callable[[Iterable[bytes]], Iterable[bytes]]
 
 
 class StateMachine(Protocol):
-    """Must be deterministic: the same commands at the same positions give the same
-    state.
+    """The replicated state machine, which must be deterministic.
 
-    So it uses no clock, no random numbers, no settings, and no order of a set.
+    The same commands at the same positions must give the same state. So it must not
+    depend on clocks, random numbers, settings, or the iteration order of a set.
     """
 
     def apply_all(
@@ -38,13 +39,12 @@ class StateMachine(Protocol):
     ) -> None:
         """Apply the commands of one entry, the first of which has this ``position``.
 
-        It begins with the first command that has no outcome in ``answered``, and
-        appends each outcome there. The proposer gets it. A refusal is an outcome, too.
-
-        An exception belongs to the first command without an outcome, and must occur on
-        all replicas alike. It becomes the outcome ``internal_refusal``, and this is
-        called again for the rest. MemoryError, RecursionError and UnknownCommand stop
-        the replica instead.
+        Start with the first command that has no outcome in ``answered``, and append
+        each outcome there, for the command's proposer. A refusal is an outcome, too. An
+        exception is attributed to the first command without an outcome, and must occur
+        on all replicas alike. That command gets the outcome
+        ``ledger.INTERNAL_REFUSAL``, and this method is called again for the rest.
+        MemoryError, RecursionError and UnknownCommand stop the replica instead.
         """
 
     def applied(self, index: int) -> None:
@@ -53,8 +53,8 @@ class StateMachine(Protocol):
     def agreed(self, schema: int) -> None:
         """All members understand ``schema`` from the next command on.
 
-        Called at the same place of the log on every replica, and after each
-        ``restore``. So a new rule can begin for all of them at once.
+        Called at the same log position on every replica, and after each ``restore``. So
+        a new rule can take effect on all replicas at the same position.
         """
 
     def snapshot(self) -> Iterable[bytes]:

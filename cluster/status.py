@@ -4,7 +4,7 @@ from dataclasses import dataclass, field
 from enum import StrEnum
 from typing import NamedTuple
 
-# In ``ClusterView.waiting_for``, before the names of peers.
+# In ``ClusterView.waiting_for``, this text precedes the names of unreachable peers.
 OUT_OF_REACH = "; out of reach: "
 # The next three are reasons to refuse a hello (`cluster.raft.hello`), and also codes in
 # ``ClusterView.degraded``. This replica was removed from the cluster:
@@ -50,10 +50,10 @@ def removal_text(node_id: str) -> str:
 
 
 class Role(StrEnum):
-    """The replica's role in its term, as it believes itself."""
+    """The role that a replica believes it has in its current term."""
 
     LEADER = "leader"
-    # Also a candidate, which follows no leader yet.
+    # A candidate is reported as a follower, too.
     FOLLOWER = "follower"
 
 
@@ -75,10 +75,11 @@ class WaitingCode(StrEnum):
 
 
 class TroubleCode(StrEnum):
-    """The kinds of trouble with a peer that findings tell apart."""
+    """The kinds of connection problems with a peer that diagnostics distinguish."""
 
     OUT_OF_REACH = "out_of_reach"
-    # The next code is the reason: see REFUSALS in `cluster.raft.hello`.
+    # In ``Trouble.codes``, the code after this one is the reason: see REFUSALS in
+    # `cluster.raft.hello`.
     HELLO_REFUSED = "hello_refused"
     # The keys differ, or only one side has a key or a certificate.
     NOT_AUTHENTICATED = "not_authenticated"
@@ -88,7 +89,7 @@ class TroubleCode(StrEnum):
 
 
 class Trouble(NamedTuple):
-    """Why a connection to a peer fails. Code decides by ``codes``, never by a text."""
+    """Why a connection to a peer fails. Programs must use ``codes``, not the text."""
 
     text: str
     # Never empty. A failed handshake adds its `cluster.transport.reasons.Reason`.
@@ -99,16 +100,17 @@ class Trouble(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Condition:
-    """What a replica says of itself. No decision of Raft depends on it."""
+    """A replica's report on its own health. No decision of Raft depends on it."""
 
-    # Empty while unknown.
+    # The replica's software version; empty while unknown.
     version: str = ""
-    # How long the syncs of its log took in the last minutes; None if there were none.
+    # The 99th percentile of its log's sync times in the last minutes; None if there
+    # were no syncs.
     sync_p99_s: float | None = None
-    # Codes of what is wrong with it.
+    # Codes of the replica's current problems.
     degraded: tuple[str, ...] = ()
-    # Equal at replicas that admit the same clients; empty from an older version. Only
-    # peers may know it, as it could confirm a guess of a weak token.
+    # This digest is equal on replicas that admit the same clients, and empty from an
+    # older version. Only peers may see it, as it could confirm a guess of a weak token.
     access_digest: str = field(default="", repr=False)
 
 
@@ -117,26 +119,26 @@ class MemberView:
     """What this replica knows of one member (itself included)."""
 
     node_id: str
-    # Its HTTP address from its hello; empty while unknown.
+    # The HTTP address in the member's hello; empty while unknown.
     advertise: str
     connected: bool
-    # As of its last keep-alive (at most about a second old); None while unknown.
+    # From the member's last keep-alive, which it sends each second; None while unknown.
     applied_index: int | None
     # Seconds since its last frame; 0.0 for this replica itself, None if there was none
     # yet.
     contact_age_s: float | None
-    # The newest schema that it understands; None while unknown.
+    # The newest schema that the member understands; None while unknown.
     schema: int | None = None
-    # False while it is joining.
+    # False while the member is joining.
     votes: bool = True
-    # Where peers reach it, from its hello; empty while unknown.
+    # The address at which peers reach the member, from its hello; empty while unknown.
     address: str = ""
-    # Why it cannot be reached now; None if it can.
+    # Why the member cannot be reached now; None if it can.
     trouble: Trouble | None = None
-    # True if it has greeted this replica since this replica's start. Before that, its
-    # disk may hold acknowledged writes that no other disk has.
+    # True if the member has sent a hello since this replica started. Until then, the
+    # member's disk may hold acknowledged writes that no other disk has.
     greeted: bool = True
-    # What it has said of itself in the last seconds; None for this replica itself, and
+    # The member's health report of the last seconds; None for this replica itself, and
     # while unknown.
     condition: Condition | None = None
 
@@ -163,49 +165,52 @@ class ClusterView:
     applied_index: int
     commit_index: int
     last_index: int
-    # True once it has led, or been near the leader's index, since its start.
+    # True once this replica has led, or been near the leader's index, since its start.
     caught_up: bool
     # Seconds since the leader was last heard (0.0 on the leader); None if it never was.
     contact_age_s: float | None
     stopping: bool
-    # Why it has not caught up, as text ("b, c to found the cluster"); empty otherwise.
+    # What this replica waits for before it can serve, as text ("the leader's log");
+    # empty if it waits for nothing.
     waiting_for: str
-    # Stable codes of what is wrong now: disk_low, duplicate_id, no_quorum, …
+    # Stable codes of the current problems: disk_low, duplicate_id, leader_silent, …
     degraded: tuple[str, ...]
     members: tuple[MemberView, ...]
-    # The `WaitingCode` of ``waiting_for``; empty if that is.
+    # The `WaitingCode` of ``waiting_for``; empty if ``waiting_for`` is empty.
     waiting_code: str = ""
     # True once the disk was read. Before that there is not even an old state to serve.
     recovered: bool = True
     # The newest schema that may be written: see `upgrade`.
     written_schema: int = 1
-    # True if entries that are not applied here yet may raise that schema.
+    # True if entries that are not applied here yet may raise ``written_schema``.
     may_schema_rise: bool = False
-    # How far its state may be behind the leader's; 0.0 while it is near, or unknown.
+    # How far this replica's state may be behind the leader's; 0.0 while the replica is
+    # near the leader, or the lag is unknown.
     lag_s: float = 0.0
-    # True if it reports LAGGING, while a majority is known to be near the leader.
+    # True if this replica reports LAGGING while a majority is known to be near the
+    # leader.
     lags_behind_majority: bool = False
     # Seconds since this process took part in founding a cluster with an empty state.
     # None if it has joined or restarted, and in a restored cluster.
     began_empty_s: float | None = None
-    # The voters that the settings lack, or list at an address that they have left.
+    # The voters that our settings omit, or list at an outdated address.
     outdated_peers: tuple[str, ...] = ()
 
     @property
     def age_s(self) -> float:
-        """How old the state may be, whether the leader is silent or is heard late."""
+        """How stale the state may be, because the leader is silent or we lag."""
         return max(self.contact_age_s or 0.0, self.lag_s)
 
     @property
     def voters(self) -> tuple[MemberView, ...]:
-        """The members of which a majority elects and commits."""
+        """The members that count for a majority in elections and commits."""
         return tuple(member for member in self.members if member.votes)
 
     def lag_of(self, member: MemberView) -> int | None:
         """Return how many committed entries a member has yet to apply, if known.
 
-        Never negative, although the member's figure can be newer than our own commit
-        index.
+        The result is never negative, although the member's applied index can be newer
+        than our own commit index.
         """
         index = member.applied_index
         return None if index is None else max(0, self.commit_index - index)

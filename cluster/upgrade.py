@@ -20,7 +20,8 @@ from cluster.waiters import IndexWaiters
 
 # The schema of a new cluster, before its members have agreed on one.
 NONE_YET = 1
-# How long a command waits for members that cannot be reached, which may take days.
+# The longest time that a command waits for unreachable members. They may be gone for
+# days.
 MISSING_FOR_S = 1.0
 
 
@@ -38,9 +39,7 @@ class SchemaAgreement:
         self._final = 0
 
     def raise_to(self, peers: Peers, *, leads: bool) -> int:
-        """Return the schema to which the next batch should raise the agreement, or
-        0.
-        """
+        """Return the schema that the next batch should agree on; 0 for no change."""
         written = self._ledger.min_schema
         if written >= self._schema:
             return 0
@@ -54,7 +53,8 @@ class SchemaAgreement:
     async def demand(self, schema: int, peers: Peers, deadline_s: float) -> None:
         """Return if ``schema`` may be written. Raises SchemaNotAgreed.
 
-        Waits only in a new cluster, which agrees within moments if all members run.
+        This waits only in a new cluster, which agrees on a schema within moments if all
+        members are running.
         """
         if peers.missing():
             soon_s = asyncio.get_running_loop().time() + MISSING_FOR_S
