@@ -27,7 +27,7 @@ def main():
         register_and_find(*re.findall(r"^  (curl .*)", screen, re.M))
         register_and_find(*register.splitlines())
         print("The service was registered at one replica, and found at another.")
-        assert Path("docs/index.md").read_text() in paste(call)
+        assert "Hello from my-service\n" in paste(call)
         print("The proxy called it by name.")
 
     with serving(demo) as screen:
