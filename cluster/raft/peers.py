@@ -137,6 +137,8 @@ class Peers:
         """Report a refusal, but each one only once in REPORT_EVERY_S."""
         now_s = self._now_s()
         key = (event, peer, reason)
+        if len(self._reported) >= MAX_REPORTED:
+            self._reported = {k: s for k, s in self._reported.items() if s > now_s}
         if now_s >= self._reported.get(key, 0.0) and len(self._reported) < MAX_REPORTED:
             self._reported[key] = now_s + REPORT_EVERY_S
             self._report(event, {"peer": peer, "reason": reason})

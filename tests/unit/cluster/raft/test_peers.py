@@ -4,7 +4,7 @@ import msgspec
 
 from cluster.identity import FORMAT_VERSION, Identity, Standing
 from cluster.raft.hello import Hello, encode
-from cluster.raft.peers import LIVE_S, Peers
+from cluster.raft.peers import LIVE_S, MAX_REPORTED, REPORT_EVERY_S, Peers
 
 ME = Identity("a", "c1", 1, ("a", "b", "c"), Standing.MEMBER)
 FIRST, SECOND = b"life-001", b"life-002"
@@ -139,3 +139,14 @@ def test_the_status_lists_each_member() -> None:
     assert (c.advertise, c.connected) == ("", False)
     assert (c.applied_index, c.contact_age_s) == (None, None)
     assert world.peers.connected() == frozenset({"b"})
+
+
+def test_refusals_are_logged_again_after_a_flood_of_different_ones():
+    world = World()
+    for number in range(MAX_REPORTED + 1):
+        world.peers.report_refusal("refused", f"stranger-{number}", "unknown")
+    assert len(world.reports) == MAX_REPORTED
+
+    world.now_s += REPORT_EVERY_S
+    world.peers.report_refusal("refused", "b", "another cluster")
+    assert world.reports[-1]["peer"] == "b"
