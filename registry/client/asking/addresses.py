@@ -10,9 +10,11 @@ DEFAULT_URL = "http://localhost:8100"
 URL_SETTING = "SERVICE_REGISTRY_URL"
 MAX_REPLICAS = 16
 _SCHEMES = ("http", "https")
-# Between addresses and around them, as people and env files leave it.
+# The separators and quotes that people and env files leave between and around
+# addresses.
 _SEPARATORS = re.compile(r"[,;\s\"'\u201c\u201d]+")
-# http:/host and http//host, which would be hosts called http.
+# Matches typos such as http:/host and http//host, which would parse as a host named
+# http.
 _BROKEN_SCHEME = re.compile(r"https?(:?/[^/]|//|:$)", re.IGNORECASE)
 
 

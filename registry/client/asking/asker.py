@@ -6,9 +6,9 @@
                              one, if the retry budget allows it; after the deadline
                              raise Unavailable
 
-Every request may be sent twice. Reads may, and so may the writes of this library: a
-registration under an id that the client chose, a heartbeat, a deregistration. Only
-``report`` sends a request once.
+Any request may be sent twice. That is safe for reads, and the writes of this library
+are idempotent: a registration under an id that the client chose, a heartbeat, a
+deregistration. Only ``report`` sends a request at most once.
 """
 
 import asyncio
@@ -40,22 +40,25 @@ from registry.client.errors import (
     refusal,
 )
 
-# Time limit of one try at one replica; longer than an election.
+# Timeout of one try at one replica. It is longer than a leader election.
 TRY_S = 3.0
-# The same for the first try of a read that a call waits for: the replica may be frozen.
+# Timeout of the first try of a read that delays a call. It is short because the replica
+# may be frozen.
 URGENT_TRY_S = 1.0
-# If a replica has heard no leader for so long, another one is tried.
+# If a replica has not heard from a leader for this long, the client tries another
+# replica.
 STALE_MS = 3_000
-# Statuses that concern this replica, or the way to it, and not the request.
+# Statuses that point to a problem with this replica or the network, not with the
+# request.
 TRY_ANOTHER = (408, 429, 502, 503, 504)
-# The statuses among them that prove that the request had no effect.
+# The statuses in TRY_ANOTHER that prove that the request had no effect.
 NOTHING_DONE = (429, 503)
-# The one 503 that every replica would answer.
+# The code of the only 503 that every replica would return, so a retry is pointless.
 NO_INSTANCE = "no_available_instance"
 BUSY = ("overloaded", "too_many_watchers")
 _CHECK_S = 1.0
-# A replica that waits so long for an index may belong to a new cluster: see
-# ``is_new_cluster``. Normally an acknowledged write is everywhere long before.
+# A replica that waits this long for an index may belong to a new cluster: see
+# ``is_new_cluster``. Normally an acknowledged write reaches all replicas much sooner.
 LONG_WAIT_S = 1.0
 
 T = TypeVar("T")
@@ -72,7 +75,7 @@ class _ClusterState(msgspec.Struct):
 
 
 class _Done(msgspec.Struct):
-    """The answer to a write. Only a registration's answer must have the id."""
+    """The response to a write. Only that of a registration must contain the id."""
 
     service_id: str = ""
 
@@ -89,23 +92,24 @@ class Asker:
         random: Callable[[], float] = random_module.random,
         reads_ca_setting: bool = True,
     ) -> None:
-        """``reads_ca_setting``: False if the program has chosen the authorities."""
+        """``reads_ca_setting`` is False if the program has its own TLS context."""
         self._reason = partial(reason, reads_ca_setting=reads_ca_setting)
         self.replicas = Replicas(urls, random)
         self.writes = OwnWrites()
         self._transport = transport
         self._timeout_s = timeout_s
         self._budget = RetryBudget()
-        # Why each replica could not answer the last time.
+        # The reason for the last failure of each replica, by URL.
         self._reasons: dict[str, str] = {}
         # True if the last read was answered by a replica without a leader.
         self._is_old = False
-        # The codes of a 503 that no other replica is asked about.
+        # A 503 with one of these codes is raised at once, without trying another
+        # replica.
         self._final_codes: tuple[str, ...] = (NO_INSTANCE,)
 
     @property
     def timeout_s(self) -> float:
-        """The time limit of a call, unless the call has its own."""
+        """The timeout of a call, unless the call has its own."""
         return self._timeout_s
 
     def sibling(self, *, final_code: str) -> "Asker":
@@ -126,10 +130,10 @@ class Asker:
         min_index: int = 0,
         is_urgent: bool = False,
     ) -> ReplicaResponse:
-        """Send a GET, and return an answer that includes this client's own writes.
+        """Send a GET, and return a response that includes this client's own writes.
 
         ``waits_s``: how long the path asks the replica to wait for a change.
-        ``min_index``: the answer must include this index, too.
+        ``min_index``: the response must include this index, too.
         """
         ask = partial(self._ask, "GET", path, read_at=min_index, is_urgent=is_urgent)
         answer = await ask(timeout_s=self._timeout_s + waits_s, try_s=TRY_S + waits_s)
@@ -152,11 +156,11 @@ class Asker:
         self._is_old = is_old
 
     async def look(self, path: str, *, timeout_s: float) -> ReplicaResponse:
-        """GET something about the replicas, which no write of this client changes."""
+        """GET information about the replicas, without waiting for our own writes."""
         return await self._ask("GET", path, timeout_s=timeout_s)
 
     async def read_extra(self, path: str) -> None:
-        """Send a GET that a failure has caused. Even its first try costs a retry."""
+        """Send a GET after a failed call. Even its first try uses the retry budget."""
         wait_s = self._budget.spend(now_s(), within_s=self._timeout_s)
         if wait_s is None:
             raise self.unavailable()
@@ -177,7 +181,7 @@ class Asker:
         return answer
 
     async def write_at(self, url: str, method: str, path: str) -> ReplicaResponse:
-        """Renew (POST) or release a lock: one try, even at a replica that is paused."""
+        """Renew (POST) or release a lock in one try, even at a replica in backoff."""
         before = self.writes.min_index
         answer = await self._try(url, method, path, None, TRY_S, is_cut_short=False)
         if answer is None:
@@ -197,7 +201,7 @@ class Asker:
     async def report(
         self, path: str, body: object, *, to: str = "", is_once: bool = False
     ) -> ReplicaResponse:
-        """POST something that must not arrive twice, to ``to`` or the present replica.
+        """POST a body that must not arrive twice, to ``to`` or the current replica.
 
         Another replica is tried only if the request cannot have been received. With
         ``is_once`` the registry recognizes repetitions, so the caller may retry. Raises
@@ -237,7 +241,7 @@ class Asker:
         read_at: int | None = None,
         is_urgent: bool = False,
     ) -> ReplicaResponse:
-        """Return a successful answer. Raises Refused or Unavailable."""
+        """Return a successful response. Raises Refused or Unavailable."""
         deadline_s = now_s() + (self._timeout_s if timeout_s is None else timeout_s)
         wait_s = 0.0
         while True:
@@ -278,20 +282,21 @@ class Asker:
         *,
         is_cut_short: bool,
     ) -> ReplicaResponse | None:
-        """Return the answer of one replica; None if another one must be tried."""
+        """Return the response of one replica; None if another one must be tried."""
         kind, is_busy = _kind(path), False
         if url not in self._reasons and len(self._reasons) >= 2 * MAX_REPLICAS:
             self._reasons.clear()  # Learned replicas come and go.
         try:
             answer = await self._exchange(url, method, path, body, within_s)
         except FAILURES as error:
-            # The last attempt may have had too little time to learn anything.
+            # The deadline may have shortened the last try. Its timeout then says
+            # nothing about the replica, so keep the earlier reason.
             says_nothing = is_cut_short and isinstance(error, TimeoutError)
             if not says_nothing or url not in self._reasons:
                 self._reasons[url] = self._reason(error, url)
         else:
             if answer.status < 300 and method != "GET" and not _is_done(path, answer):
-                # For example the page of a proxy that wants a login.
+                # For example, a proxy has responded with its login page.
                 self._reasons[url] = "it is not a service registry"
                 self.replicas.failed(url, now_s())
                 return None
@@ -308,7 +313,7 @@ class Asker:
     async def _exchange(
         self, url: str, method: str, path: str, body: object, within_s: float
     ) -> ReplicaResponse:
-        """Send one request, and look ahead while its time runs out."""
+        """Send one request. Shortly before it times out, probe the next replicas."""
         looks: list[asyncio.Task[None]] = []
         timer = asyncio.get_running_loop().call_later(
             max(within_s / 2, within_s - _CHECK_S),
@@ -341,7 +346,7 @@ class Asker:
         await asyncio.gather(*map(test, urls))
 
     async def is_new_cluster(self, url: str, index: int) -> bool:
-        """Tell if a replica lacks this index because its cluster began again.
+        """Tell if a replica lacks this index because its cluster has lost its data.
 
         An acknowledged write reaches every replica that hears the leader within
         milliseconds. If this replica hears the leader but has a smaller index, the
@@ -358,7 +363,7 @@ class Asker:
         return state.caught_up and in_contact and 0 < state.index < index
 
     def unavailable(self) -> Unavailable:
-        """Return the error for a time-out, with the last failure of each replica."""
+        """Return the error for a timeout, with the last failure of each replica."""
         tried = [f"{url}: {why}" for url, why in self._reasons.items()]
         return Unavailable("; ".join(["no replica could answer in time", *tried]))
 
@@ -369,7 +374,7 @@ def now_s() -> float:
 
 
 def decoded(answer: ReplicaResponse, kind: type[T]) -> T:
-    """Parse an answer. Raises Refused if it is not a registry's."""
+    """Parse a response. Raises Refused if it is not a registry's."""
     try:
         return decode(answer.body, kind)
     except UNREADABLE as error:
@@ -388,7 +393,7 @@ def _is_done(path: str, answer: ReplicaResponse) -> bool:
 
 
 def _kind(path: str) -> str:
-    """Return the kind of a request. A replica can be overloaded by one kind only.
+    """Return the kind of a request, as a replica may shed only some kinds.
 
     >>> _kind("/services/billing?zone=b"), _kind("/services?after=web")
     ('services', 'services')

@@ -13,20 +13,24 @@ from contextvars import ContextVar
 
 CALLER_HEADER = "X-Registry-Caller"
 CALLER_SETTING = "SERVICE_REGISTRY_CALLER"
-# The registry does not note a client with this name.
+# The registry does not record a client with this name as a caller.
 NO_CALLER = "-"
 MAX_NAME_CHARS = 255
 FOLLOWS_POLICIES = {"X-Registry-Policies": "1"}
 
 _is_unnoted = ContextVar("is_unnoted", default=False)
 _fails_over = ContextVar("fails_over", default=False)
-# Oldest first. Threads share it without a lock, so they iterate over a copy.
+# The open callers, oldest first. Threads share this dict without a lock, so they
+# iterate over a copy.
 _open: dict[weakref.ref["Caller"], None] = {}
 
 
 @contextmanager
 def unnoted(is_unnoted: bool = True) -> Iterator[None]:
-    """Keep the requests of this block, and of its new tasks, from making a caller."""
+    """Tell the registry not to record the client as a caller for these requests.
+
+    This applies to the requests of the block, and of the tasks that the block creates.
+    """
     before = _is_unnoted.set(is_unnoted)
     try:
         yield
@@ -36,7 +40,11 @@ def unnoted(is_unnoted: bool = True) -> Iterator[None]:
 
 @contextmanager
 def failing_over(fails_over: bool) -> Iterator[None]:
-    """Say that an empty list in this block is no miss if its service has a failover."""
+    """Tell the registry that the reads in this block follow failover policies.
+
+    The registry then does not count an empty list as a miss if the service has a
+    failover.
+    """
     before = _fails_over.set(fails_over)
     try:
         yield
@@ -50,7 +58,11 @@ def policies_header() -> dict[str, str]:
 
 
 class Caller:
-    """The name of one client: as given, else its service, else that of the process."""
+    """The caller name of one client.
+
+    It is the given name, else the service that the client has registered, else a
+    service that another client of this process has registered.
+    """
 
     def __init__(self, given: str = "") -> None:
         """Raises ValueError for a name that does not fit into a header."""
@@ -62,12 +74,12 @@ class Caller:
             )
         # The first service that the client keeps registered.
         self._kept = ""
-        # The service that it has registered in single steps; empty if there were
-        # several, as it then registers other programs.
+        # The service that the client has registered with ``register``. It is empty if
+        # there were several, because the client then registers other programs.
         self._single: str | None = None
         self._pid = os.getpid()
         self.name = self._best_name()
-        # Called from any thread.
+        # Called when the name changes, from any thread.
         self.on_change: Callable[[], None] = lambda: None
         _open[weakref.ref(self, lambda dead: _open.pop(dead, None))] = None
 

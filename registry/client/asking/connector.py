@@ -34,7 +34,7 @@ class Connector(aiohttp.TCPConnector):
         return connection
 
     async def abort_rest(self) -> None:
-        """Close the sockets that ``close`` has left. Call it on their own loop."""
+        """Close the sockets that ``close`` left open. Call this on their loop."""
         if not self._with_tls:
             return
         for transport in list(self._with_tls.values()):
@@ -42,4 +42,4 @@ class Connector(aiohttp.TCPConnector):
             with suppress(AttributeError):
                 transport.abort()
         self._with_tls.clear()
-        await asyncio.sleep(0)  # The loop closes them in its next turn.
+        await asyncio.sleep(0)  # The loop closes the sockets in its next iteration.

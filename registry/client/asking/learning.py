@@ -8,10 +8,11 @@
 1. **Requests go only to a learned address that has passed a test.** Tests run in the
    background, so addresses that a client cannot reach from behind a NAT or a tunnel
    delay no request.
-2. **A test carries no secret,** and passes only with the id of the client's cluster.
-   A broken connection voids it, because another program may take over the port.
+2. **A test carries no secret,** and passes only with the id of the client's cluster. A
+   broken connection voids the test, because another program may take over the port.
 3. **Only a given replica can change the cluster's id.** An id and members from disk
-   count only until one does, and those members must pass the test, too.
+   count only until a given replica names an id, and those members must pass the test,
+   too.
 """
 
 import asyncio
@@ -27,16 +28,19 @@ from registry.client.asking.replicas import Replicas
 from registry.names.member_list import MEMBERS_HEADER, tag_of
 
 LEARN_SETTING = "SERVICE_REGISTRY_LEARN_REPLICAS"
-# The pause between two rounds of tests: while requests fail, and at most.
+# The bounds of the pause between two rounds of tests. The shortest pause applies while
+# requests fail.
 SHORTEST_PAUSE_S = 2.0
 LONGEST_PAUSE_S = 5.0
-# After news, requests ask for none for so long. Replicas behind a load balancer may
-# disagree for a while, and a response with news costs a replica more.
+# After a member list has arrived, requests do not ask for another for this long.
+# Replicas behind a load balancer may disagree for a while, and a response with the list
+# costs a replica more.
 QUIET_S = 1.0
 
 _log = logging.getLogger("registry.client")
 
-# Returns the status and the members' header of ``/ready``; 0 without a response.
+# Probes ``/ready`` at an address. Returns the status and the members header, or status
+# 0 if there was no response.
 Test = Callable[[str], Awaitable[tuple[int, str]]]
 
 
@@ -48,7 +52,7 @@ class Memory(Protocol):
     """Keeps the cluster's id and its members' addresses for the next start."""
 
     def remember(self, cluster_id: str, members: Sequence[str]) -> None:
-        """Take what a replica has said; ``members`` is empty if it named none."""
+        """Store the id and the members that a replica sent; there may be no members."""
 
     async def recall(self) -> tuple[str, Sequence[str]]:
         """Return the newest id and members that are known; both may be empty."""
@@ -56,7 +60,7 @@ class Memory(Protocol):
 
 class _Grade(IntEnum):
     GONE = 0
-    # It still answers reads.
+    # The replica has no leader, but it still answers reads.
     LEADERLESS = 1
     READY = 2
 
@@ -74,9 +78,10 @@ class Learning:
         memory: Memory | None,
         is_on: bool,
     ) -> None:
-        """Learn only from addresses with this scheme, and only such addresses.
+        """Accept members only from URLs with ``scheme``, and only with that scheme.
 
-        Unless ``is_on``, the members only go to ``memory``, and are never used.
+        If ``is_on`` is False, the members are only stored in ``memory``, and never
+        used.
         """
         self._memory, self.is_on = memory, is_on
         self._replicas = replicas
@@ -100,7 +105,7 @@ class Learning:
         return url in self._replicas.urls
 
     def header(self, url: str, *, is_stream: bool) -> dict[str, str]:
-        """Return the header that asks a replica for news. Raises NotInUse."""
+        """Return the header that asks for a changed member list. Raises NotInUse."""
         if self.is_on and not (self.is_given(url) or self.is_in_use(url)):
             raise NotInUse("this learned replica is no longer in use")
         is_quiet = asyncio.get_running_loop().time() < self._quiet_until_s
@@ -109,7 +114,7 @@ class Learning:
         return {MEMBERS_HEADER: self._tag}
 
     def heard(self, url: str, text: str) -> None:
-        """Take a replica's list of members; see ``names.member_list``."""
+        """Process the member list that a replica sent; see ``names.member_list``."""
         if not text.strip() or not url.lower().startswith(self._scheme):
             return
         self._quiet_until_s = asyncio.get_running_loop().time() + QUIET_S
@@ -135,7 +140,7 @@ class Learning:
                 self._has_failed.set()
 
     async def close(self) -> None:
-        """End the tests."""
+        """Stop the background task that tests the addresses."""
         self._replicas.on_all_failed = lambda: None
         if self._task is not None:
             self._task.cancel()
@@ -189,7 +194,10 @@ class Learning:
                     await asyncio.wait_for(self._has_failed.wait(), rest_s)
 
     async def _choose(self) -> _Grade:
-        """Test the addresses, and use the better kind. Return the best given grade."""
+        """Test the addresses, and use the learned ones if they beat the given ones.
+
+        Return the best grade among the given addresses.
+        """
         given = max(await asyncio.gather(*map(self._grade, self._replicas.given)))
         urls = self._learned if given < _Grade.READY else []
         grades = await asyncio.gather(*map(self._grade, urls))
@@ -208,7 +216,8 @@ class Learning:
             self.heard(url, text)
         elif text.split()[:1] != [self._cluster_id]:
             return _Grade.GONE
-        # A load balancer need not pass on ``/ready``, so its refusals count as ready.
+        # A load balancer may not forward ``/ready``, so a 4xx status also counts as
+        # ready.
         if 0 < status < 500:
             return _Grade.READY
         return _Grade.LEADERLESS if text else _Grade.GONE

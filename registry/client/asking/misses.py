@@ -1,7 +1,7 @@
 """Tells the registry that the client needed a service, and found no instance.
 
-The registry cannot see a look into a list in memory. So the client repeats it as a
-read, which needs no other right and does no harm if an instance is back.
+The registry cannot see a lookup in a list in memory. So the client repeats the lookup
+as a read, which needs no extra permission and does no harm if an instance is back.
 """
 
 import asyncio
@@ -12,24 +12,29 @@ from registry.client.asking.asker import Asker
 from registry.client.asking.queries import service_path
 from registry.client.errors import RegistryError
 
-# The wait before each read. It leaves most of the retry budget to other requests, and
-# gives a service that starts the time to register, which names the client.
+# The wait before each read. It leaves most of the retry budget to other requests. It
+# also gives a starting service time to register, which gives the client its caller
+# name.
 BEFORE_READ_S = 0.5
 # The pause after all missed services were read once.
 PAUSE_S = 5.0
 MAX_PENDING = 1_000
-# Time limit of the last reads, when the client closes.
+# Timeout of the last reads, when the client closes.
 CLOSE_S = 1.0
 
 _log = logging.getLogger("registry.client")
 
 
 class Misses:
-    """Invariant: the task runs from the first ``start`` to ``close``."""
+    """Reports lookups that found no instance, from a background task.
+
+    Invariant: the task runs from the first ``start`` to ``close``.
+    """
 
     def __init__(self, asker: Asker) -> None:
         self._asker = asker
-        # Threads add to it without a lock, so the task iterates over a copy.
+        # The tags and the zone of each missed service. Threads add entries without a
+        # lock, so the task iterates over a copy.
         self._pending: dict[str, tuple[tuple[str, ...], str]] = {}
         self._added = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
@@ -48,7 +53,7 @@ class Misses:
                 self._task.get_loop().call_soon_threadsafe(self._added.set)
 
     async def close(self) -> None:
-        """Send the last misses, as a script often ends at its first."""
+        """Send the pending misses, because a script often exits at its first miss."""
         if self._task is None:
             return
         self._task.cancel()

@@ -1,7 +1,7 @@
 """One HTTP request to one replica, without an event loop and without aiohttp.
 
-For programs that send a request and end, such as the command line: importing aiohttp
-would take them longer than the answer. ``transport`` does the same for asyncio.
+This is for programs that send one request and exit, such as the command line: importing
+aiohttp would take longer than the request. ``transport`` does the same for asyncio.
 """
 
 import http.client
@@ -21,9 +21,10 @@ CONNECT_TIMEOUT_S = 2.0
 ANSWER_TIMEOUT_S = 8.0
 MAX_ANSWER_BYTES = 64 * 1024 * 1024
 
-# How a request ends that gets no answer.
+# The exceptions of a request that gets no response.
 FAILURES = (OSError, http.client.HTTPException)
-# Other forms of a reset. Which one we get depends on timing, Python and OpenSSL.
+# These errors also mean a connection reset. Which one is raised depends on timing,
+# Python and OpenSSL.
 _CLOSED = (BrokenPipeError, ssl.SSLEOFError, ssl.SSLZeroReturnError)
 
 Reading = Callable[[http.client.HTTPResponse], bytes]
@@ -32,7 +33,7 @@ Reading = Callable[[http.client.HTTPResponse], bytes]
 def read_answer(
     response: http.client.HTTPResponse, max_bytes: int = MAX_ANSWER_BYTES
 ) -> bytes:
-    """Read an answer of ordinary size. Raises OSError beyond it."""
+    """Read a response body. Raises OSError if it is larger than ``max_bytes``."""
     answer = read_at_most(response.read, max_bytes + 1)
     if len(answer) > max_bytes:
         raise OSError(f"its answer is larger than {max_bytes} bytes")
@@ -55,7 +56,7 @@ def request(
     tls: ssl.SSLContext | None = None,
     more_headers: Mapping[str, str] | None = None,
 ) -> tuple[int, bytes]:
-    """Send one request; return the status, and what ``read`` made of the answer.
+    """Send one request; return the status, and the body as ``read`` returns it.
 
     The replica may be silent for ``timeout_s``. With ``unix_socket`` the request goes
     through that socket instead of the network. With ``ip_address`` it goes there, and
@@ -86,7 +87,8 @@ def request(
             response = connection.getresponse()
         except _CLOSED as error:
             raise ConnectionResetError("it closed the connection") from error
-        # A last answer takes over the socket, so it must be closed, too.
+        # A response that ends the connection takes over the socket, so close the
+        # response too.
         with response:
             return response.status, read(response)
     finally:
@@ -121,7 +123,7 @@ def _socket_at(
     sock = socket.create_connection(address, connection.timeout)
     if not isinstance(connection, http.client.HTTPSConnection):
         return sock
-    with sock:  # Once it is wrapped, this closes nothing.
+    with sock:  # After ``wrap_socket`` has succeeded, closing ``sock`` has no effect.
         context = tls or client_tls.system_https()
         return context.wrap_socket(sock, server_hostname=connection.host)
 

@@ -8,12 +8,12 @@ from registry.client.errors import InvalidRequest
 from registry.client.instance import MetadataValue
 from registry.names.labels import LABEL_NAMES
 
-# One word, or several.
+# One string, or a sequence of strings.
 Words = str | Sequence[str]
 
 
 def tags_of(tag: Words | None) -> tuple[str, ...]:
-    """Return the tags in an option ``tag``. An empty tag is one that nothing has.
+    """Return the option ``tag`` as a tuple. An empty tag matches no instance.
 
     >>> tags_of("leader"), tags_of(["eu", "new"]), tags_of(""), tags_of(None)
     (('leader',), ('eu', 'new'), ('',), ())
@@ -43,7 +43,8 @@ class RouteOptions(TypedDict, total=False):
 
     # A balancing policy, instead of the service's own.
     policy: str
-    # For example a user id: the same key gets the same instance, also in a canary.
+    # The routing key, such as a user id. The same key gets the same instance, also in a
+    # canary.
     key: str
     # The caller's zone.
     zone: str
@@ -100,7 +101,8 @@ def _path(
 ) -> str:
     """Build the path. Empty options are left out, but a condition may be empty.
 
-    Raises InvalidRequest without a name, as the path of all services would remain.
+    Raises InvalidRequest for an empty name, because the path would then list all
+    services.
     """
     if not name:
         raise InvalidRequest.of("name", "the name of the service is empty")
@@ -111,7 +113,7 @@ def _path(
 
 
 def _text(value: MetadataValue) -> str:
-    """Write a value like JSON, as the registry compares it."""
+    """Format a value as in JSON, which is the form that the registry compares."""
     if isinstance(value, bool):
         return "true" if value else "false"
     return str(value)

@@ -1,4 +1,4 @@
-"""Says in a few words why a replica gave no answer, whichever HTTP library was used."""
+"""Describes why a replica did not respond, whichever HTTP library was used."""
 
 import os
 import socket
@@ -17,8 +17,8 @@ NOT_LISTENING = "nothing listens there"
 UNKNOWN_HOST = "the host name cannot be resolved"
 # OpenSSL's own variable: the file of the authorities that the whole process trusts.
 OPENSSL_SETTING = "SSL_CERT_FILE"
-# OpenSSL's codes for an authority that is missing here. Others mean, for example, that
-# the certificate has expired or is for another name.
+# OpenSSL's codes for a certificate authority that is not trusted here. Other codes
+# mean, for example, that the certificate has expired or is for another name.
 UNKNOWN_AUTHORITY = (7, 18, 19, 20, 21, 30)
 # OpenSSL's code for an authority that only its strict checks refuse.
 NO_KEY_USAGE = 92
@@ -28,9 +28,10 @@ _PORTS = {"http": 80, "https": 443}
 def reason(
     error: BaseException, url: str = "", *, reads_ca_setting: bool = True
 ) -> str:
-    """Describe the error of a request to ``url`` that got no answer.
+    """Describe the error of a request to ``url`` that got no response.
 
-    ``reads_ca_setting``: False if our setting has no effect on this connection.
+    ``reads_ca_setting`` is False if SERVICE_REGISTRY_CA_FILE has no effect on this
+    connection.
 
     >>> reason(TimeoutError())
     'no answer in time'
@@ -64,7 +65,7 @@ def reason(
         # localhost is ::1, too, and many containers do not have that address.
         if error.errno in (ECONNREFUSED, EADDRNOTAVAIL):
             return _not_listening(url)
-        # asyncio repeats the address instead of the error of the system.
+        # asyncio's message repeats the address instead of naming the system error.
         if error.errno and str(error.strerror).startswith("Connect call failed"):
             return os.strerror(error.errno)
         return error.strerror or str(error) or type(error).__name__

@@ -4,29 +4,32 @@
       |                                                                    |
       +----------------- answers: the pauses start small again ------------+
 
-A client stays with one replica, because an open connection is cheap, and the answers of
-one replica never go back in time. Clients start with different replicas, which spreads
-them. The pauses are random within a range, so that clients that lost a replica at the
-same time do not return at the same time.
+A client stays with one replica, because an open connection is cheap, and the responses
+of one replica never go back in time. Clients start with different replicas, which
+spreads them. The pauses are random within a range, so that clients that lost a replica
+at the same time do not return at the same time.
 
 An overloaded replica refuses the most expensive kind of request first (``services``,
 ``events``, ``heartbeat`` ...). It is paused for that kind only. A client that held back
 its heartbeats because lists are refused would soon lose its registrations.
 
-A replica that hangs costs a whole time-out, and three of seven may hang at once. So
-replicas that were silent come last, and a slow request tests the next ones in advance.
+A replica that hangs costs a whole timeout, and three of seven may hang at once. So
+replicas that have timed out are tried last, and a slow request probes the next replicas
+in advance.
 """
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 FIRST_PAUSE_S = 0.1
-# Short, as heartbeats must get through soon after a replica has returned.
+# This is short, because heartbeats must get through soon after a replica has returned.
 LONGEST_PAUSE_S = 1.0
-# For overloaded replicas, which more requests do not help.
+# The bounds of the backoff for an overloaded replica, which more requests would only
+# harm.
 FIRST_BUSY_S = 1.0
 LONGEST_BUSY_S = 15.0
-# For so long, a replica that is silent or hears no leader comes after the others.
+# For this long, a replica that has timed out or has no leader is tried after the
+# others.
 STALE_S = 30.0
 LOOK_AHEAD_EVERY_S = 1.0
 _MAX_DOUBLED = 16
@@ -43,7 +46,8 @@ class _Pause:
 class Replicas:
     """The replicas of one registry, by address.
 
-    Invariant: ``_at`` is the position of the one that is used next, paused or not.
+    Invariant: ``_at`` is the position in ``urls`` of the replica that is used next,
+    whether it is paused or not.
     """
 
     def __init__(self, urls: Sequence[str], random: Callable[[], float]) -> None:
@@ -54,7 +58,8 @@ class Replicas:
         self.on_all_failed: Callable[[], None] = lambda: None
         self._random = random
         self._at = int(random() * len(self.urls))
-        # By address and kind of request; an empty kind means all requests.
+        # The backoffs, by address and kind of request. An empty kind means all
+        # requests.
         self._pauses: dict[tuple[str, str], _Pause] = {}
         self._stale: dict[str, float] = {}
         self._silent: dict[str, float] = {}
@@ -99,12 +104,16 @@ class Replicas:
         self._silent.pop(url, None)
 
     def mark_silent(self, url: str, now_s: float) -> None:
-        """Prefer other replicas for a while, or until this one is heard."""
+        """Prefer other replicas for a while, or until this replica responds."""
         if url in self.urls:
             self._silent[url] = now_s + STALE_S
 
     def next_to_test(self, url: str, now_s: float) -> tuple[str, ...]:
-        """Return the next replicas, as many as a cluster can lose beside this one."""
+        """Return the replicas to probe when ``url`` is slow.
+
+        These are the next replicas in order, as many as the cluster can lose in
+        addition to ``url``.
+        """
         if url not in self.urls or now_s < self._next_look_s:
             return ()
         self._next_look_s = now_s + LOOK_AHEAD_EVERY_S
@@ -112,10 +121,10 @@ class Replicas:
         return (self.urls * 2)[at + 1 : at + len(self.urls) // 2]
 
     def failed(self, url: str, now_s: float, *, busy_with: str = "") -> None:
-        """Record that a replica gave no answer, or is overloaded by a kind of request.
+        """Record that a replica did not respond, or is shedding a kind of request.
 
-        Requests that are in progress together fail together, which counts once. Other
-        addresses are ignored.
+        Concurrent requests fail together, and count as one failure. An address that is
+        not in use is ignored.
         """
         if url not in self.urls:
             return
@@ -133,13 +142,17 @@ class Replicas:
         pause.until_s = now_s + pause_s * (0.5 + self._random() / 2)
 
     def mark_stale(self, url: str, now_s: float) -> bool:
-        """Record that a replica hears no leader. Return True if another one may."""
+        """Record that a replica has no leader; return True if another may have one."""
         self._stale[url] = now_s + STALE_S
         self._tell_if_all_failed(now_s)
         return any(self._rank(other, now_s) == (now_s, False) for other in self.urls)
 
     def _tell_if_all_failed(self, now_s: float) -> None:
-        """An overloaded replica has not failed: its load must not go around it."""
+        """Call ``on_all_failed`` if every replica in use has failed.
+
+        An overloaded replica does not count as failed: clients must not bypass its load
+        shedding.
+        """
         if all(
             (url, "") in self._pauses
             or max(self._stale.get(url, 0.0), self._silent.get(url, 0.0)) > now_s
@@ -206,5 +219,5 @@ class OwnWrites:
             self.min_index = index
 
     def forget(self) -> None:
-        """Forget the index, as the present cluster never had it."""
+        """Forget the index, because the current cluster never reached it."""
         self.min_index = 0

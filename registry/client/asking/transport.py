@@ -25,22 +25,25 @@ from registry.outbound.bounded_body import read_bounded
 
 CONNECT_S = 1.0
 MAX_ANSWER_BYTES = 64 * 1024 * 1024
-# For reads from all replicas together. Writes get the same number again.
+# The connection limit for reads, across all replicas. Writes have a separate limit of
+# the same size.
 MAX_CONNECTIONS = 64
-# A replica closes idle connections after 75 s. We do it earlier, so that no request
-# uses a connection that is just being closed.
+# A replica closes idle connections after 75 s. The client closes them earlier, so that
+# no request uses a connection that is just being closed.
 IDLE_S = 60.0
 _DNS_S = 10
 _WARNING_HEADER = "X-Registry-Warning"
 _WARNINGS_FIELD = b'"warnings":'
-# Warnings are searched for only this far from the end: an answer can have megabytes.
+# Only this many bytes at the end of a body are searched for warnings, because a
+# response can have megabytes.
 _MAX_WARNINGS_BYTES = 32 * 1024
 # Each warning is logged once, until this many other warnings have followed it.
 MAX_REMEMBERED = 100
-# Any other header that the program has given may be a secret.
+# The headers that hold no secret. Any other header from the program may hold one.
 _PUBLIC_HEADERS = {"accept", "user-agent", CALLER_HEADER.lower()}
 _ANY_NUMBER = 0
-# Separate connections, so that heartbeats do not wait for reads that hang.
+# Each purpose has its own connection pool, so that heartbeats do not wait for reads
+# that hang.
 _MAX_CONNECTIONS_FOR = {
     "reads": MAX_CONNECTIONS,
     "writes": MAX_CONNECTIONS,
@@ -48,11 +51,11 @@ _MAX_CONNECTIONS_FOR = {
     "contenders": MAX_CONNECTIONS,
     "holders": _ANY_NUMBER,
 }
-# By replica, so that one that hangs leaves connections for the others.
+# Limits per replica, so that a hanging replica leaves connections for the others.
 _MAX_CONNECTIONS_TO_ONE_FOR = {"holders": MAX_CONNECTIONS}
 _PURPOSES_OF_LOCKS = {"GET": "streams", "PUT": "contenders"}
 
-# The exceptions of a request without an answer.
+# The exceptions of a request without a response.
 FAILURES = (aiohttp.ClientError, OSError, TimeoutError)
 # The failures that prove that no replica has received the request.
 NEVER_SENT = (aiohttp.ClientConnectorError, aiohttp.ConnectionTimeoutError, NotInUse)
@@ -62,7 +65,7 @@ _log = logging.getLogger("registry.client")
 
 @dataclass(frozen=True, slots=True)
 class ReplicaResponse:
-    """What one replica answered, read whole."""
+    """The complete response of one replica."""
 
     # The address of the replica.
     url: str
@@ -70,7 +73,7 @@ class ReplicaResponse:
     body: bytes
     # ``X-Registry-Index``; 0 without that header.
     index: int = 0
-    # How old the answer may be; above 0 if the replica hears no leader.
+    # How old the response may be; above 0 if the replica hears no leader.
     age_ms: int = 0
     # The ``Date`` header: the time of the replica.
     date: str = ""
@@ -87,7 +90,7 @@ class Transport(Protocol):
     async def exchange(
         self, url: str, method: str, path: str, body: object, *, within_s: float
     ) -> ReplicaResponse:
-        """Send one request. Raises one of FAILURES if there is no answer."""
+        """Send one request. Raises one of FAILURES if there is no response."""
 
     async def close(self) -> None:
         """Close all connections."""
@@ -109,13 +112,13 @@ class HttpTransport:
         self._headers = {"Accept": "application/json", **(headers or {})}
         is_named = CALLER_HEADER.lower() in map(str.lower, self._headers)
         self._caller = None if is_named else caller
-        # By purpose: see ``_MAX_CONNECTIONS_FOR``.
+        # One session for each purpose in ``_MAX_CONNECTIONS_FOR``.
         self._sessions: dict[str, aiohttp.ClientSession] = {}
         self._loop: asyncio.AbstractEventLoop | None = None
         self._is_closed = False
         self._warnings = WarningLog()
         self._learning: Learning | None = None
-        # True if a learned address must prove its name.
+        # True if TLS verifies the host name of a learned address.
         self._verifies = False
         self._streams: dict[aiohttp.ClientResponse, str] = {}
 
@@ -146,7 +149,7 @@ class HttpTransport:
             )
 
     def heard_members(self, url: str, text: str) -> None:
-        """Take the list of members that a replica has sent."""
+        """Process the list of members that a replica has sent."""
         if self._learning is not None:
             self._learning.heard(url, text)
 
@@ -231,7 +234,9 @@ class HttpTransport:
         if (learning := self._learning) is not None:
             members = learning.header(url, is_stream=is_stream)
             if learning.is_on and not (self._verifies or learning.is_given(url)):
-                token = {}  # The program has got one since it made this client.
+                # The program got its token after it created this client. Do not send
+                # that token to an unverified address.
+                token = {}
         return {**token, **name, **members, **policies_header(), **self._headers}
 
     async def _test(self, url: str) -> tuple[int, str]:
@@ -296,7 +301,7 @@ def _purpose(method: str, path: str) -> str:
 
 
 async def read_body(response: aiohttp.ClientResponse) -> bytes:
-    """Read an answer of ordinary size. Raises ClientPayloadError beyond it."""
+    """Read a response body. Raises ClientPayloadError above MAX_ANSWER_BYTES."""
     body = await read_bounded(response.content.iter_any(), MAX_ANSWER_BYTES)
     if body is None:
         raise aiohttp.ClientPayloadError(
@@ -318,7 +323,7 @@ class _Warned(msgspec.Struct):
 class WarningLog:
     """Logs the registry's warnings about a client's requests, such as unknown fields.
 
-    An answer has its warnings at the end of its JSON object, or in a header.
+    A response has its warnings at the end of its JSON object, or in a header.
     """
 
     def __init__(self) -> None:
@@ -327,7 +332,7 @@ class WarningLog:
     def note(
         self, method: str, path: str, headers: Mapping[str, str], body: bytes = b""
     ) -> None:
-        """Log the warnings of an answer that are new."""
+        """Log those warnings of a response that have not been logged yet."""
         texts = [headers[_WARNING_HEADER]] if _WARNING_HEADER in headers else []
         if body.endswith(b"]}"):
             texts += _at_the_end(body)
@@ -337,7 +342,8 @@ class WarningLog:
             self._logged[text] = None
             if len(self._logged) > MAX_REMEMBERED:
                 del self._logged[next(iter(self._logged))]
-            # The rest of the path can be an id, which says nothing.
+            # Log only the first segment: the rest of the path can be an id, which does
+            # not help the reader.
             place = "/".join(path.partition("?")[0].split("/")[:2])
             _log.warning("The registry warns about %s %s: %s", method, place, text)
 
@@ -349,4 +355,4 @@ def _at_the_end(body: bytes) -> list[str]:
     try:
         return decode(b"{" + body[at:], _Warned).warnings
     except UNREADABLE:
-        return []  # A field of another object inside the answer.
+        return []  # The match was a field of a nested object in the response.

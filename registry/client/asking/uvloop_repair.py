@@ -1,11 +1,12 @@
-"""Keeps aiohttp on the application's uvloop from closing a descriptor twice.
+"""Stops aiohttp from closing a descriptor twice when the application uses uvloop.
 
 aiohttp connects a socket, and gives it to the loop. If the peer has reset it by then,
 the first write of TLS fails. uvloop closes the descriptor, but the socket object keeps
 its number, and at a garbage collection closes whichever file has that number.
 
-Our own processes use ``RepairedUvloop``. The application's loop is not ours to change,
-so the connector does the same repair. aiohttp 3.11 has no public hook for its sockets.
+Our own processes use ``RepairedUvloop``. The library must not change the application's
+loop, so the connector applies the same fix. aiohttp 3.11 has no public hook for its
+sockets.
 """
 
 import socket
@@ -47,7 +48,7 @@ class _Repaired(aiohttp.TCPConnector):
 
 
 class _Overlay:
-    """Looks like an object, except for some attributes."""
+    """A proxy for an object that replaces some of the object's attributes."""
 
     def __init__(self, original: object, **replaced: object) -> None:
         self._original = original

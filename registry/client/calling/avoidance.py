@@ -1,15 +1,17 @@
-"""A caller's own circuit breakers: it avoids sick instances without the registry.
+"""Client-side circuit breakers: a caller avoids sick instances without the registry.
 
     used --sick, by ``selection.outliers``--> avoided --the wait ends--> one trial call
       ^                                          ^--------- it fails ----------'|
       '------------------------------------------------------ it passes --------'
 
-A caller may wait long before it gives up. So *overdue* calls count as failures in a
-row, until the instance's next success. They are not reported. They move routing keys
-only after one call has really failed, so that a short pause moves none.
+A caller may wait long before it gives up. So *overdue* calls count as consecutive
+failures until the instance's next success. They are not reported. They move routing
+keys to other instances only after a call has really failed, so that a short pause moves
+no keys.
 
-The peers of an instance are the others that this caller has called. Without peers, it
-avoids nothing. It forgets an instance while a shared breaker is in charge of it.
+The peers of an instance are the other instances that this caller has called. Without
+peers, the caller avoids nothing. The caller forgets an instance while the registry's
+shared breaker is in charge of that instance.
 """
 
 import logging
@@ -43,12 +45,13 @@ from registry.selection.results import ERROR, PASSED, SLOW
 from registry.selection.sliding_window import SlidingWindow
 
 OVERDUE_S, MAX_OVERDUE = 0.5, 64
-# The wait begins at the policy's ``open_ms``, and doubles up to this time.
+# The ejection time begins at the policy's ``open_ms``, and doubles up to this limit.
 MAX_WAIT_S = 30.0
-# It also lasts so many times as long as a bad call did, or a caller with a long timeout
-# would spend most of its time in trial calls.
+# An ejection also lasts this many times as long as the bad call took. Otherwise a
+# caller with a long timeout would spend most of its time in trial calls.
 REST_RATIO = 2
-# A suspect that its peers have cleared is not compared again for this time.
+# After a suspect instance was compared with its peers, the comparison is not repeated
+# for this long.
 CLEARED_S = 0.05
 _EXEMPT = frozenset((*CUT_OFF, BreakerState.DISABLED))
 
@@ -65,7 +68,7 @@ class _Record:
     # The running calls that began after the last success, oldest first.
     waiting: dict[CallState, None] = field(default_factory=dict)
     compared_s: float = -math.inf
-    # The end of the last call, if the caller gave it up.
+    # When the last call ended, if the caller gave up on it; otherwise infinity.
     given_up_s: float = math.inf
 
     def overdue(self, now_s: float) -> list[CallState]:
@@ -77,14 +80,15 @@ class _Record:
 class _Ejection:
     wait_s: float
     until_s: float
-    # False while it depends on overdue calls alone.
+    # False while the ejection is based only on overdue calls.
     is_proven: bool
-    # Calls since this time are trial calls. A stream may outlast several waits.
+    # Calls that began after this time are trial calls. A streaming call may outlast
+    # several ejection periods.
     trial_s: float = math.inf
 
 
 class Avoidance:
-    """One for each service. Instances are named by ``key_of``.
+    """The client-side breakers of one service. Instances are keyed by ``key_of``.
 
     Invariant: each instance in ``_ejections`` has a record, and there are at most
     ``_limit`` of them. Loops run over copies, since the garbage collector may end an
@@ -100,11 +104,11 @@ class Avoidance:
         self._hung_calls = HungCalls()
         self._keys = ServiceKeys()
         self._passed_s = -math.inf
-        # From this time on, ``avoided`` may have another result.
+        # The time from which ``avoided`` may return a different result.
         self.changes_s = math.inf
 
     def update(self, entries: Mapping[str, Entry], settings: BreakerSettings) -> None:
-        """Follow a change of the service. ``entries`` has all of it, by address."""
+        """Apply a change of the service. ``entries`` has all instances, by address."""
         records = self._records if settings == self._settings else {}
         self._entries, self._settings, self._limit = entries, settings, 0
         if settings.mode in (None, BreakerMode.ENFORCE):
@@ -127,7 +131,7 @@ class Avoidance:
         return {key: one.is_proven for key, one in found.items()}
 
     def begins_row(self, key: str) -> bool:
-        """True at the second failure in a row, if that row could eject the instance."""
+        """True at the second consecutive failure, if the instance could be ejected."""
         record, has_room = self._records.get(key), len(self._ejections) < self._limit
         return has_room and record is not None and record.window.consecutive == 2
 
@@ -152,7 +156,8 @@ class Avoidance:
     def hangs(self, key: str, call: CallState, waited_s: float, now_s: float) -> bool:
         """Judge a call that may be a long poll or a quiet stream.
 
-        It hangs only if other instances have responded meanwhile, and its own has not.
+        Such a call hangs only if other instances have responded meanwhile, and its own
+        instance has not.
         """
         if not self._others_respond(key, call, now_s - waited_s):
             return False
@@ -192,7 +197,7 @@ class Avoidance:
         record.given_up_s = now_s if is_given_up else math.inf
         if call.has_hung or call.meaning == "failed":
             if not call.is_reached:
-                return  # ``Unreachable`` avoids it.
+                return  # The class ``Unreachable`` avoids this instance.
             if compares(self._settings):
                 # In an overload, successes take nearly as long as timeouts.
                 is_busy = is_timeout and has_responded and not call.has_hung
@@ -244,7 +249,7 @@ class Avoidance:
             return
         rule, overdue = (self._settings, record.window, now_s), record.overdue(now_s)
         if not reason_to_eject(*rule, overdue=len(overdue)):
-            return  # It is no suspect, which is far cheaper to find out.
+            return  # The instance is no suspect, so skip the costly peer comparison.
         peers, record.compared_s = self._peers(record, now_s), now_s
         if not (peers and reason_to_eject(*rule, lambda: peers, overdue=len(overdue))):
             return
@@ -257,7 +262,7 @@ class Avoidance:
             _log.warning("Avoiding %s of %s: %s", key, self._service, reason)
 
     def _readmit(self, key: str) -> bool:
-        """End an ejection. Return whether it was proven."""
+        """End an ejection. Return True if it was based on more than overdue calls."""
         ejection, self.changes_s = self._ejections.pop(key, None), 0.0
         if is_proven := bool(ejection and ejection.is_proven):
             _log.info("Calling %s of %s again", key, self._service)

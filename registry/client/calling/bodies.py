@@ -1,8 +1,8 @@
-"""Tells a body that hangs from a stream that has nothing to say. Pure.
+"""Distinguishes a response body that hangs from a stream that is idle. Pure.
 
 A body *must end* if it has a length, or if the last response to the same request ended
-promptly. A stream's content type says that it need not. For all other bodies, only a
-comparison with the other instances can tell: see ``Avoidance.hangs``.
+promptly. A body with the content type of a stream need not end. For all other bodies,
+only a comparison with the other instances can tell: see ``Avoidance.hangs``.
 """
 
 from collections.abc import Hashable, Mapping
@@ -23,7 +23,10 @@ MAX_REQUESTS = 4_096
 
 
 class Bodies:
-    """Threads need no lock: at worst, a race forgets a request."""
+    """Remembers which requests get a response body that ends promptly.
+
+    Threads can share it without a lock: at worst, a race forgets a request.
+    """
 
     def __init__(self) -> None:
         # The hashes of requests whose bodies had no length, and ended promptly.
@@ -32,7 +35,7 @@ class Bodies:
     def began(
         self, call: CallState, request: Hashable, headers: Mapping[str, str]
     ) -> None:
-        """Classify a response by its headers, which ignore letter case."""
+        """Classify a response by its headers, which must be case-insensitive."""
         if "Content-Length" in headers:
             call.must_end = True
         elif (kind := headers.get("Content-Type", "")).startswith(STREAM_TYPES):
@@ -42,7 +45,7 @@ class Bodies:
             call.must_end = call.request_hash in self._prompt
 
     def ended(self, call: CallState) -> None:
-        """Learn from a call that has a ``request_hash``."""
+        """Record whether the body of a call with a ``request_hash`` ended promptly."""
         if call.flowed_s >= STALLED_S:
             self._prompt.discard(call.request_hash)
         elif call.is_complete:

@@ -14,50 +14,52 @@ from registry.client.calling.outcomes import NOT_CONNECTED, SUCCESS
 from registry.client.instance import Instance
 from registry.selection.results import Meaning
 
-# A server may close the connection of a caller that pauses for so long.
+# A server may close the connection of a caller that pauses for this long.
 LONG_PAUSE_S = 2.0
-# A body has stalled after twice its longest gap so far, and at the latest after this.
+# A body counts as stalled after twice its longest gap so far, or after this time if
+# that is shorter.
 STALLED_S = 1.0
 
 
 class CallState:
-    """Most calls keep most of these defaults."""
+    """The state of one try. Most calls keep most of the defaults below."""
 
     # The routing key.
     key = ""
     # The path and query of an HTTP request; empty for a ``with`` block.
     path = ""
     outcome, status = "", 0
-    # Why it got no response, also if the instance is not to blame.
+    # Why the try got no response, even if the instance is not to blame.
     failure = ""
-    # Its span, if a trace is being recorded; see ``spans``.
+    # The span of the try, if a trace is being recorded; see ``spans``.
     span: Any = None
     answered_s = 0.0
     # True while the instance waits for more of the request.
     waits_for_caller = False
     # True if the caller has not written or read for ``LONG_PAUSE_S``.
     has_paused = False
-    # False if the body may be a stream that has nothing to say; see ``bodies``.
+    # False if the body may be an idle stream; see ``bodies``.
     must_end = False
     # True if the body's type says that it is a stream.
     is_stream = False
-    # It identifies the request if the body has neither a length nor such a type.
+    # A hash that identifies the request. It is set only if the response has neither a
+    # length nor the content type of a stream.
     request_hash = 0
     # When the present wait for the body began; 0 if there is none.
     reading_s = 0.0
-    # The time from the headers to the latest piece, and whether that was the last.
+    # The time from the headers to the latest chunk, and whether the body is complete.
     flowed_s, is_complete = 0.0, False
     # How long the caller had waited for a stalled body when it gave up.
     stalled_s = 0.0
     _paused_s = _read_s = _longest_gap_s = 0.0
 
-    # These are set at its end.
+    # The following fields are set when the try ends.
     meaning: Meaning = "ignored"
     # The last value of ``took_s``.
     response_s = 0.0
     is_slow = False
     has_hung = False
-    # True if its routing key or an overload is to blame for its failure.
+    # True if the routing key or an overload caused the failure, not the instance.
     is_excused = False
 
     def __init__(self, instance: Instance) -> None:
@@ -65,7 +67,7 @@ class CallState:
         self.began_s = time.monotonic()
 
     def answered(self, status: int) -> None:
-        """Record the HTTP status of the answer. Reading the body is not timed."""
+        """Record the HTTP status of the response. Reading the body is not timed."""
         self.outcome, self.status = SUCCESS, status
         self.answered_s = time.monotonic()
 
@@ -90,7 +92,7 @@ class CallState:
         self.has_paused |= now_s - (self._read_s or self.answered_s) >= LONG_PAUSE_S
 
     def read_ended(self, *, is_given_up: bool = False) -> None:
-        """Record the end of that wait, if there is one."""
+        """Record the end of a wait for the body, if the caller was waiting."""
         if not (since_s := self.reading_s):
             return
         self._read_s, self.reading_s, self.stalled_s = time.monotonic(), 0.0, 0.0
@@ -107,7 +109,7 @@ class CallState:
         self.reading_s = self.stalled_s = 0.0
 
     def waited_s(self, now_s: float) -> float:
-        """Return how long the instance has owed headers, or more of a finite body."""
+        """Return how long the call has waited for headers or more of a finite body."""
         if self.waits_for_caller:
             return 0.0
         if not self.outcome:
@@ -116,7 +118,7 @@ class CallState:
 
     @property
     def took_s(self) -> float:
-        """How long the caller has waited for the answer."""
+        """How long the caller has waited for the response."""
         return (self.answered_s or time.monotonic()) - self.began_s
 
     @property
@@ -127,5 +129,5 @@ class CallState:
 
     @property
     def is_reached(self) -> bool:
-        """False if its connection has failed."""
+        """False if the connection to the instance could not be made."""
         return self.outcome != NOT_CONNECTED

@@ -1,8 +1,9 @@
 """Calls to other services: picks an instance, measures the call, and counts it.
 
 The list of a called service stays up to date, so a rare call works even while the
-registry is down. The registry does not note that list, or a finished job would count
-as missed. It learns of real calls: by the first read, by reports, and by ``Misses``.
+registry is down. Following that list does not record the client as a caller, or a job
+that has finished would count as a missed service. The registry learns of real calls
+from the first read, from reports, and from ``Misses``.
 """
 
 import asyncio
@@ -56,17 +57,20 @@ from registry.selection.results import (
 )
 from registry.selection.retries import ExpectedRetries
 
-# A call that has no answer after this time counts as given up.
+# A call that has no response after this time counts as given up.
 HANGS_S = 30.0
 # After this time without a response, the instance may have moved: see ``rechecks``.
 OVERDUE_S, OVERDUE_EVERY_S = 1.0, 0.5
 # Each called service is watched. Beyond this number, the longest unused view is closed.
 MAX_VIEWS = 1_000
-# The names that are looked up at once. The retry budget lets so many change replicas.
+# The most names that are looked up concurrently. The retry budget lets this many
+# lookups switch to another replica.
 MAX_LOOKUPS = 12
-# How long a name without an instance is not looked up again: with a view, and without.
+# How long to wait before a name without instances is looked up again: if the name has a
+# view, and if it has none.
 LOOK_AGAIN_S, UNKNOWN_AGAIN_S = 5.0, 1.0
-# How long a call waits for other spellings of a followed name; and of an empty one.
+# How long a call waits for the lookup of other spellings of a watched name: if the
+# service has instances, and if it has none.
 SPELLING_S, EMPTY_SPELLING_S = 1.0, 0.2
 NOT_PERMITTED = 403
 CASE_NOTE = (
@@ -94,11 +98,14 @@ class Choice(TypedDict, total=False):
 class Call(CallState):
     """One call in progress."""
 
-    # True if the instance is cut off, and so is not among the listed ones.
+    # True for a trial call. Its instance is ejected by the circuit breaker, and
+    # therefore not listed.
     is_trial = False
-    # True unless it is a retry. With several versions, it has its key's hash.
+    # ``is_first`` is False for a retry. A first try has the hash of its routing key if
+    # the service has several versions.
     is_first, key_hash = True, 0
-    # What has been reported of it after ``HANGS_S``.
+    # How the call was already reported when it had waited for ``HANGS_S``: for the
+    # comparison of versions, and as hung.
     was_compared = was_hung = False
     was_overdue = False
     # Called again and again on the client's loop while the call is overdue.
@@ -106,7 +113,7 @@ class Call(CallState):
 
     def __init__(self, instance: Instance, view: View) -> None:
         super().__init__(instance)
-        # After a failover, not the service that was asked for.
+        # After a failover, these name the failover service, not the requested service.
         self.view, self.service = view, view.name
         # The policy's limit of the wait for the response headers, or None.
         self.timeout_s = view.timeout_s
@@ -120,19 +127,20 @@ class Calls:
         self._reporter = reporter
         self._trials = trials
         self._views: dict[str, View] = {}
-        # For names in URLs: the registered name, and when to look again if it has no
-        # instance.
+        # For each name in a URL: the registered name, and when to look it up again if
+        # the service has no instance.
         self._found: dict[UrlName, tuple[str, float]] = {}
         self._refused: dict[UrlName, tuple[Refused, float]] = {}
         self._beginning: dict[object, asyncio.Task[View]] = {}
         self._lookups = asyncio.Semaphore(MAX_LOOKUPS)
         self._kept: set[str] = set()
-        # With so many empty views, an unknown name in a URL gets none.
+        # Once this many views are empty, an unknown name in a URL gets no view.
         self.max_empty_views = MAX_VIEWS
         # In an application, the HTTP library's instrumentation makes the CLIENT span.
         self.span_kind = "INTERNAL"
         self._retries = ExpectedRetries()
-        # The calls that began within ``HANGS_S``, and when to look for older ones.
+        # The running calls that have not yet waited for ``HANGS_S``, and when to check
+        # them next.
         self._running: dict[Call, bool] = {}
         self._next_look_s = 0.0
         self._overdue_timer: asyncio.TimerHandle | None = None
@@ -165,14 +173,14 @@ class Calls:
             await self._source.asker.look("/services", timeout_s=timeout_s)
 
     def keep(self, name: str) -> None:
-        """Exempt a service from all bounds: once it is found, it stays followed."""
+        """Exempt a service from all limits, so that it stays watched once found."""
         self._kept.add(name.lower())
 
     async def find(self, wanted: UrlName, wait_s: float = math.inf) -> View:
         """Return the view of the service that a URL names.
 
         Raises Refused, which may be NoInstance. Raises Unavailable after ``wait_s`` or
-        the client's time-out. After ``wait_s`` the look-up goes on, for later calls.
+        the client's timeout. After ``wait_s`` the lookup continues, for later calls.
         """
         if view := self.found(wanted):
             return view
@@ -193,7 +201,7 @@ class Calls:
             return self._remember(wanted, view)
 
     def found(self, wanted: UrlName) -> View | None:
-        """Return what ``find`` has found; None if it must look (again).
+        """Return the cached result of ``find``; None if a lookup is needed.
 
         It may be called from any thread.
         """
@@ -245,7 +253,11 @@ class Calls:
         return view
 
     def _find_overdue(self) -> None:
-        """A machine that drops packets makes no call fail for a long time."""
+        """Run the callbacks for overdue calls, and schedule the next check.
+
+        When a machine drops packets, its calls do not fail for a long time. So an
+        overdue call also makes the client read the list again.
+        """
         loop, now_s = asyncio.get_running_loop(), time.monotonic()
         self._overdue_timer = loop.call_later(OVERDUE_EVERY_S, self._find_overdue)
         for call in self._running.copy():
@@ -292,7 +304,8 @@ class Calls:
     def _remember(self, wanted: UrlName, view: View) -> View:
         self._refused.pop(wanted, None)
         if wanted not in self._found and len(self._found) >= 4 * MAX_VIEWS:
-            self._found.popitem()  # The newest, so a flood of spellings evicts itself.
+            # Evict the newest entry, so that a flood of spellings evicts only itself.
+            self._found.popitem()
         self._found[wanted] = view.name, time.monotonic() + LOOK_AGAIN_S
         return view
 
@@ -304,13 +317,14 @@ class Calls:
         self._refused[wanted] = error, time.monotonic() + for_s
 
     async def _view_of(self, wanted: UrlName, *, is_repeated: bool) -> View:
-        """Ignore a port in the URL, unless a service has it in its name."""
+        """Look up a name. Ignore a port in the URL, unless it is part of the name."""
         try:
             is_plain = wanted.is_exact and not wanted.has_port
             if is_plain and await self._has_instances(wanted.name):
                 return await self.view(wanted.name)
             name = await self._registered_name(wanted)
-            # A repeated name may be a stopped service, so the registry notes it.
+            # A name that is requested repeatedly may be a stopped service, so let the
+            # registry record this read.
             if self._has_room(name) or await self._source.exists(
                 name, is_noted=is_repeated
             ):
@@ -354,7 +368,7 @@ class Calls:
         return choose(wanted, names)
 
     async def refresh(self, view: View) -> None:
-        """See ``ViewSource.refresh``. It also takes the views of ``watch``."""
+        """See ``ViewSource.refresh``. This also accepts the views from ``watch``."""
         await self._source.refresh(view)
 
     def known(self, name: str) -> View | None:
@@ -465,8 +479,9 @@ class Calls:
     def _count_hanging(self) -> None:
         """Count calls that may never end as given up.
 
-        Its version counts such a call again only if it fails. If late successes
-        counted, a canary would lack them at first, and its long polls would look worse.
+        The statistics of the version count such a call again only if it fails. If late
+        successes counted, a canary would lack them at first, and its long polls would
+        look worse.
         """
         now_s = time.monotonic()
         self._next_look_s = now_s + HANGS_S / 10
@@ -508,7 +523,7 @@ class Calls:
             raise
 
     def _permit(self, view: View, choice: Choice, tags: Tags) -> Permit | None:
-        """Return a permit if this call is to be a trial call. A retry never is."""
+        """Return a permit if this call should be a trial call. Retries get none."""
         if choice.get("exclude"):
             return None
         is_suitable = view.suitable_for_trial(
@@ -523,7 +538,7 @@ class Calls:
 
 
 def _is_callers_fault(call: Call) -> bool:
-    """True if a call failed in its caller's turn, or broke after a long pause."""
+    """True if a call failed while waiting for its caller, or after a long pause."""
     if call.outcome in (RESET, "error"):
         return call.has_paused or not call.status
     return call.waits_for_caller
@@ -537,5 +552,5 @@ def _reported(call: Call, outcome: str, meaning: Meaning) -> str:
         return SUCCESS if meaning == "client_error" else CANCELLED
     if outcome in (NOT_CONNECTED, RESET, "timeout"):
         return outcome
-    # Only 5xx answers blame the service.
+    # Only 5xx responses blame the service.
     return "error" if call.status >= 500 else RESET

@@ -1,9 +1,9 @@
 """Finds a service by the name in a URL, where letter case may be lost. Pure.
 
 HTTP libraries write host names in lower case, so ``registry://OrderService/`` arrives
-as ``orderservice``. Names of services differ by letter case. A registry can have
-100,000 of them, sorted, so the search asks for the places where a spelling can stand
-instead of reading all of them:
+as ``orderservice``. Service names are case-sensitive. A registry can have 100,000
+names, which it keeps sorted. So the search reads only the pages on which a spelling of
+the name can be:
 
     ORDERSERVICE ... OrderService ... oRDERSERVICE ... orderservice
     |<- one page ->|                 |<- one page ->|
@@ -38,9 +38,9 @@ class UrlName:
     is_exact: bool
     # The name ends like ``:8080``, which may be a port or a part of the name.
     has_port: bool = field(default=False, repr=False)
-    # They do not change which service is meant, so they are no part of a cache's key.
+    # Tags do not change which service is meant, so they are not part of the cache key.
     tags: tuple[str, ...] = field(default=(), repr=False, compare=False)
-    # What the caller may have meant, if there is no such service.
+    # Advice for the error message if there is no such service.
     hint: str = field(default="", repr=False, compare=False)
 
 
@@ -66,7 +66,8 @@ def url_name(host: str, *, keeps_case: bool = False, login: str = "") -> UrlName
     has_letter = any(unquote(sign).isalpha() for sign in _QUOTED.findall(host))
     name, _, port = host.rpartition(":")
     has_port = bool(name) and port.isdigit()
-    if has_port and is_remote(unquote(name)):  # No datacenter has a colon.
+    # A datacenter's name never contains a colon, so this is a port.
+    if has_port and is_remote(unquote(name)):
         host, has_port = name, False
     hint = ""
     if login and ":" not in login:  # The hint leaves the login out: it may be a token.
@@ -84,7 +85,10 @@ def check_name(name: str) -> None:
 
 
 def _tag_in(option: str) -> str:
-    """A colon belongs to the tag: if a port were cut off, another tag would be left."""
+    """Parse ``tag=TAG``. A trailing ``:8080`` is part of the tag, not a port.
+
+    Removing it as a port would select a different tag.
+    """
     name, _, tag = option.partition("=")
     if name.lower() != "tag" or not tag:
         rule = "only tags may follow the name in a URL: registry://NAME;tag=TAG/PATH"

@@ -9,9 +9,10 @@ from traceback import walk_tb
 # The instance has answered. The status may still make the call a failure.
 SUCCESS = "success"
 CANCELLED = "cancelled"
-# An answer whose status the policy ignores. Only reports of many calls have it.
+# A response whose status the policy ignores. Only batched reports have this outcome.
 IGNORED = "ignored"
-# The caller gave up, and the call had hung or not. The same reports have these.
+# The caller gave up on a call that had hung, or on one that had not. Only batched
+# reports have these outcomes.
 HUNG, GIVEN_UP = "hung", "given_up"
 # A timeout that took far longer than successes do, so it was no long poll.
 HUNG_TIMEOUT = "hung_timeout"
@@ -20,7 +21,8 @@ NOT_CONNECTED = "connect_error"
 # The connection broke, so the instance may have received the request.
 RESET = "reset"
 _BY_NAME = {
-    # Before "Timeout", as the instance has not received the request.
+    # These take precedence over "Timeout", as the instance has not received the
+    # request.
     "ConnectTimeout": NOT_CONNECTED,
     "ConnectTimeoutError": NOT_CONNECTED,
     "ConnectionTimeoutError": NOT_CONNECTED,
@@ -30,9 +32,9 @@ _BY_NAME = {
     "NewConnectionError": NOT_CONNECTED,
     "ServerFingerprintMismatch": NOT_CONNECTED,
     "gaierror": NOT_CONNECTED,
-    "URLError": NOT_CONNECTED,  # urllib has it for every error of the connection.
+    "URLError": NOT_CONNECTED,  # urllib raises it for every connection error.
     "SSLError": NOT_CONNECTED,
-    # The caller's own trouble: its pool of connections is full, its proxy does not
+    # Problems on the caller's side: its connection pool is full, its proxy does not
     # work, or its request is invalid.
     "PoolTimeout": CANCELLED,
     "ClientProxyConnectionError": CANCELLED,
@@ -75,7 +77,8 @@ def outcome_of(error: BaseException | None) -> str:
     """
     if error is None or status_in(error):
         return SUCCESS
-    # For example no route to the host. File errors are subclasses.
+    # A plain OSError is a network error, such as "no route to host". File errors are
+    # subclasses of OSError.
     if type(error) is OSError:
         return NOT_CONNECTED
     names = [kind.__name__ for kind in type(_of_last_try(error)).__mro__]

@@ -18,7 +18,7 @@ Tags = tuple[str, ...]
 
 
 class _Default(str):
-    """A default value, which ``is`` can tell from the same value given by a caller."""
+    """A default string that ``is`` distinguishes from an equal string of a caller."""
 
 
 # Round robin, unless the service's policy names another algorithm.
@@ -48,12 +48,14 @@ class Unreachable:
     An instance returns after ``AVOIDED_S``, after a call that reached it, or when the
     list shows a change of it, such as a new registration.
 
-    One that returns by time alone is *doubtful*. A call that could not connect tries
-    the others first, or several dead instances would use up all its tries.
+    An instance that returns only because the time has passed is *doubtful*. A call that
+    could not connect tries the other instances first, or several dead instances would
+    use up all its tries.
     """
 
     def __init__(self) -> None:
-        # Until when each is avoided, and what the list showed; the oldest comes first.
+        # By address, oldest first: until when the instance is avoided, and the instance
+        # as it was listed.
         self.avoided: dict[str, tuple[float, Instance]] = {}
         self._present: list[Instance] | None = None
         self.doubtful: dict[str, Instance] = {}
@@ -61,23 +63,24 @@ class Unreachable:
     def add(self, instance: Instance, now_s: float) -> None:
         """Avoid an instance from now on."""
         self._present = None
-        self.avoided.pop(instance.address, None)  # The new time is the latest.
+        # Reinsert the entry at the end, to keep the order by time.
+        self.avoided.pop(instance.address, None)
         if len(self.avoided) >= MAX_AVOIDED:
             del self.avoided[next(iter(self.avoided))]
         self.avoided[instance.address] = now_s + AVOIDED_S, instance
 
     def discard(self, instance: Instance) -> None:
-        """Pick an instance again, as a call has reached it."""
+        """Stop avoiding an instance, because a call has reached it."""
         self.doubtful.pop(instance.address, None)
         if self.avoided.pop(instance.address, None) is not None:
             self._present = None
 
     def forget_gone(self, listed: Collection[str]) -> None:
-        """Drop the doubtful addresses that no call can reach and clear any more."""
+        """Forget unlisted doubtful addresses, as no call would ever clear them."""
         self.doubtful = {a: one for a, one in self.doubtful.items() if a in listed}
 
     def present(self, now_s: float) -> list[Instance]:
-        """Return the avoided instances; the same object while they stay the same."""
+        """Return the avoided instances, as the same list object until they change."""
         self._expire(now_s)
         if self._present is None:
             self._present = [instance for _, instance in self.avoided.values()]
@@ -120,5 +123,8 @@ def _canonical(address: str) -> str:
 
 
 def key_of(instance: Instance) -> str:
-    """Return the registry's key for an instance, so that both hash keys alike."""
+    """Return the registry's key for an instance, so that client and registry agree.
+
+    Both must hash a routing key to the same instance.
+    """
     return f"{instance.host}:{instance.port}"

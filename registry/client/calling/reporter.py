@@ -1,11 +1,12 @@
-"""Reports the outcomes of calls to the registry: many at once, and failures soon.
+"""Reports the outcomes of calls to the registry in batches, and failures promptly.
 
 Any thread may count a call; one task sends the reports. A report that may have arrived
 is not repeated, as it would count twice.
 
-If every error were reported soon, the registry would hear a new instance's errors
-seconds before its successes. With many callers, 15 % of errors would look like 50 %.
-So a single error waits for the regular report, unless the last one had that instance.
+If every error were reported promptly, the registry would learn of a new instance's
+errors seconds before its successes. With many callers, 15 % of errors would look like
+50 %. So a single error waits for the regular report, unless the previous report
+included that instance.
 """
 
 import asyncio
@@ -38,15 +39,18 @@ SUCCESS_S = 5.0
 FAILURE_S = 0.25
 # With more instances than this, a report is due as soon as after a failure.
 MAX_INSTANCES = 400
-# Calls to further instances are dropped. So many gather only while the registry hangs.
+# Calls to further instances are not counted. This many instances accumulate only while
+# the registry hangs.
 MAX_WAITING_INSTANCES = 10_000
 # A larger report is sent in parts. A replica takes 1,000 entries and 256 KiB at once.
 MAX_ENTRIES, MAX_BODY_BYTES = 1_000, 128 * 1024
-# The latencies in one report: for each instance, and for MAX_INSTANCES together.
+# The most latency samples in one report: per instance, and in total for MAX_INSTANCES
+# instances.
 MAX_SAMPLE, MAX_SAMPLES = 32, 2_000
-# The registry refuses a report with a longer one.
+# The registry refuses a report that contains a longer latency.
 MAX_LATENCY_S = 86_400.0
-# The field of each failed outcome. Other failures are not the instance's fault.
+# The report field that counts each failed outcome. Other failures are not the
+# instance's fault.
 _FIELDS = {
     "error": "error",
     "reset": "error",
@@ -55,24 +59,26 @@ _FIELDS = {
     HUNG: "hung",
     HUNG_TIMEOUT: "timeout",
 }
-# Time limit of the last report, when the client closes. One connection may time out.
+# Timeout for the last report, when the client closes. It leaves room for one connect
+# timeout.
 CLOSE_S = 1.5
 
-# Not the shared generator, which the program may have seeded for its own use.
+# A separate generator, because the program may have seeded the global one.
 _random = random.Random()
 _log = logging.getLogger("registry.client")
 
 
 def name_of(instance: Instance) -> str:
-    """Return what a report calls an instance.
+    """Return the name by which a report identifies an instance.
 
-    The address of a remote instance may be that of one of ours, but its id is not.
+    A remote instance is named by its id, because a local instance may have the same
+    address.
     """
     return instance.service_id if instance.datacenter else key_of(instance)
 
 
 class FirstTry(msgspec.Struct, gc=False):
-    """A call that counts when versions are compared."""
+    """The first try of a call. Only first tries count when versions are compared."""
 
     meaning: Meaning
     key_hash: int = 0
@@ -96,7 +102,8 @@ class Counts(msgspec.Struct, omit_defaults=True):
 
     service: str
     instance: str
-    # With a factory, 0 is sent, too. The registry refuses an entry without any count.
+    # The factory makes msgspec send the field even if it is 0. The registry refuses an
+    # entry without any count.
     ok: int = msgspec.field(default_factory=int)
     slow: int = 0
     error: int = 0
@@ -108,10 +115,10 @@ class Counts(msgspec.Struct, omit_defaults=True):
     hung: int = 0
     hung_timeouts: int = 0
     excused: int = 0
-    # Not 0 if all these calls had the same routing key.
+    # The hash of the routing key if all these calls had the same key; otherwise 0.
     key_hash: int = 0
     sample_ms: list[float] = []
-    # Never empty, which would mean that all calls were first tries.
+    # Never empty, because an empty list would mean that all calls were first tries.
     first_tries: tuple[FirstTries, ...] = msgspec.field(
         default_factory=lambda: (FirstTries(0),)
     )
@@ -137,16 +144,17 @@ class _InstanceCounts:
     """
 
     before: Counts
-    # The routing key of all calls, and that of all in ``since``; empty if they differ.
+    # The routing key shared by all calls, and the key shared by the calls in ``since``.
+    # Each is empty if the calls had different keys.
     key: str
     since_key: str = ""
     since: Counts | None = None
     calls: int = 0
     ignored: int = 0
     given_up: int = 0
-    # The number of the last successful call.
+    # The sequence number of the last successful call.
     last_success: int = 0
-    # The numbers, latencies and key hashes of some calls.
+    # A random sample of the calls: the sequence number, latency and key hash of each.
     sample: list[tuple[int, float, int]] = field(default_factory=list)
     by_key: dict[int, FirstTries] = field(default_factory=dict)
 
@@ -261,7 +269,7 @@ class Tally:
         return self._is_sooner(now_s + (FAILURE_S if is_urgent else usual_s))
 
     def _is_sooner(self, due_s: float) -> bool:
-        """Set the due time if it is earlier than the present one, and return True."""
+        """Move the due time to ``due_s`` if that is earlier; return True if it was."""
         if self.due_s is not None and self.due_s <= due_s:
             return False
         self.due_s = due_s
@@ -278,13 +286,17 @@ class Tally:
 
 
 class Reporter:
-    """Invariant: the task runs from the first ``start`` to ``close``."""
+    """Sends the counted calls to the registry, from a background task.
+
+    Invariant: the task runs from the first ``start`` to ``close``.
+    """
 
     def __init__(self, asker: Asker) -> None:
         self._asker = asker
         self._tally = Tally()
         self._has_warned = False
-        # The parts of a report that wait. ``close`` may interrupt the task between two.
+        # The unsent parts of a report. They are kept here because ``close`` may cancel
+        # the task between two parts.
         self._unsent: list[list[Counts]] = []
         # Reentrant: the garbage collector may end an abandoned call at any moment.
         self._lock = threading.RLock()
@@ -326,7 +338,8 @@ class Reporter:
                 key=key,
             )
         if is_sooner and self._loop is not None:
-            with suppress(RuntimeError):  # Closed: the last report has been sent.
+            # The loop is closed, so the last report has been sent.
+            with suppress(RuntimeError):
                 self._loop.call_soon_threadsafe(self._sooner.set)
 
     async def close(self) -> None:
@@ -336,7 +349,8 @@ class Reporter:
         try:
             async with asyncio.timeout(CLOSE_S):
                 try:
-                    # A report that is cancelled on its way would be lost.
+                    # Let a report in flight finish: if it were cancelled, it would be
+                    # lost.
                     async with asyncio.timeout(CLOSE_S / 2):
                         await self._is_idle.wait()
                 except TimeoutError:

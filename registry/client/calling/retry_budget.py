@@ -2,7 +2,7 @@
 
 import threading
 
-# The retries that a caller may make before it has earned any, and the most it can save.
+# The retries that a caller starts with, and the most retries that it can save up.
 RESERVE, MAX_SAVED = 10, 100
 
 
@@ -14,7 +14,7 @@ class RetryBudget:
         self._lock = threading.Lock()
 
     def deposit(self, pct: int) -> None:
-        """Count a request, which earns this share of a retry."""
+        """Count a request, which earns ``pct`` percent of a retry."""
         with self._lock:
             self._saved_pct = min(self._saved_pct + pct, 100 * MAX_SAVED)
 

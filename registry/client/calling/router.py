@@ -1,12 +1,13 @@
-"""Picks by the policy of a service, with the registry's own code: ``selection``.
+"""Picks instances by a service's policy, with the registry's own ``selection`` code.
 
     call --destinations--> groups --Chooser--> pool --balancer--> instance
         '-------------------- _Lane ------------------'
 
-A lane remembers the pool for a share of a split, without the unreachable and sick
-instances. It lasts until these or the service change, so most picks do not need the
-chooser. The calls of a sick instance stay in its group and zone. Otherwise one caller
-could send all calls to a canary, or those for the leader to a follower.
+A lane caches the pool for one share of a traffic split, without the unreachable and
+sick instances. It is valid until those instances or the service change, so most picks
+do not need the chooser. The calls that a sick instance would have got stay in its group
+and zone. Otherwise one caller could send all calls to a canary, or the calls for the
+leader to a follower.
 """
 
 import math
@@ -70,7 +71,7 @@ _NOBODY: frozenset[str] = frozenset()
 _CUT_OFF = {state.value: model.Breaker(state, "", 0, 0) for state in model.CUT_OFF}
 _ring_of = lru_cache(maxsize=256)(Ring)
 
-# A balancer, its candidates, and the instance at each of their places.
+# A balancer, its candidates, and the instances in the order of the candidates.
 _Side = tuple[BalancingPolicy, Pool, list[Instance]]
 
 
@@ -89,17 +90,19 @@ class _Registration(model.Registration, frozen=True, kw_only=True):
 
 
 class _Lane(msgspec.Struct):
-    # None: no instance can be picked.
+    # The instances to try first, usually in the caller's zone. None if no instance can
+    # be picked.
     near: _Side | None = None
     # The other zones, if the caller's zone keeps only ``share`` of its calls.
     far: _Side | None = None
     share: float = 1.0
-    # When the weights of starting instances grow; 0 if there are none.
+    # When the lane expires because the weights of instances in slow start grow; 0 if
+    # there are no such instances.
     until_s: float = 0.0
 
 
 class Router:
-    """Picks for one service. Its view's lock protects it."""
+    """Picks instances of one service. The lock of the service's view protects it."""
 
     def __init__(self, name: str, random: Random) -> None:
         """``random``: uniform in [0, 1)."""
@@ -108,7 +111,7 @@ class Router:
         # True if the service has no policy for picks.
         self.is_plain = True
         self._defaults = USUAL
-        # False until the first pick after a change.
+        # False from a change of the service until the next pick applies it.
         self._is_current = False
         self._random = random
         # The calls in progress, by ``key_of``.
@@ -118,22 +121,25 @@ class Router:
         # See ``Avoidance.avoided``.
         self._sick: dict[str, bool] = {}
         self._chooser = Chooser(random, lambda _: False)
-        # Retries take turns of their own, or a failing instance would always be next.
+        # Retries have separate balancers. If they shared the round robin, a failing
+        # instance would always be next.
         self._pools, self._retry_pools = (
             ServicePools(name, since_s=self._since_s, random=random, load=self._load)
             for _ in range(2)
         )
-        # By the split and its share, the balancing policy, the zone and the tags.
+        # The cached lanes, by split, share, balancing policy, zone and tags.
         self._lanes: dict[tuple[Split, int, str, str, Tags], _Lane] = {}
-        # The same by group and policy, as a balancer must always get the same pool.
+        # The same lanes by group and policy, as a balancer must always get the same
+        # pool.
         self._group_lanes: dict[tuple[Group, str], _Lane] = {}
         self._keys: dict[tuple[Destination, ...], set[str]] = {}
         self._entries: dict[str, Entry] = {}
-        # By the identity of each entry: itself, its address, and its instances.
+        # A cache by ``id(entry)``: the entry, its address, and its instances as models.
         self._models: dict[int, tuple[Entry, str, tuple[model.Instance, ...]]] = {}
         self._failed: list[Instance] = []
         self._avoided = _NOBODY
-        # The attribute for each header in a route, by its name in lower case.
+        # The attribute name for each header that a route uses, by the header's name in
+        # lower case.
         self.headers: dict[str, str] = {}
         self._with_key = self._without_key = ROUND_ROBIN
 
@@ -181,7 +187,7 @@ class Router:
         if callee.policy.routes:
             if tags:
                 split = callee.split_for(CallKind(TagFilter(tags), zone, known))
-            else:  # The usual case, without a further call.
+            else:  # The usual case, which saves a function call.
                 split = callee.routes.split_for(known)
             share = split.draw(key, self._random)
         lane = self._lanes.get((split, share, policy, zone, tags))
@@ -211,7 +217,7 @@ class Router:
         avoids_unreachable: bool,
         is_repeated: bool,
     ) -> Instance | None:
-        """Pick from a group of this service; None if all of it is left out."""
+        """Pick from a group of this service; None if all its instances are excluded."""
         policy = self._policy_for(policy, key)
         excluded = self._excluded(exclude, avoids_unreachable)
         pools = self._retry_pools if is_repeated else self._pools
@@ -239,17 +245,19 @@ class Router:
     def suitable_for_trial(
         self, policy: str, key: str, call: CallKind
     ) -> Callable[[Instance], bool]:
-        """Return a test: whether such a call may go to a half-open instance.
+        """Return a predicate that tells if this call may go to a half-open instance.
 
-        A trial call keeps to the routes, the tags and the caller's zone. With hashing,
-        it needs a key that will return to the instance.
+        A trial call respects the routes, the tags and the caller's zone. With
+        consistent hashing, it needs a routing key that will map to the instance once
+        that recovers.
         """
         first = self.callee().destination(call)
         policy, key = self._policy_for(policy, key), str(key or "")
         share = first.split.draw(key, self._random)
         owner = None
         group = first.first_group(share) if policy in NEED_KEYS else None
-        # A substitute for an empty share gives all its keys back.
+        # A group that only substitutes for an empty share will give all its routing
+        # keys back, so their present owner does not matter.
         if group and group.share == share:
             owner = self.pick_from(
                 first,
@@ -311,7 +319,8 @@ class Router:
             self._unreachable.discard(instance)
         self._pools.released(key)
         self._retry_pools.released(key)
-        # The pools of a large service keep fewer balancers than there may be lanes.
+        # Tell the lanes' balancers too, because the pools of a large service may keep
+        # fewer balancers than there are lanes.
         for lane in self._group_lanes.values():
             for side in (lane.near, lane.far):
                 if side is not None:
@@ -331,7 +340,11 @@ class Router:
             self._skip_turn(key)
 
     def _skip_turn(self, key: str) -> None:
-        """If every fifth call is bad, the same one of five instances would get all."""
+        """Advance the balancers by one pick, so that periodic bad calls move on.
+
+        If every fifth call is bad, round robin over five instances would send all bad
+        calls to the same instance.
+        """
         for lane in self._group_lanes.values():
             for balancer, candidates, _ in filter(None, (lane.near, lane.far)):
                 if key in candidates.ranks:
@@ -347,7 +360,7 @@ class Router:
     def _sick_among(
         self, pool: Pool, left_out: frozenset[str], policy: str
     ) -> frozenset[str]:
-        """Return further instances to avoid, but at most half of those that remain."""
+        """Return the sick instances to avoid, at most half of those not left out."""
         found = [
             key
             for key, moves_keys in self._sick.items()
@@ -381,7 +394,7 @@ class Router:
         return avoided | {key_of(entry.instance) for entry in entries if entry}
 
     def _update_avoided(self) -> None:
-        """Find the keys of the unreachable instances that have not changed since."""
+        """Recompute the keys of the unreachable instances that are still unchanged."""
         failed = self._unreachable.present(time.monotonic())
         if failed is not self._failed:
             self._failed, before = failed, self._avoided
@@ -391,7 +404,7 @@ class Router:
                 self._drop_lanes()
 
     def _keys_of(self, instances: list[Instance]) -> frozenset[str]:
-        """Leave out the instances that have changed or left."""
+        """Return the keys of those instances that have neither changed nor left."""
         return frozenset(
             key_of(one)
             for one in instances
@@ -402,7 +415,10 @@ class Router:
     def _next_on_ring(
         self, policy: str, key: str, zone: str, exclude: Collection[str]
     ) -> Instance | None:
-        """Without a policy, a key goes where it would if the excluded ones had left."""
+        """Pick where the key would hash if the excluded instances had left.
+
+        This is only for services without a policy.
+        """
         for group in self.callee().destination(CallKind(zone=zone)).groups(0):
             pool = self._pools.pool(group, time.monotonic())
             for side in self._sides(pool, policy, self._excluded(exclude, True)):
@@ -445,7 +461,7 @@ class Router:
         return self._routing.since_s.get(address_of(key))
 
     def _adopt(self) -> None:
-        """Give the present state to the pools."""
+        """Apply the latest state of the service to the pools, and clear the caches."""
         policy = self._defaults.fill(self._routing.policy)
         if not asks_for(policy, OptIn.SPILL_FACTOR):
             policy = _without_spilling(policy)
@@ -519,7 +535,11 @@ def _instance(known: model.Instance) -> Instance:
 
 
 def _wins_key(instance: Instance, owner: Instance, key: str) -> bool:
-    """An instance's score for a key does not depend on the rest of the ring."""
+    """True if the routing key hashes to ``instance`` rather than to ``owner``.
+
+    A ring of these two is enough, as an instance's score for a key does not depend on
+    the rest of the ring.
+    """
     ids = key_of(instance), key_of(owner)
     ring = _ring_of(ids, (instance.weight or 1, owner.weight or 1))
     return ids[ring.owner(key)] == ids[0]

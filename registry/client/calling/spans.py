@@ -1,8 +1,8 @@
 """Shows each try as a span in the application's trace.
 
-This never imports OpenTelemetry, and begins no trace: a try gets a span only inside a
-span that is being recorded. That span does not become the current one, because a try
-may end in another task or thread, and after the next try has begun.
+This module never imports OpenTelemetry, and starts no trace: a try gets a span only
+inside a span that is being recorded. The try's span does not become the current span,
+because a try may end in another task or thread, and after the next try has begun.
 """
 
 import sys
@@ -18,7 +18,7 @@ _API = "opentelemetry.trace"
 def begin_span(call: CallState, service: str, kind: str) -> None:
     """Set ``call.span`` if a trace is being recorded. ``kind`` names a SpanKind."""
     trace = sys.modules.get(_API)
-    # Another thread may be in the middle of its import.
+    # Another thread may still be importing OpenTelemetry.
     if trace is None or not hasattr(trace, "use_span"):
         return
     if trace.get_current_span().is_recording():
@@ -47,5 +47,5 @@ def end_span(call: CallState) -> None:
 
 @cache
 def _tracer() -> Any:
-    """It follows a provider that the application sets later."""
+    """Return the tracer, which also follows a provider that is configured later."""
     return sys.modules[_API].get_tracer("registry")

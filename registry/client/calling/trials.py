@@ -7,10 +7,11 @@ No call waits for the registry, so the permit is fetched ahead. The replica limi
 trial calls of all clients together. It forgets a permit that is not reported, so a
 client that has no use for its permit does nothing.
 
-A permit would expire before a *quiet* client's next call. So that client expects the
-same gap again, and asks just before its end. It does so only if the half-open instances
-have not changed for several gaps. So busy clients get the permits first, and few of a
-quiet client's calls are trial calls that fail.
+A permit would expire before the next call of a *quiet* client, which calls rarely. So
+such a client assumes that its next call comes after the same gap, and asks for a permit
+just before then. It does so only if the half-open instances have not changed for
+several gaps. So busy clients get the permits first, and few of a quiet client's calls
+are trial calls that fail.
 """
 
 import asyncio
@@ -36,28 +37,31 @@ from registry.client.errors import Refused, RegistryError
 from registry.client.instance import Instance
 from registry.client.watching.view import View
 
-# The pause after each request (L3).
+# The pause after each request. It limits the extra load on the registry (invariant L3
+# in docs/internals/architecture.md).
 REQUEST_EACH_S = 0.25
-# The pause after an answer without a permit. Most callers of a service get this answer.
+# The pause after a response without a permit, which is what most callers of a service
+# get.
 NO_PERMIT_PAUSE_S = 2.0
 # The pause if the replica is too old for permits, or the token may not report.
 REFUSED_PAUSE_S = 60.0
-# A client is quiet after a longer gap between two calls. It waits for so many gaps,
-# and then asks this long before each expected call.
+# A client is quiet if the gap between two calls exceeds QUIET_GAP_S. It then waits for
+# QUIET_WAIT_GAPS gaps, and asks for a permit AHEAD_S before each expected call.
 QUIET_GAP_S, QUIET_WAIT_GAPS, AHEAD_S = 3.0, 4, 1.5
 # The part of a permit's lease in which its call may begin.
 USABLE_PART = 2 / 3
-# The half-open instances that one call looks at. The replica takes no more at once.
+# The most half-open instances that one call considers. A replica accepts no more in one
+# request.
 MAX_CANDIDATES = 10
 MAX_UNREPORTED = 1_000
 
-# Not the shared generator, which the program may have seeded for its own use.
+# A separate generator, because the program may have seeded the global one.
 _random = random.Random()
 _log = logging.getLogger("registry.client")
 
 
 class _Answer(msgspec.Struct):
-    """The answer to ``POST /route/NAME/trial``; empty if there is no permit."""
+    """The response to ``POST /route/NAME/trial``; empty if there is no permit."""
 
     pick: str = ""
     host: str = ""
@@ -74,7 +78,7 @@ class Permit:
 
     instance: Instance
     pick: str
-    # The replica that gave it.
+    # The URL of the replica that issued the permit.
     url: str
     until_s: float
     ends_s: float
@@ -84,7 +88,8 @@ class Permit:
 class _Service:
     permit: Permit | None = None
     asks_from_s: float = 0.0
-    # The instances with a trial call in progress. One that hangs gets no second call.
+    # The instances with a trial call in progress. An instance that hangs gets no second
+    # trial call.
     busy: set[str] = field(default_factory=set)
 
 
@@ -93,7 +98,10 @@ _Ended = tuple[View, Permit, str, float, FirstTry | None]
 
 
 class Trials:
-    """Any thread may take a permit and end its call; one task asks and reports."""
+    """Fetches permits for trial calls, and reports the outcomes of these calls.
+
+    Any thread may take a permit and end its call. One task sends all requests.
+    """
 
     def __init__(
         self,
@@ -108,7 +116,8 @@ class Trials:
         self._lock = threading.RLock()
         self._services: WeakKeyDictionary[View, _Service] = WeakKeyDictionary()
         self._wanted: dict[View, list[Instance]] = {}
-        # What will be wanted for the next call of a quiet client, and when.
+        # The permit requests planned for a quiet client's next call: when to ask, and
+        # for which instances.
         self._planned: dict[View, tuple[float, list[Instance]]] = {}
         self._ended: deque[_Ended] = deque(maxlen=MAX_UNREPORTED)
         self._wake = asyncio.Event()
@@ -122,7 +131,7 @@ class Trials:
             self._task = asyncio.create_task(self._run(), name="registry trial calls")
 
     async def close(self) -> None:
-        """Stop, and leave the outcomes that were not sent to the reporter."""
+        """Stop the task, and hand the unsent outcomes to the regular reporter."""
         if self._task is not None:
             self._task.cancel()
             await asyncio.wait([self._task])
@@ -132,7 +141,7 @@ class Trials:
     def take(
         self, view: View, is_suitable: Callable[[Instance], bool]
     ) -> Permit | None:
-        """Return a permit for a call that begins now, or ask for one for a later call.
+        """Return a permit for a call that begins now, or request one for later.
 
         ``is_suitable``: whether the call could go to an instance.
         """
@@ -186,9 +195,9 @@ class Trials:
     ) -> None:
         """Report a trial call.
 
-        A report by the permit cannot say "slow" or "hung", and is ignored after the
-        permit's end. Such calls are reported by address, like those that mean nothing
-        to a breaker.
+        A report that names the permit cannot say "slow" or "hung", and is ignored after
+        the permit has expired. Slow, hung and late calls are therefore reported by
+        address, as are calls that mean nothing to a breaker.
         """
         with self._lock:
             self._services[view].busy.discard(key_of(permit.instance))
@@ -230,7 +239,7 @@ class Trials:
             for view, (at_s, instances) in list(self._planned.items()):
                 if at_s <= self._clock():
                     del self._planned[view]
-                    # An earlier permit would expire before the call.
+                    # Drop an earlier permit, because it would expire before the call.
                     self._services[view].permit, self._wanted[view] = None, instances
         if self._ended:
             await self._report(self._ended.popleft())
@@ -242,7 +251,7 @@ class Trials:
 
     async def _report(self, ended: _Ended) -> None:
         view, permit, outcome, _, first = ended
-        # No latency: the replica would judge it by the policy, not by ``slow_s``.
+        # Send no latency: the replica would judge it by the policy, not by ``slow_s``.
         body: dict[str, object] = {"pick": permit.pick, "outcome": outcome}
         if first and first.key_hash:
             body["key_hash"] = first.key_hash
@@ -250,7 +259,8 @@ class Trials:
             body["status"] = first.status
         await self._asker.report("/report", body, to=permit.url, is_once=True)
         if outcome == SUCCESS:
-            # Without this, only every second call could be a trial call.
+            # Ask for the next permit now. Otherwise only every second call could be a
+            # trial call.
             with self._lock:
                 self._wanted.setdefault(view, [permit.instance])
 

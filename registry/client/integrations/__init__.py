@@ -1,1 +1,1 @@
-"""The client in other libraries: one module for each, which imports it."""
+"""Integrations with HTTP libraries and web servers, in separate modules."""

@@ -62,7 +62,8 @@ class ServiceSession:
     ) -> None:
         """Make a session for services.
 
-        - ``session``: one that the caller closes; by default a new one.
+        - ``session``: an aiohttp session, which the caller must close. Default: a new
+          session.
         - ``base_url``: ``registry://billing``, for URLs that are only a path.
         """
         refuse(registry, Registry, "use an AsyncRegistry")
@@ -76,10 +77,10 @@ class ServiceSession:
         uvloop_repair.repair(session.connector)
         if TRACE not in session.trace_configs:
             session.trace_configs.append(TRACE)
-        # For URLs that name no service.
+        # The session for URLs that name no service.
         self._others = session
-        # The same session, but it repeats nothing itself: aiohttp would also send PUT
-        # and DELETE again if the connection breaks.
+        # A copy of the session with aiohttp's own retry turned off, because aiohttp
+        # would also resend PUT and DELETE if the connection breaks.
         self._session = copy(session)
         self._session._retry_connection = False
         base: Any = session._request_class
@@ -145,7 +146,8 @@ class ServiceSession:
                 try:
                     yield response
                 except Exception as error:
-                    if error is response.content.exception():  # The answer broke off.
+                    # Reading the body failed.
+                    if error is response.content.exception():
                         call.outcome = outcome_of(error)
                         call.read_began()  # aiohttp may raise without a wait.
                         call.read_ended()
@@ -195,7 +197,7 @@ class ServiceSession:
         *,
         has_stream: bool = False,
     ) -> AsyncIterator[tuple[_T, Call]]:
-        """Send to one instance after the other; yield the answer of the first."""
+        """Try one instance after another; yield the final response and its call."""
         calls, timeout = self._registry.calls, self._timeout(options)
         connect_s = _least(timeout.total, timeout.connect, timeout.sock_connect)
         answer_s, began_s = _least(timeout.total, timeout.sock_read), time.monotonic()
@@ -292,7 +294,8 @@ def _is_retried(error: Exception, hop: Hop, attempts: Attempts) -> bool:
     is_reset = getattr(error, "errno", 0) in (errno.ECONNRESET, errno.EPIPE)
     is_closed = is_reset or isinstance(error, aiohttp.ServerDisconnectedError)
     if is_closed and hop.call.waits_for_caller:
-        hop.call.resume()  # Only a long pause excuses the instance.
+        # The caller is to blame only if it has paused for a long time.
+        hop.call.resume()
     return attempts.failed(outcome_of(error))
 
 
@@ -303,7 +306,7 @@ def _least(*limits: float | None) -> float | None:
 def _limits(
     timeout: aiohttp.ClientTimeout, attempts: Attempts
 ) -> aiohttp.ClientTimeout:
-    """Return what is left of the caller's time limits."""
+    """Return what is left of the caller's timeouts."""
     return aiohttp.ClientTimeout(
         total=attempts.total_s(timeout.total),
         connect=attempts.total_s(timeout.connect, has_lookup=False),

@@ -10,7 +10,7 @@ from aiohttp.abc import AbstractStreamWriter
 
 
 class Body:
-    """Keeps the body of a request until no other instance needs it."""
+    """Keeps a request body open until no retry can need it any more."""
 
     def __init__(self, options: dict[str, Any]) -> None:
         data = options.get("data")

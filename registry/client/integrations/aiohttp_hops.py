@@ -1,8 +1,8 @@
 """Follows a request to an instance through an aiohttp session, and keeps its cookies.
 
 The instances of a service share their cookies. aiohttp keeps cookies by host, and none
-for IP addresses. So they are kept under a host name that stands for the service, in the
-session's own jar.
+for IP addresses. So this module stores them in the session's own jar, under a made-up
+host name that stands for the service.
 """
 
 import re
@@ -36,19 +36,21 @@ class Hop:
         self.is_queued = False
         self._jar = jar
         self._header = header
-        # Names differ by letter case, and host names do not.
+        # Escape capitals and other characters: service names are case-sensitive, and
+        # host names are not.
         label = re.sub("[^a-z0-9.-]", lambda sign: f"_{ord(sign[0]):x}_", service)
         self._host = f"{label}.registry.invalid"
 
     def stop_timer(self) -> None:
-        """End the policy's timeout."""
+        """Cancel the timer for the policy's timeout."""
         if self.timer is not None:
             self.timer.cancel()
 
     def cookies_for(self, url: URL) -> str:
         """Return the Cookie header for a path of the instance."""
         cookies = self._jar.filter_cookies(self._of_service(url))
-        # The jar adds or removes quotes, and gateways then lose the session.
+        # Send each value as it was received. The jar adds or removes quotes, and
+        # gateways then lose the session.
         received = {
             (one.key, one.value): one.coded_value
             for one in (self._jar if cookies else ())
@@ -61,7 +63,7 @@ class Hop:
         return "; ".join([*kept, self._header] if self._header else kept)
 
     def keep_cookies(self, response: aiohttp.ClientResponse) -> None:
-        """Keep the cookies of an answer for the service, and not for its host."""
+        """Keep the cookies of a response for the service, and not for its host."""
         if not response.cookies or not self.is_here(response.url):
             return
         cookies = {name: one.copy() for name, one in response.cookies.items()}
@@ -72,7 +74,7 @@ class Hop:
         self._jar.update_cookies(cookies, self._of_service(response.url))
 
     def status_of(self, end: aiohttp.ClientResponse | Exception) -> int:
-        """Return the status that the instance answered, by how the request ended."""
+        """Return the instance's own status, from the final response or exception."""
         if isinstance(end, aiohttp.ClientResponse):
             url, status = end.url, end.status
         elif isinstance(end, aiohttp.ClientResponseError):
@@ -81,7 +83,8 @@ class Hop:
             url, status = URL(), 0
         if status and self.is_here(url):
             return status
-        return HTTPStatus.FOUND  # What followed was somewhere else.
+        # The instance redirected, and the request ended elsewhere or failed.
+        return HTTPStatus.FOUND
 
     def is_here(self, url: URL) -> bool:
         """Tell if a URL is at the instance."""
@@ -101,21 +104,21 @@ async def _on_redirect(
     _context: SimpleNamespace,
     redirect: aiohttp.TraceRequestRedirectParams,
 ) -> None:
-    """Take the new cookies along to the next page of the same instance."""
+    """Send the updated cookies with a redirect, but only to the same instance."""
     hop, response = HOP.get(), redirect.response
     if hop is None:
         return
     hop.is_redirected = True
     hop.stop_timer()
     hop.keep_cookies(response)
-    # aiohttp 3.11 would send this header and the answer's cookies to any other host.
+    # aiohttp 3.11 would send this header and the response's cookies to any other host.
     redirect.headers.popall("Cookie", None)
     if _IS_AIOHTTP_3_11:
         response.cookies.clear()
     try:
         to = response.url.join(URL(response.headers.get("Location", "")))
     except ValueError:
-        return  # aiohttp reports it.
+        return  # aiohttp reports the invalid location itself.
     if hop.is_here(to) and (cookies := hop.cookies_for(to)):
         redirect.headers["Cookie"] = cookies
 

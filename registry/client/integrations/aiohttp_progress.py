@@ -15,7 +15,7 @@ from registry.client.integrations.progress import HeadersTimer, pieces
 
 @lru_cache
 def watched_requests(base: Any) -> Any:
-    """Extend a session's request class by the policy's timeout, and watched uploads."""
+    """Subclass a request class to apply the policy's timeout and to track uploads."""
 
     class Request(base):  # type: ignore[misc]
         async def send(self, conn: Any) -> Any:
@@ -71,7 +71,7 @@ def watch_body(body: Any, call: CallState) -> None:
 
 
 class _Waits(aiohttp.helpers.BaseTimerContext):
-    """aiohttp enters a body's timer for each wait."""
+    """Records the waits for a body, as aiohttp enters the body's timer for each."""
 
     def __init__(self, timer: Any, call: CallState) -> None:
         self._timer, self._call = timer, call

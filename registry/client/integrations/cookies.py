@@ -1,7 +1,7 @@
 """Cookies of services in the jar of httpx or requests.
 
-These keep them by the host in the URL, which is the name of the service. Three rules
-for hosts are wrong for services:
+These libraries keep cookies by the host in the URL, which here is the name of the
+service. Three of their rules for hosts are wrong for services:
 
 - Cookies of ``shop`` would also go to the service ``eu.shop``.
 - A cookie for a domain would be refused, as the service has another name.
@@ -10,7 +10,7 @@ for hosts are wrong for services:
 
 import threading
 
-# The latest ones are remembered, of all services together.
+# The most recent cookies are remembered, up to this number for all services together.
 MAX_COOKIES = 1_000
 
 
@@ -30,7 +30,7 @@ class ServiceCookies:
 
     def _is_for(self, service: str, cookie: str, is_https: bool) -> bool:
         owners = self._owners.get(cookie)
-        if owners is None:  # The caller's own.
+        if owners is None:  # No service has set this cookie, so the caller has.
             return True
         return service in owners and (is_https or not owners[service])
 

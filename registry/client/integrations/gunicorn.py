@@ -42,7 +42,8 @@ _HELPER = (
     " from registry.client.presence.helper import main; main(*map(int, sys.argv[1:3]))"
 )
 _LOCKS_FD = "_REGISTRY_GUNICORN_LOCKS_FD"
-# By the service's name. On HUP, gunicorn runs its file again, but not ``when_ready``.
+# The latest options, by service name. They are global because on HUP gunicorn runs its
+# configuration file again, but does not call ``when_ready`` again.
 _options: dict[str, dict[str, Any]] = {}
 
 
@@ -60,7 +61,8 @@ def registered(
     The arguments are those of ``AsyncRegistry.registered``; ``port`` and ``host``
     default to gunicorn's ``bind``. Clients in the workers get ``name`` as their caller.
     """
-    # Both fail at the user's line.
+    # Validate the arguments and the setting now, so that an error points to the user's
+    # line.
     claim_of(name, host, port or 0, details, new_id="")
     is_off()
     drain_s = number(drain_s, float, "drain_s")
@@ -81,7 +83,8 @@ def registered(
 class _Helper:
     """The master's side of the helper process.
 
-    gunicorn reaps all children, so only the closed link shows that the helper ended.
+    gunicorn reaps all child processes, so only the closed socket (``_link``) shows that
+    the helper has ended.
     """
 
     def __init__(self, server: Any, name: str) -> None:
@@ -118,7 +121,7 @@ class _Helper:
         is_rolled_back = self._had_successor and not self._server.reexec_pid
         self._had_successor = bool(self._server.reexec_pid)
         if self._sent is None and self._service_id:
-            # A new helper takes over the registration of the one that has ended.
+            # A new helper takes over the registration of the helper that has ended.
             self._send(wanted | {"service_id": self._service_id})
         elif wanted != self._sent or (is_rolled_back and wanted.get("service_id")):
             self._send(wanted)
@@ -138,7 +141,7 @@ class _Helper:
         self._manage()
 
     def _on_term(self) -> None:
-        """Put off TERM until the helper ends. Meanwhile workers are still replaced."""
+        """Delay TERM until the helper ends. Meanwhile workers are still replaced."""
         if self._stop_at_s == math.inf:
             wait_s = HANDOVER_S if self._server.reexec_pid else 0.0
             drain_s = _options[self._name]["drain_s"]
@@ -148,7 +151,8 @@ class _Helper:
     def _on_stop(self, graceful: bool = True) -> None:
         """Leave the list at once, if gunicorn stops for another reason than TERM."""
         if self._pid == os.getpid():
-            # gunicorn ends in order by StopIteration. Its HaltServer has a reason.
+            # gunicorn raises StopIteration for an orderly shutdown. Its HaltServer
+            # exception has a ``reason``.
             error = sys.exception()
             is_orderly = isinstance(error, StopIteration)
             crash = "" if is_orderly else getattr(error, "reason", crash_of(error))
@@ -167,7 +171,7 @@ class _Helper:
                 [sys.executable, "-P", "-c", _HELPER, *arguments],
                 pass_fds=[fd],
                 stdin=theirs.fileno(),
-                start_new_session=True,  # Signals of the terminal are for the master.
+                start_new_session=True,  # Only the master gets the terminal's signals.
             )
         self._link, self._sent, self._unread = ours, None, b""
         self._starts += 1
@@ -213,7 +217,7 @@ def _locks_fd(server: Any) -> int:
 
 
 def _wanted(server: Any, options: dict[str, Any]) -> dict[str, Any]:
-    """Return the order to register, with the defaults that gunicorn's settings give."""
+    """Return the helper's order to register, with defaults from gunicorn's config."""
     # With ``reuse_port``, only the workers have sockets.
     binds = [one.getsockname() for one in server.LISTENERS] or server.cfg.address
     bind = next((one[:2] for one in binds if isinstance(one, tuple)), None)

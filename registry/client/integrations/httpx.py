@@ -147,7 +147,7 @@ class _Upload(httpx.SyncByteStream, httpx.AsyncByteStream):
 
 @dataclass(eq=False)
 class _AsyncBody(httpx.AsyncByteStream):
-    """The body of an answer. The call lasts until the body is closed."""
+    """The body of a response. The call lasts until the body is closed."""
 
     _stream: httpx.AsyncByteStream
     _call: Call
@@ -167,7 +167,7 @@ class _AsyncBody(httpx.AsyncByteStream):
 
 @dataclass(eq=False)
 class _Body(httpx.SyncByteStream):
-    """Like _AsyncBody."""
+    """The blocking counterpart of _AsyncBody. The call lasts until it is closed."""
 
     _stream: httpx.SyncByteStream
     _call: Call
@@ -282,9 +282,10 @@ def _answered(
     attempts: Attempts,
     cookies: ServiceCookies,
 ) -> None:
-    """Prepare for the body. Let redirects and cookies belong to the service."""
+    """Prepare to read the body, and map redirects and cookies to the service."""
     attempts.expect_body(response.headers)
-    # The policy's timeout ends here. httpcore looks this up again for the body.
+    # The policy's timeout covers only the headers, so restore the caller's read
+    # timeout. httpcore reads this value again for the body.
     if attempts.call.timeout_s:
         own_s = request.extensions.get("timeout", {}).get("read")
         there.extensions["timeout"]["read"] = attempts.answer_s(own_s)
@@ -300,7 +301,7 @@ def _answered(
         try:
             to = there.url.join(response.headers["Location"])
         except httpx.InvalidURL:
-            return  # httpx reports it.
+            return  # httpx reports the invalid location itself.
         if (to.scheme, to.netloc) == (there.url.scheme, there.url.netloc):
             rest = str(to).removeprefix(f"{to.scheme}://").partition("/")[2]
             response.headers["Location"] = f"{SCHEME}://{service}/{rest}"

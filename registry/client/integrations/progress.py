@@ -5,12 +5,13 @@ from collections.abc import Callable, Iterable, Iterator
 
 from registry.client.calling.call_state import CallState
 
-# Libraries limit the time of a whole write, so a longer one is split.
+# HTTP libraries apply a timeout to each whole write, so larger writes are split into
+# pieces of this size.
 PIECE_BYTES = 64 * 1024
 
 
 def pieces(part: bytes, call: CallState) -> Iterator[bytes]:
-    """Yield a part of an upload. After it, the call waits for its caller."""
+    """Yield one part of an upload in pieces, then mark the wait for the caller."""
     for at in range(0, len(part), PIECE_BYTES):
         call.resume()
         yield part[at : at + PIECE_BYTES]
@@ -18,7 +19,7 @@ def pieces(part: bytes, call: CallState) -> Iterator[bytes]:
 
 
 def uploaded(parts: Iterable[bytes], call: CallState) -> Iterator[bytes]:
-    """Yield a whole upload."""
+    """Yield a whole upload in pieces, and record its progress in ``call``."""
     call.pause()
     for part in parts:
         yield from pieces(part, call)
@@ -40,7 +41,7 @@ class HeadersTimer:
         self._timer = self._loop.call_later(limit_s - waited_s, self._check)
 
     def cancel(self) -> None:
-        """Stop it, as the response has begun or the try has ended."""
+        """Stop the timer, because the response has begun or the try has ended."""
         self._timer.cancel()
 
     def _check(self) -> None:

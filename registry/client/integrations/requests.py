@@ -7,7 +7,7 @@ For a session of your own: ``session.mount("registry://", RegistryAdapter(regist
 
 requests prepares only http URLs. For other schemes it drops ``params`` before an
 adapter can see them. So importing this module extends ``PreparedRequest.prepare_url``
-to URLs of services. It treats all other URLs as before.
+to URLs of services. All other URLs are treated as before.
 """
 
 import os
@@ -105,7 +105,8 @@ class RegistryAdapter(BaseAdapter):
         super().__init__()
         self._registry = registry
         self._options = checked(options)
-        # By default it keeps connections to 10 hosts: with 11 in turn, none is reused.
+        # The default adapter keeps connections to 10 hosts. With round robin over 11
+        # instances, no connection would be reused.
         self._adapter = adapter or HTTPAdapter(pool_connections=100)
         self._cookies = ServiceCookies()
         self._pid = os.getpid()
@@ -124,7 +125,7 @@ class RegistryAdapter(BaseAdapter):
         It ignores ``proxies``, as the session has added those of the environment.
         """
         if self._pid != os.getpid():
-            self.close()  # Only this process's copies of the sockets.
+            self.close()  # This closes only the child process's copies of the sockets.
             self._pid = os.getpid()
         url = SERVICE_URL.fullmatch(request.url or "")
         if url is None:
@@ -137,7 +138,7 @@ class RegistryAdapter(BaseAdapter):
         calls, view = self._registry.found(name, lookup_limit_s(connect_s, read_s))
         body = b"" if request.body is None else request.body
         has_stream = not isinstance(body, str | bytes)
-        # urllib3 also sends the body within the time limit of the connection.
+        # urllib3 applies the connect timeout also to sending the body.
         is_upload = has_stream or len(body) > SMALL_BODY_BYTES
         with Attempts(
             calls,
@@ -177,7 +178,8 @@ class RegistryAdapter(BaseAdapter):
                     if attempts.failed(_outcome_of(error)):
                         continue
                     is_late = call.timeout_s and call.outcome == TIMEOUT
-                    if is_late and not isinstance(error, requests.Timeout):  # A write.
+                    # A write timed out.
+                    if is_late and not isinstance(error, requests.Timeout):
                         raise requests.ReadTimeout(error, request=request) from error
                     raise
                 if attempts.answered(response.status_code):
@@ -217,7 +219,8 @@ class RegistryAdapter(BaseAdapter):
         return there
 
     def _keep_cookies(self, response: Response, service: str) -> None:
-        # The session reads cookies from the answer of http.client.
+        # The session reads cookies from http.client's original response, so change them
+        # there.
         original = getattr(response.raw, "_original_response", None)
         if original is not None and (cookies := original.msg.get_all("Set-Cookie")):
             del original.msg["Set-Cookie"]
@@ -245,7 +248,7 @@ class _Upload:
 
 
 class _File(_Upload):
-    """urllib3 rewinds a file for its own retries, so this remains one."""
+    """An upload that stays a file, because urllib3 rewinds files for its retries."""
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._body, name)
@@ -269,7 +272,7 @@ def _limit_reads(raw: Any, read_s: float | None) -> None:
 
 
 def _seconds(timeout: Any) -> list[float | None]:
-    """Return the time limits for the connection, for each read, and in total."""
+    """Return the timeouts for the connection, for each read, and in total."""
     if not isinstance(timeout, Timeout):
         connect, read = timeout if isinstance(timeout, tuple) else (timeout, timeout)
         timeout = Timeout(connect=connect, read=read)
@@ -280,7 +283,7 @@ def _seconds(timeout: Any) -> list[float | None]:
 
 
 def _outcome_of(error: OSError) -> str:
-    """Return the outcome of a try that got no answer.
+    """Return the outcome of a try that got no response.
 
     requests raises the same errors in a TLS handshake as after it has sent the request.
     Only the traceback tells whether the instance may have handled the request.
@@ -302,7 +305,10 @@ def _outcome_of(error: OSError) -> str:
 
 
 def _causes(error: object, depth: int = 5) -> Iterator[BaseException]:
-    """Yield an error and those that it wraps. ``__context__`` may be another call's."""
+    """Yield an error and the errors that it wraps.
+
+    ``__context__`` is skipped, because it may belong to another call.
+    """
     if depth and isinstance(error, BaseException):
         yield error
         for inner in (error.__cause__, *error.args):
@@ -318,7 +324,7 @@ def _redirect(response: Response, there: str, service: str) -> None:
         if _origin(to) == _origin(there):
             to = urlsplit(to)._replace(scheme=SCHEME, netloc=service).geturl()
     except ValueError:
-        return  # requests reports it.
+        return  # requests reports the invalid location itself.
     response.headers["Location"] = to
 
 
@@ -330,9 +336,11 @@ def _origin(url: str) -> tuple[object, ...]:
 def _end_with_body(raw: Any, call: Call, end: ExitStack) -> None:
     """End the call when the body has been read, has broken off, or is closed.
 
-    In each case urllib3 releases the connection; after a break, while it raises.
+    In each case urllib3 releases the connection. If the body breaks off, urllib3 does
+    so while it raises the error.
     """
-    # Weak, so that an answer that the caller drops is freed at once, and ends its call.
+    # Use weak references, so that a response that the caller drops is freed at once,
+    # which ends its call.
     release = weakref.WeakMethod(raw.release_conn)
     response, reader = weakref.ref(raw), 0
 

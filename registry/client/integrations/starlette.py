@@ -7,7 +7,8 @@
         async with request.state.registry.call("prices") as instance:
             ...
 
-It imports neither of them, as a lifespan is just a function of the application.
+This module imports neither framework, as a lifespan is just a function that takes the
+application.
 """
 
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence

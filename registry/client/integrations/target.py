@@ -27,11 +27,12 @@ from registry.selection.results import TOO_MANY_REQUESTS
 from registry.selection.retries import MAX_ATTEMPTS, retried
 
 SCHEME = "registry"
-# The user with its @, the name, and the rest.
+# The groups are the login with its @, the service name, and the rest of the URL.
 SERVICE_URL = re.compile(rf"{SCHEME}://([^/?#]*@)?([^/?#]*)(.*)", re.DOTALL | re.I)
-# The ``key`` of one request. Envoy and gRPC hash the same header.
+# The header that sets the routing key of one request. Envoy and gRPC hash the same
+# header.
 KEY_HEADER = "X-Registry-Key"
-# Time limit of a connection if there are other instances to try.
+# The connect timeout while there are other instances to try.
 CONNECT_S = 3.0
 TIMEOUT, REJECTED = "timeout", "rejected"
 
@@ -75,20 +76,22 @@ def refuse(registry: object, wrong: type, advice: str) -> None:
 
 
 def lookup_limit_s(connect_s: float | None, answer_s: float | None) -> float:
-    """Return how long a request with these time limits may wait for the registry.
+    """Return how long a request with these timeouts may wait for the registry.
 
-    It is the longer limit, as a look-up takes several round trips.
+    The result is the longer of the two timeouts, as a lookup takes several round trips.
     """
     return max(connect_s or 0, answer_s or 0) or math.inf
 
 
 class Attempts:
-    """The tries of one request. Together they keep the caller's time limits.
+    """The tries of one request. Together they stay within the caller's timeouts.
 
-    ``with`` picks the first instance, or raises NoInstance, and ends the last try. It
-    may wait for a hand-over of the tags, so a task uses ``async with``.
+    ``with`` picks the first instance or raises NoInstance, and it ends the last try on
+    exit. Entering may wait for a tag to move to another instance, so async code uses
+    ``async with``.
+
     ``failed`` and ``answered`` return True only after they have picked the next
-    instance, so the caller never gives up an answer for a retry that cannot be made.
+    instance, so the caller never discards a response for a retry that cannot be made.
     """
 
     # The present try.
@@ -110,10 +113,11 @@ class Attempts:
         hint: str = "",
         began_s: float = 0.0,
     ) -> None:
-        """``headers`` ignore letter case. ``has_stream``: the body is readable once.
+        """Prepare the tries. ``options`` must have passed ``checked``.
 
-        ``options`` have passed ``checked``. ``tags`` and ``hint`` are the URL's.
-        ``began_s``: when the request began to look up the service.
+        ``headers`` must be case-insensitive. ``has_stream`` means that the body can be
+        read only once. ``tags`` and ``hint`` come from the URL. ``began_s`` is when the
+        request began to look up the service.
         """
         self._calls = calls
         self._view = view
@@ -140,7 +144,7 @@ class Attempts:
         self._answer_s = self._after_lookup_s(answer_s)
         self._connecting_s = 0.0
         self._waited_s = 0.0
-        # It ends the present try.
+        # The context manager of the current try. Exiting it ends the try.
         self._made: AbstractContextManager[object] | None = None
 
     def __enter__(self) -> Self:
@@ -162,7 +166,7 @@ class Attempts:
         self.__exit__(*error)
 
     def _hand_over_s(self) -> float:
-        """A caller that is in a hurry to connect waits for a tag only half as long."""
+        """Return how long to wait for a tag: half the connect timeout, if any."""
         return HAND_OVER_S if self._connect_s is None else self._connect_s / 2
 
     def _begin(self, wait_s: float) -> Self:
@@ -177,7 +181,7 @@ class Attempts:
         return self
 
     def report_now(self) -> None:
-        """Report a try that may last for days. It stays a load until the block ends."""
+        """Report a try that may last for days. It is a load until the block ends."""
         self.call.view.began(self.call.instance)
         self.__exit__(None, None, None)
         self._made = load = ExitStack()
@@ -189,13 +193,13 @@ class Attempts:
         self._calls.bodies.began(self.call, request, headers)
 
     def limited_s(self, limit_s: float | None) -> float | None:
-        """Shorten the limit of a step before the headers to the policy's timeout."""
+        """Cap a timeout for a step before the headers at the policy's timeout."""
         if (timeout_s := self.call.timeout_s) is None:
             return limit_s
         return timeout_s if limit_s is None else min(limit_s, timeout_s)
 
     def detach(self) -> ExitStack:
-        """Let the present try outlast the block; closing the result ends it."""
+        """Keep the current try open after the block; closing the result ends it."""
         end, made, self._made = ExitStack(), self._made, None
         if made is not None:
             end.push(made)
@@ -203,14 +207,14 @@ class Attempts:
 
     @property
     def connect_left_s(self) -> float | None:
-        """What is left of the time limit for connections."""
+        """What is left of the timeout for connections."""
         return _left(self._connect_s, self._connecting_s)
 
     @property
     def connect_s(self) -> float | None:
-        """The time limit of the next connection.
+        """The timeout of the next connection.
 
-        It leaves time for the other instances that may have to be tried.
+        The value leaves time for the other instances that may have to be tried.
         """
         left_s, tries = self.connect_left_s, self._tries_left(NOT_CONNECTED)
         if tries <= 1:
@@ -225,9 +229,9 @@ class Attempts:
         return may_retry and is_late and self._count_left(tried) > 0
 
     def answer_s(self, limit_s: float | None) -> float | None:
-        """Return what is left of a time limit for reading or writing.
+        """Return what is left of a timeout for reading or writing.
 
-        If a time-out would be retried, it leaves time for the other instances.
+        If a timeout would be retried, the result leaves time for the other instances.
         """
         left_s = _left(self._after_lookup_s(limit_s), self._waited_s)
         if (tries := self._tries_left(TIMEOUT)) <= 1:
@@ -235,13 +239,15 @@ class Attempts:
         shared_s = _left(self._answer_s, self._waited_s)
         if shared_s is None or not self._withdraw():
             return left_s
-        self._view.retry_budget.deposit(100)  # The retry is not needed yet.
+        # This was only a check of the budget, so return the retry.
+        self._view.retry_budget.deposit(100)
         return (left_s or shared_s) / tries
 
     def _after_lookup_s(self, limit_s: float | None) -> float | None:
-        """Return what the look-up has left of the time limit of one step.
+        """Subtract the time of the service lookup from the timeout of one step.
 
-        Half of it stays, or a slow registry would cause time-outs of good instances.
+        At least half of the timeout remains. Otherwise a slow registry would make calls
+        to good instances time out.
         """
         return limit_s and max(limit_s - self._lookup_s, limit_s / 2)
 
@@ -253,12 +259,15 @@ class Attempts:
         return max(limit_s - took_s, 0.001) if limit_s else limit_s
 
     def failed(self, outcome: str, *, reported_as: str = "") -> bool:
-        """Record a try without an answer; return True if another one has begun."""
+        """Record a try without a response; return True if another one has begun."""
         self.call.failure, self.call.outcome = outcome, reported_as or outcome
         return outcome in self._retried and self._try_again()
 
     def answered(self, status: int) -> bool:
-        """Record an answer; return True if another try has begun: close the answer."""
+        """Record a response; return True if a retry has begun.
+
+        The caller must then close the response.
+        """
         self.call.answered(status)
         return self.may_retry(status) and self._try_again()
 
@@ -280,7 +289,8 @@ class Attempts:
             or 0 in (self.connect_left_s, _left(self._answer_s, self._waited_s))
             # An instance that was reached may get the retry if there is no other.
             or not self._count_left([] if is_reached else self._tried)
-            # A failed connection has loaded no instance.
+            # A failed connection has put no load on an instance, so its retry needs no
+            # budget.
             or (is_reached and not self._withdraw())
         ):
             return False
@@ -333,7 +343,7 @@ def _left(limit_s: float | None, spent_s: float) -> float | None:
 def host_header(netloc: str) -> str:
     """Return the ``Host`` header for an address.
 
-    The zone of an IPv6 address says something only on this machine.
+    The zone of an IPv6 address is removed, as it has a meaning only on this machine.
 
     >>> host_header("[fe80::7%eth0]:9000")
     '[fe80::7]:9000'
