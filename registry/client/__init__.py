@@ -13,7 +13,7 @@ from importlib.util import find_spec
 
 from registry.wording.shadowed_modules import hiding_files
 
-# Not from `typing`: a user's typing.py would break this line.
+# Not imported from `typing`, because a user's own typing.py would break that import.
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from registry.client.aio import AsyncRegistry
@@ -66,8 +66,8 @@ __all__ = [
     "View",
 ]
 
-# The modules that define those names. They are searched in this order, so the first
-# ones must not import aiohttp, and each comes before the modules that import it.
+# The modules that define the public names. They are searched in this order, so the
+# first ones must not import aiohttp, and each comes before the modules that import it.
 _MODULES = (
     "errors",
     "instance",
@@ -87,7 +87,8 @@ def __getattr__(name: str) -> object:
         try:
             value = next(getattr(one, name) for one in modules if hasattr(one, name))
         except (ImportError, AttributeError) as error:
-            # `from registry.client import …` replaces an AttributeError by its own.
+            # `from registry.client import …` would replace an AttributeError with an
+            # ImportError of its own, and so hide the cause.
             if advice := hiding_files(error):
                 raise ImportError(advice) from error
             raise

@@ -94,7 +94,7 @@ class AsyncRegistry:
     ) -> None:
         """Make a client; it connects when it is first used.
 
-        - ``timeout_s``: the time limit of each call, including retries.
+        - ``timeout_s``: the timeout of each call, including retries.
         - ``headers``: sent with each request, for example for a proxy.
         - ``token``: default: the value of ``SERVICE_REGISTRY_TOKEN``, or the content of
           the file that ``SERVICE_REGISTRY_TOKEN_FILE`` names. The file may change while
@@ -102,7 +102,7 @@ class AsyncRegistry:
         - ``tls``: for a client certificate. By default the authorities are those in the
           file that ``SERVICE_REGISTRY_CA_FILE`` names, else those of the system.
         - ``caller``: the name under which the registry shows this client among the
-          callers of a service; ``-``: not at all. Default: the value of
+          callers of a service; ``-`` hides the client. Default: the value of
           ``SERVICE_REGISTRY_CALLER``, or the service that the client or process has
           registered.
         - ``cache_dir``: keep the lists and policies of ``call`` and ``watch``, and the
@@ -112,10 +112,11 @@ class AsyncRegistry:
 
         Raises ValueError for a wrong argument or setting.
         """
-        is_off()  # To notice a wrong value early.
+        is_off()  # Fail early if SERVICE_REGISTRY_REGISTER has an invalid value.
         given = replica_urls(urls or os.environ.get(URL_SETTING) or DEFAULT_URL)
         authorization = Authorization(given, token)
-        self._timeout_s = timeout_s = float(timeout_s)  # Settings are often texts.
+        # Settings often come as strings.
+        self._timeout_s = timeout_s = float(timeout_s)
         self._caller = Caller(caller)
         self._transport = HttpTransport(
             headers,
@@ -181,7 +182,7 @@ class AsyncRegistry:
             await self.registrations.end_all()
 
     async def _close_views_and_reporter(self) -> None:
-        """Close both at once, as each may wait for a registry that is down."""
+        """Close both concurrently, as each may wait for a registry that is down."""
         last_report = asyncio.create_task(self._reporter.close())
         try:
             await self._views.close()
@@ -215,7 +216,8 @@ class AsyncRegistry:
         instance leaves the list first. Then it has ``drain_s`` seconds to serve callers
         with an older list. An exception that leaves the block is reported as a crash.
 
-        - ``host``: default: the address of this machine on the way to the registry.
+        - ``host``: default: the local address from which this machine reaches the
+          registry.
         - ``details``: see ``registry.client.presence.claim.Details``.
 
         Raises Refused, for example for a wrong field. If no replica can be reached, the
@@ -226,7 +228,8 @@ class AsyncRegistry:
             name, host=host, port=port, drain_s=drain_s, details=details
         )
         loop, within_s = asyncio.get_running_loop(), keeper.leaves_within_s
-        # Before the request, as the instance is listed before the answer arrives.
+        # Handle SIGTERM before registering, because the instance is listed before the
+        # response arrives.
         with DEPARTURES.first(keeper.leave, loop, within_s=within_s) as is_ending:
             await self.registrations.begin(keeper, is_ending=is_ending)
             try:
@@ -283,7 +286,7 @@ class AsyncRegistry:
         if holder.cancelled():
             raise ClientClosed("this client is closed")
         if holder.done():
-            holder.result()  # Raises the refusal.
+            holder.result()  # Raises the error that made the registration fail.
         keeper = cast(Keeper, entered.result())
         keeper.close = lambda: _release(holder)
         return keeper
@@ -341,9 +344,9 @@ class AsyncRegistry:
         If the lock is lost, the block is cancelled and raises LockLost, before the
         registry can grant the lock again.
 
-        - ``ttl_s``: the lock passes on so long after this process has died.
+        - ``ttl_s``: how long the lock stays held after this process has died.
         - ``wait_s``: raise LockHeld after this time. Default: wait for ever.
-        - ``holder``: what people are told. Default: this machine and process.
+        - ``holder``: the holder's name, for display. Default: this machine and process.
 
         >>> async def main():
         ...     async with AsyncRegistry(URLS) as registry:
@@ -416,9 +419,9 @@ class AsyncRegistry:
         """Pick an instance for the calls in the ``with`` block, and report the outcome.
 
         The instance comes from a list in memory, by the policy of the service. Network
-        errors, and exceptions with an HTTP status from 500 (such as those of
-        ``raise_for_status``), count as failures. The registry cuts off an instance that
-        fails for many callers.
+        errors, and exceptions with an HTTP status of 500 or more (such as those of
+        ``raise_for_status``), count as failures. The registry's circuit breaker ejects
+        an instance that fails for many callers.
 
         ``choice``: see ``registry.client.calling.calls.Choice``. With ``tag="leader"``
         only an instance with that tag is picked. Raises NoInstance.

@@ -22,9 +22,9 @@ def ca_file() -> str:
 
 
 def tls_context(urls: Iterable[str]) -> ssl.SSLContext | None:
-    """Return how to verify these replicas; None if none is reached by https.
+    """Return the TLS context for these replicas; None if no URL uses https.
 
-    Raises ValueError if the file cannot be used.
+    Raises ValueError if the CA file cannot be used.
     """
     if not any(url.lower().startswith("https:") for url in urls):
         return None
@@ -35,7 +35,7 @@ def tls_context(urls: Iterable[str]) -> ssl.SSLContext | None:
 
 
 def trusting_setting(file: str, setting: str) -> ssl.SSLContext:
-    """As ``trusting``, but the error names the setting and its file."""
+    """Like ``trusting``, but the error names the setting and its file."""
     try:
         return trusting(file)
     except ValueError as error:

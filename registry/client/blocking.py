@@ -85,7 +85,7 @@ class _Blocking(Generic[P, T]):
     ) -> None:
         self._method = method
         self.__doc__ = method.__doc__
-        # For ``inspect`` and for mocks with autospec.
+        # ``inspect`` and mocks with autospec read the signature from ``__wrapped__``.
         self.__wrapped__ = method
 
     def __call__(self, client: "Registry", /, *args: P.args, **kwargs: P.kwargs) -> T:
@@ -119,7 +119,8 @@ class Registry:
     (8080, True)
     """
 
-    # Set at the first use in each process: gevent may patch locks until then.
+    # Set at the first use in each process, not in ``__init__``, because gevent may
+    # still patch the threading locks until then.
     _thread: LoopThread
 
     def __init__(
@@ -210,7 +211,11 @@ class Registry:
     def _kept_apart(
         self, name: str, kept: Callable[..., AbstractContextManager[Keeper]]
     ) -> Iterator[Registered]:
-        """Keep a registration where the client's own thread stands still."""
+        """Keep a registration alive where uWSGI stops the client's own thread.
+
+        A child process sends the heartbeats. If that cannot start, a separate thread
+        that is never paused sends them.
+        """
         inner, loop = self._running()
         with ExitStack() as stack:
             one: Deputy | Keeper
@@ -321,9 +326,10 @@ class Registry:
         return inner.calls, view
 
     def _refresh(self, view: View) -> None:
-        """Read the list again if the thread may have missed its changes."""
+        """Read the list again if the loop's thread may have missed changes."""
         if self._thread.may_stand_still and view.fresh_until_s < time.monotonic():
-            view.fresh_until_s = time.monotonic() + REFRESH_WITHIN_S  # Others go on.
+            # Move the deadline first, so that other threads do not refresh too.
+            view.fresh_until_s = time.monotonic() + REFRESH_WITHIN_S
             with suppress(ClientClosed):  # A closed view keeps its last list.
                 self._run(lambda inner: inner.calls.refresh(view))
 
@@ -341,7 +347,7 @@ class Registry:
         return self._inner, self._loop
 
     def _start(self) -> asyncio.AbstractEventLoop:
-        """Start in this process, unless another thread just did; return the loop."""
+        """Start the client in this process if necessary, and return its loop."""
         is_forked = self._pid != os.getpid()
         if self._loop is not None and not is_forked:
             return self._loop
@@ -350,7 +356,8 @@ class Registry:
         self._thread = shared()
         loop = self._loop = _add(self._inner, self._thread)
         weakref.finalize(self, close_later, self._inner).atexit = False
-        self._pid = os.getpid()  # Last, as other threads look at it first.
+        # Set this last, because other threads check it without the lock.
+        self._pid = os.getpid()
         return loop
 
 
@@ -478,7 +485,8 @@ def _kept(
             raise
         finally:
             if pid == os.getpid():
-                with suppress(ClientClosed):  # Closing has deregistered it.
+                # Closing the client has already deregistered the instance.
+                with suppress(ClientClosed):
                     wait_for(loop, registrations.end(keeper))
 
 

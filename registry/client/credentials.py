@@ -19,11 +19,12 @@ from registry.wording.redaction import redact_path
 
 # A token file holds one token and white space, so a larger file is the wrong one.
 MAX_FILE_BYTES = 16 * 1024
-# How long a token file may take to get a new secret after the old one has ended.
+# How long a token file may take to get a new secret after the old secret has expired.
 NEW_SECRET_S = 10.0
 TOKEN_SETTING = "SERVICE_REGISTRY_TOKEN"
 FILE_SETTING = "SERVICE_REGISTRY_TOKEN_FILE"
-# Passes a token into a container without a file there or a trace in its process list.
+# Standard input passes a token into a container without a file in the container, and
+# without showing the token in the process list.
 _STDIN = "/dev/stdin"
 # Where shells put the pipe of `<(...)`, which is empty after the first read.
 _DESCRIPTORS = ("/dev/fd/", "/proc/self/fd/")
@@ -59,7 +60,7 @@ def authorization(token: str = "") -> dict[str, str]:
 
 
 def is_from_descriptor() -> bool:
-    """True if the token's file is one that another process cannot open by its name."""
+    """True if the token file is a descriptor, which other processes cannot open."""
     file = file_options.given(FILE_SETTING) or os.environ.get(FILE_SETTING, "")
     return file_name(file).startswith((_STDIN, *_DESCRIPTORS))
 
@@ -70,10 +71,10 @@ def header_from(file: str, setting: str) -> dict[str, str]:
 
 
 class Authorization:
-    """The header for each request to the replicas at ``urls``.
+    """Provides the Authorization header for requests to the replicas at ``urls``.
 
-    The file is read again each time, so that the token can be replaced while its
-    service runs. If one address is https, the token is never sent by http. A client
+    The token file is read for each request, so that the token can be replaced while the
+    service runs. If any address is https, the token is never sent by http. A client
     that moves from http to https names both, and an attacker could otherwise get the
     token by blocking https.
     """
@@ -86,7 +87,8 @@ class Authorization:
         While the file cannot be used, the last token of ``former`` takes its place.
         """
         logins = dict(map(without_login, urls))
-        # The addresses without a user and password, which no message may repeat.
+        # The addresses without user and password, so that messages can show them
+        # safely.
         self.urls = list(logins)
         self._logins = {url: header for url, header in logins.items() if header}
         self._token = token
@@ -100,7 +102,7 @@ class Authorization:
 
     @property
     def has_token(self) -> bool:
-        """True if there was a token when it was last looked for."""
+        """True if a token was found at the last read of the settings."""
         return bool(self._last)
 
     @property
@@ -126,18 +128,20 @@ class Authorization:
 
 
 class Rotation:
-    """Gives a token file time to get a new secret, where a refusal would end a wait.
+    """Gives a token file time to get a new secret, so that a wait survives rotation.
 
-    A replica refuses a blocking request as soon as its secret ends, even if the file
-    has the next one. Without an overlap, the file is written only after that.
+    A replica refuses a blocking request as soon as the request's secret expires, even
+    if the file already has the next secret. If the two secrets do not overlap, the file
+    is written only after the old secret has expired.
     """
 
     def __init__(self) -> None:
-        # None while the token works. A token that has never worked gets no time.
+        # The end of the grace period; None while the token works. A token that has
+        # never worked gets no grace period.
         self._until_s: float | None = 0.0
 
     def accepted(self) -> None:
-        """Note that a replica knew the token."""
+        """Record that a replica has accepted the token."""
         self._until_s = None
 
     def may_be_under_way(self) -> bool:
@@ -166,9 +170,9 @@ def without_login(url: str) -> tuple[str, dict[str, str]]:
 
 
 def file_name(setting: str) -> str:
-    """Return the file that a setting means: env files leave quotes and ``~`` in it."""
+    """Return the path in a setting, without the quotes and ``~`` of env files."""
     name = setting.strip().strip(_QUOTES)
-    with suppress(RuntimeError):  # There is no such home.
+    with suppress(RuntimeError):  # The home directory cannot be found.
         return name and str(Path(name).expanduser())
     return name
 
@@ -193,7 +197,7 @@ def _text(name: str, setting: str) -> str:
             return decode(_piped(name))
         with Path(name).open("rb") as file:
             return decode(file.read(MAX_FILE_BYTES))
-    except ValueError as error:  # Its text has a position, but none of the content.
+    except ValueError as error:  # The error names a position, but quotes no content.
         raise ValueError(f"{setting}: {name}: {error}") from None
     except OSError as error:
         raise ValueError(
@@ -203,13 +207,16 @@ def _text(name: str, setting: str) -> str:
 
 @lru_cache(1)
 def _standard_input() -> bytes:
-    """Read it once: a pipe is empty afterwards, and another user may own its file."""
+    """Read standard input only once, and through its descriptor.
+
+    A pipe is empty after the first read, and ``/dev/stdin`` may belong to another user.
+    """
     with open(0, "rb", closefd=False) as file:
         return file.read(MAX_FILE_BYTES)
 
 
 def is_pipe(name: str) -> bool:
-    """True if the file can be read only once, as that of a shell's ``<(...)``."""
+    """True if the file is a pipe, such as ``<(...)``, and can be read only once."""
     try:
         return Path(name).is_fifo()
     except OSError:
@@ -223,7 +230,7 @@ def _piped(name: str) -> bytes:
 
 
 def _header(text: str, where: str) -> dict[str, str]:
-    """Make the header. Messages do not contain the text, as they end up in logs."""
+    """Build the header. Errors never quote ``text``, because they end up in logs."""
     words = text.split()
     if len(words) == 2 and words[0].lower().rstrip(":") == "bearer":
         del words[0]

@@ -1,4 +1,4 @@
-"""Reads the JSON of replicas of other versions. Pure.
+"""Decodes JSON leniently, as replicas may run another version. Pure.
 
 A field that is null, or of another type than expected, is converted if its meaning is
 clear, else it gets its default. So one odd field does not cost a client all instances
@@ -53,7 +53,7 @@ def decode(text: bytes, kind: type[T]) -> T:
 
 
 def _fitted(value: object, kind: Any) -> Any:
-    """Convert to this type without the parts that do not fit.
+    """Convert a value to the type ``kind``, and drop the parts that do not fit.
 
     Raises ValidationError if a required field is missing or does not fit.
     """

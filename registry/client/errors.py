@@ -38,7 +38,7 @@ class RegistryError(Exception):
 
 
 def _safe(text: object) -> object:
-    """Hide secrets: errors end up in logs, and can repeat what a program was given."""
+    """Hide secrets, because errors end up in logs and may quote a program's input."""
     return redact(text) if isinstance(text, str) else text
 
 
@@ -63,7 +63,7 @@ class InvalidRequest(Refused):
 
     @classmethod
     def of(cls, field: str, detail: str) -> "InvalidRequest":
-        """Return what the registry would answer, for a mistake that we find first."""
+        """Build the error that the registry would send, for a client-side check."""
         return cls(detail, code="invalid_field", status=400, field=field)
 
 

@@ -8,13 +8,14 @@ program that the command starts does not inherit the command's token.
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-# By variable: the option's name, and its file. The file is empty if none was given.
+# Maps each variable to the name of its option and the option's file. The file is empty
+# if none was given.
 _options: dict[str, tuple[str, str]] = {}
 
 
 @contextmanager
 def offered(variable: str, option: str, file: str) -> Iterator[None]:
-    """Let an option override a variable. Without a file, an outer option stays."""
+    """Let an option override a variable. If ``file`` is empty, an outer file stays."""
     outer = _options.get(variable)
     _options[variable] = (option, file or given(variable))
     try:
@@ -32,12 +33,12 @@ def given(variable: str) -> str:
 
 
 def source(variable: str) -> str:
-    """Return the name by which the user has set it: the option or the variable."""
+    """Return the name of the option if the user gave it, else that of the variable."""
     option, file = _options.get(variable, ("", ""))
     return option if file else variable
 
 
 def or_option(variable: str) -> str:
-    """Return the end of an advice to set the variable; empty if it has no option."""
+    """Return ", or use OPTION" for an error message; empty if there is no option."""
     option, _ = _options.get(variable, ("", ""))
     return option and f", or use {option}"

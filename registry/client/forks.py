@@ -12,9 +12,10 @@ T = TypeVar("T")
 
 
 class PerProcess(Generic[T]):
-    """Calling it returns this process's value, which the first call makes.
+    """Holds one value per process. The first call in a process creates the value.
 
-    It has no lock, as a thread of the parent process might have held it.
+    This class uses no lock, because a thread of the parent process might have held that
+    lock during the fork.
     """
 
     def __init__(self, make: Callable[[], T]) -> None:
@@ -29,7 +30,8 @@ class PerProcess(Generic[T]):
         pid = os.getpid()
         if pid not in self._values:
             self._values.setdefault(pid, self._make())
-            # A later descendant may get the id of an ancestor that has ended.
+            # Remove the entries of ancestors: a later descendant may get the process id
+            # of an ancestor that has ended.
             for other in self._values.copy().keys() - {pid}:
                 self._inherited.append(self._values.pop(other, self._values[pid]))
         return self._values[pid]

@@ -6,7 +6,8 @@ All greenlets share one real thread, which has two effects that we must undo:
    and ``asyncio.run`` fails.
 2. A fork copies them, so a child would go on to use its parent's connections.
 
-The other greenlets run while the loop waits in its selector, so the remedy is there.
+The other greenlets run while the loop waits in its selector, so both fixes are in the
+selector.
 """
 
 import asyncio

@@ -9,10 +9,11 @@ from registry.names.addresses import canonical_host, host_port, scheme_at
 
 MetadataValue = str | int | float | bool
 
-# What may stand in a URL as it is, as the % of a character that is quoted already.
+# The characters that stay unquoted in a URL. They include %, so that quoted characters
+# are not quoted twice.
 _URL_SIGNS = "/?#%:@!$&'()*+,;=[]~"
 _BARE_PERCENT = re.compile("%(?![0-9A-Fa-f]{2})")
-# What a caller fills in later, by ``format`` or ``%``.
+# Matches placeholders that a caller fills in later with ``format`` or ``%``.
 _PLACEHOLDER = re.compile(r"(\{\w*\}|(?<![^/=])%(?:\(\w+\))?[sd](?![^/?&]))")
 
 
@@ -28,7 +29,7 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True):
 
     service_id: str
     host: str
-    # 0: it has named none, which other protocols allow.
+    # 0 means that the instance registered without a port, as other protocols allow.
     port: int
     status: str = "healthy"
     weight: int = 1
@@ -40,17 +41,21 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True):
     registered_at: str = ""
     # Empty in a view, as the registry does not push heartbeats.
     last_heartbeat: str = ""
-    # Why it has this status; empty in a view.
+    # Why the instance has this status; empty in a view.
     cause: str = ""
-    # The linked datacenter that it runs in; empty: ours.
+    # The linked (federated) datacenter in which the instance runs; empty if it is
+    # local.
     datacenter: str = ""
-    # True if that datacenter has rolled back or retired its version.
+    # True if the instance's datacenter has rolled back or retired the instance's
+    # version.
     held_back: bool = False
-    # What the replica has found; empty if the other fields imply it. Use ``scheme``.
+    # The scheme as the replica reports it; empty if the other fields imply it. Read the
+    # property ``scheme`` instead.
     _scheme: str = msgspec.field(default="", name="scheme")
 
     def __post_init__(self) -> None:
-        # A needless value would change equality, and outlast a copy's new port.
+        # Drop a redundant scheme. It would affect equality, and a copy with a new port
+        # would keep it.
         said = self._scheme
         if said and said == scheme_at(self.port, self.metadata, self.health_endpoint):
             msgspec.structs.force_setattr(self, "_scheme", "")
@@ -62,7 +67,7 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def netloc(self) -> str:
-        """The address in a URL. Without a port, the usual one of the scheme is called.
+        """The address for use in a URL. Port 0 is left out, so the default applies.
 
         >>> Instance(service_id="x", host="pay", port=0).url("/invoices")
         'http://pay/invoices'
@@ -103,18 +108,21 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True):
 class Pick(msgspec.Struct, frozen=True, kw_only=True):
     """An instance that the registry chose for a call."""
 
-    # The service of the instance; after a failover, not the one that was asked for.
+    # The service of the instance. After a failover, it differs from the requested
+    # service.
     service: str
     instance: Instance
     policy: str = ""
     # Other instances to try, in this order.
     alternates: tuple[Instance, ...] = ()
-    # True if nearly all instances are cut off, so that these are picked as well.
+    # True in panic mode: circuit breakers have ejected nearly all instances, so ejected
+    # instances are picked as well.
     panic: bool = False
-    # The id of the call for its report; empty without a lease.
+    # The id that identifies this call in its report; empty without a lease.
     pick: str = ""
     lease_ms: int = 0
-    # The replica that picked. It counts the call as in progress until it is reported.
+    # The replica that made the pick. It counts the call as in progress until the call
+    # is reported.
     report_to: str = ""
 
 
@@ -124,5 +132,6 @@ class ServiceSummary(msgspec.Struct, frozen=True, kw_only=True):
     service_name: str
     instances: int
     healthy: int
-    # Another token's service that this name means where letter case or a port is lost.
+    # The service that this name means in another letter case or without its port, if
+    # another token's service had the name first. Otherwise empty.
     barred_by: str = ""

@@ -16,7 +16,7 @@ from registry.client.greenlets import are_threads_green
 
 T = TypeVar("T")
 
-# A resolver that hangs must not cost a thread for each try.
+# Limits the threads, so that a hanging resolver does not cost a new thread per try.
 MAX_THREADS = 64
 
 _loops: weakref.WeakSet[asyncio.AbstractEventLoop] = weakref.WeakSet()
@@ -30,9 +30,9 @@ def has_lookups(loop: asyncio.AbstractEventLoop) -> bool:
 class Lookups(ThreadPoolExecutor):
     """Runs each job in a daemon thread of its own. Only one thread may submit.
 
-    Python joins the threads of its own pool when the process ends. After a fork without
-    its hooks, the child would wait forever for those of its parent. asyncio demands the
-    base class.
+    Python joins the threads of the standard pool when the process ends. After a fork
+    that skips Python's hooks, the child would wait forever for its parent's threads.
+    This class inherits from ThreadPoolExecutor only because asyncio demands it.
     """
 
     def __init__(self) -> None:
@@ -41,14 +41,14 @@ class Lookups(ThreadPoolExecutor):
         self._is_green = are_threads_green()
 
     def serve(self, loop: asyncio.AbstractEventLoop) -> None:
-        """Resolve the names of this loop."""
+        """Become the default executor of this loop, which resolves its host names."""
         loop.set_default_executor(self)
         _loops.add(loop)
 
     def submit(
         self, job: Callable[..., T], /, *args: Any, **kwargs: Any
     ) -> "Future[T]":
-        """Start a job. Raises OSError, like a failed look-up, if too many hang."""
+        """Start a job. Raises OSError, like a failed lookup, if too many hang."""
         future: Future[T] = Future()
 
         def run() -> None:
@@ -59,7 +59,9 @@ class Lookups(ThreadPoolExecutor):
                     future.set_exception(error)
 
         if are_threads_green() and not self._is_green:
-            run()  # The loop is older than the patch, and would let no greenlet run.
+            # The loop was created before the monkey patch, so it would never let a
+            # greenlet run. Run the job inline instead.
+            run()
             return future
         running = [one for one in self._started if one.is_alive()]
         if len(running) >= MAX_THREADS:

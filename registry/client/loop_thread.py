@@ -43,7 +43,7 @@ class LoopThread:
     """
 
     def __init__(self, *, may_pause: bool = True) -> None:
-        # Held while a client starts, so that threads that use it first share the start.
+        # Held while a client starts, so that concurrent first calls start it only once.
         self.starting = threading.Lock()
         self._lock = threading.Lock()
         self._clients: set[AsyncRegistry] = set()
@@ -53,7 +53,8 @@ class LoopThread:
         self.may_stand_still = uwsgi.stops_threads()
         self._may_pause = may_pause
         self._waiting = 0
-        # Ends the pause; None while there is none.
+        # The function that resumes the paused thread; None while the thread is not
+        # paused.
         self._resume: Callable[[], None] | None = None
 
     def add(self, client: AsyncRegistry) -> asyncio.AbstractEventLoop:
@@ -71,7 +72,7 @@ class LoopThread:
             return self._running[0]
 
     def close(self, client: AsyncRegistry) -> None:
-        """Close a client, and wait for that. The last one ends the thread."""
+        """Close a client and wait for it. Closing the last client ends the thread."""
         with self._lock:
             if self._running is None or client not in self._clients:
                 return
@@ -91,7 +92,8 @@ class LoopThread:
 
     def close_later(self, client: AsyncRegistry) -> None:
         """Close a garbage collected client, without waiting. Any thread may call it."""
-        # No lock: the garbage collector can call this in a thread that holds it.
+        # Take no lock: the garbage collector can call this method in a thread that
+        # already holds the lock.
         if self._running is not None and client in self._clients:
             loop = self._running[0]
             loop.call_soon_threadsafe(lambda: loop.create_task(self._close(client)))
@@ -125,7 +127,7 @@ class LoopThread:
                     self._pause()
 
     def _pause(self) -> None:
-        """Return when no thread of ours wants the GIL any more."""
+        """Pause the loop's thread, and wait until none of our threads needs the GIL."""
         if self._running is None or are_threads_green():
             return
         paused, resumed = threading.Lock(), threading.Lock()
@@ -144,8 +146,8 @@ class LoopThread:
 
 
 shared = PerProcess(LoopThread)
-# For the registrations that need a deputy, but can have none. It is idle between two
-# heartbeats, so a fork rarely meets it at work.
+# This thread keeps the registrations that need a child process (``Deputy``) but cannot
+# start one. It is idle between heartbeats, so a fork rarely happens while it works.
 never_paused = PerProcess(lambda: LoopThread(may_pause=False))
 atexit.register(lambda: shared().end())
 atexit.register(lambda: never_paused().end())
@@ -173,7 +175,8 @@ def _result(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T:
         work.close()
         raise ClientClosed(_CLOSED) from None
     try:
-        # A loop that is just ending never starts the work, and reports nothing.
+        # A loop that is shutting down never starts the work and never completes the
+        # future, so check regularly whether the loop has closed.
         while not wait([future], CHECK_EVERY_S).done:
             if loop.is_closed():
                 raise ClientClosed(_CLOSED)

@@ -1,8 +1,8 @@
 """The client class from the documentation of the earlier registry.
 
-``from registry.client import ServiceRegistryClient`` replaces copies of it: the methods
-and answers are the same. In addition it has time-outs and tries several replicas, and a
-heartbeat for a lost registration registers it again under the same id.
+``from registry.client import ServiceRegistryClient`` replaces copies of that class: the
+methods and results are the same. In addition, this class has timeouts and tries several
+replicas, and a heartbeat for a lost registration registers it again under the same id.
 """
 
 import msgspec

@@ -1,7 +1,7 @@
-"""Tells where uWSGI does not let a thread run in the background.
+"""Detects when uWSGI does not let a thread run in the background.
 
-- Its first process loads the application, and then forks without Python's locks. If a
-  thread holds the GIL at that moment, or only waits for it, the new worker hangs.
+- uWSGI's first process loads the application, and then forks without Python's locks. If
+  a thread holds the GIL at that moment, or only waits for it, the new worker hangs.
 - Before 2.0.27, and without ``enable-threads``, a worker keeps the GIL while it waits
   for a request. Threads run only during requests.
 """
@@ -28,7 +28,7 @@ def stops_threads() -> bool:
 
 
 def leave_server() -> None:
-    """Make a child that Python has forked an ordinary process, without the sockets."""
+    """Detach a forked child from uWSGI: close uWSGI's sockets and drop its module."""
     server = _server()
     for descriptor in getattr(server, "sockets", ()):
         with suppress(OSError):
@@ -39,5 +39,5 @@ def leave_server() -> None:
 def _server() -> Any:
     """Return uWSGI's module, which exists only inside the server."""
     server = sys.modules.get("uwsgi")
-    # Tests of applications put mocks there.
+    # The tests of applications may put a mock module into ``sys.modules``.
     return server if isinstance(getattr(server, "has_threads", None), int) else None

@@ -1,1 +1,1 @@
-"""Locks and elections: wait for a grant, keep it, and give up before the registry."""
+"""Locks and elections: acquire, renew, and give up before the registry's TTL ends."""

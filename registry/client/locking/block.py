@@ -2,8 +2,9 @@
 
     wait for the grant --> the work --> release --> LockLost, if it was lost meanwhile
 
-A loss cancels an ``async with`` block. A thread cannot be interrupted, so a ``with``
-block must look at its lock. In both, the release comes after the work has ended.
+Losing the lock cancels an ``async with`` block. A thread cannot be interrupted, so a
+``with`` block must check its lock. In both cases, the lock is released after the work
+has ended.
 
 If SIGTERM has stopped the work, the error is held back until the program has got the
 signal. So a program without a handler ends as usual, and not with a traceback.
@@ -33,12 +34,12 @@ from registry.client.locking.locks import Locks, Run
 from registry.client.presence.signals import DEPARTURES
 from registry.client.presence.unentered import Reminder
 
-# A block that goes on after its cancellation gets the next one after this share of the
-# TTL, or shortly before the lock can pass on, whichever is later.
+# If a block keeps running after its cancellation, it is cancelled again after this
+# share of the TTL, or shortly before the lock can pass on, whichever is later.
 AGAIN_SHARE = 1 / 5
 _SIGNAL_LOOK_S = 0.05
 
-# Makes the contender, with this ``on_change``.
+# A factory that creates the contender with the given ``on_change`` callback.
 NewContender = Callable[[Locks, Callable[[Lock], None]], Contender]
 
 _log = logging.getLogger("registry.client")
@@ -52,7 +53,7 @@ _nesting = _Nesting()
 
 
 class LockBlock:
-    """Holds a lock, once: in ``async with`` for AsyncRegistry, else in ``with``."""
+    """A single-use lock block: ``async with`` for AsyncRegistry, else ``with``."""
 
     def __init__(
         self,
@@ -147,7 +148,8 @@ class LockBlock:
                         with suppress(ClientClosed):
                             run(contender.release())
         except (LockLost, ClientClosed):
-            # The signal waits for the outer blocks, which need the error to end.
+            # Only the outermost block waits for the signal. The signal is held until
+            # the outer blocks end, and they need this error to end.
             while _nesting.depth == 1 and DEPARTURES.holds_signal:
                 time.sleep(_SIGNAL_LOOK_S)
             raise
@@ -160,15 +162,16 @@ class LockBlock:
         async def stop() -> None:
             await asyncio.wait([contender.stop("the process has got SIGTERM")])
 
-        if self._is_election:  # Its registration stops it.
+        if self._is_election:  # The candidate is stopped when its registration leaves.
             return nullcontext()
         return DEPARTURES.last(stop, loop, within_s=STOP_S)
 
 
 class _Canceller:
-    """Cancels the task of a block at a loss, and turns that into LockLost.
+    """Cancels a block's task when the lock is lost, and raises LockLost instead.
 
-    It counts cancellations like ``asyncio.timeout``, so those of others pass through.
+    It counts its cancellations like ``asyncio.timeout``, so cancellations from other
+    sources pass through.
     """
 
     def __init__(self) -> None:

@@ -5,8 +5,8 @@
 Each contender has an id of its own. So a request that was delayed on its way cannot
 release a later grant.
 
-Only ``release`` lets a lock pass on early, as only its caller knows that the work has
-stopped. Everything else merely tells the holder to stop, and ends the renewals.
+Only ``release`` lets a lock pass on early, because only its caller knows that the work
+has stopped. The other methods merely tell the holder to stop, and end the renewals.
 """
 
 import asyncio
@@ -55,7 +55,8 @@ ELECTION_PREFIX = "leader:"
 RELEASE_S = 3.0
 # How long ``stop`` waits for the work to end and the lock to be released.
 STOP_S = 3.0
-# A candidate that is not listed for so long says so. Most are only starting.
+# A candidate logs a warning after its instance has been unlisted for this long. Most
+# unlisted candidates are only starting.
 UNLISTED_S = 5.0
 
 _log = logging.getLogger("registry.client")
@@ -92,8 +93,8 @@ class Contender:
     ) -> None:
         """``on_change`` is called on the loop after each renewal, and at a loss.
 
-        If it raises, the lock is lost. If ``address`` returns one, a candidate leads
-        only while its id is registered there. Raises InvalidRequest.
+        If ``on_change`` raises, the lock is lost. If ``address`` returns an address, a
+        candidate leads only while its id is registered there. Raises InvalidRequest.
         """
         _check_name(name, is_election=bool(service_id))
         self._requests = requests
@@ -118,10 +119,10 @@ class Contender:
         self._url = ""
         # True once a request for the lock may have succeeded.
         self._may_hold = False
-        # Why it neither waits nor renews any more; empty until then.
+        # Why the contender has stopped waiting and renewing; empty until then.
         self._why_ended = ""
         self._doubt = asyncio.Event()
-        # What waits for the lock or keeps it.
+        # The tasks that wait for the lock, or that renew and watch it.
         self._tasks: list[asyncio.Task[Any]] = []
         self._guard: asyncio.TimerHandle | None = None
         self._releasing: asyncio.Task[None] | None = None
@@ -129,7 +130,7 @@ class Contender:
         self._over: asyncio.Future[None] | None = None
 
     async def acquire(self, wait_s: float | None = None) -> Lock:
-        """Wait for the lock; None: for ever, also through outages of the registry.
+        """Wait for the lock. Without ``wait_s``, wait forever, even through outages.
 
         After ``wait_s`` it raises LockHeld or Unavailable. Raises Refused at once, and
         ClientClosed when the client is closed or the registration leaves.
@@ -160,9 +161,10 @@ class Contender:
             self._end(why)
 
     def stop(self, why: str) -> asyncio.Future[None]:
-        """Like ``lose``, but it also ends a wait. The result is done within STOP_S.
+        """Like ``lose``, but also end a wait for the lock.
 
-        It is done earlier if the lock is released.
+        The returned future is done when the lock is released, or after STOP_S at the
+        latest.
         """
         self._end(why)
         return self._over_within(STOP_S)
@@ -215,7 +217,8 @@ class Contender:
                 queue.release()
 
     async def _take(self, within_s: float) -> Lock:
-        # An answer can be too late to rely on. The same request then renews the lock.
+        # A grant can arrive too late to rely on. Repeating the same request then renews
+        # the lock.
         for limit_s in (within_s, TRY_S):
             may_hold, self._may_hold = self._may_hold, True
             query = f"?address={quote(own)}" if (own := self._address()) else ""
@@ -251,7 +254,8 @@ class Contender:
         self._look_later(lock)
 
     def _look_later(self, lock: Lock) -> None:
-        # A timer, not a task: after a blocked loop it runs before the work is woken.
+        # Use a timer instead of a task: after the loop was blocked, the timer runs
+        # before the holder's work resumes.
         self._guard = asyncio.get_running_loop().call_later(
             min(lock.valid_for_s, LOOK_S), self._look, lock
         )
@@ -292,7 +296,11 @@ class Contender:
                 self._on_change(lock)
 
     async def _watch(self, lock: Lock) -> None:
-        """Learn at once of a break or a drain. Only a renewal's answer is believed."""
+        """Watch the lock, to notice at once if it is broken or its holder drained.
+
+        A change only triggers a renewal. The renewal's response decides whether the
+        lock is lost.
+        """
         async with self._requests.watches_of_holders:
             while True:
                 with suppress(RegistryError):
@@ -367,12 +375,18 @@ class Contender:
             self._set_over()
 
     async def _send_release(self) -> None:
-        """A holder outlasts an outage, as the registry does not count that time."""
+        """Send the release. A former holder keeps trying until an outage ends.
+
+        The registry does not count an outage against the TTL, so the lock would still
+        be held afterwards.
+        """
         try:
             async with asyncio.timeout(self._ttl_s):
                 await self._insist("DELETE", lambda _failure: None)
         except TimeoutError:
-            if self._lock is None:  # An outage can leave any number of failed tries.
+            # Only holders keep trying: an outage can leave any number of contenders
+            # that never got the lock.
+            if self._lock is None:
                 raise
             await self._requests.release_late(self._path, self._ttl_s)
 
@@ -386,9 +400,9 @@ class _Waiter:
         self._ttl_s = ttl_s
         self._logged: set[str] = set()
         self._rotation = Rotation()
-        # When the wait began, or last was an ordinary one for another holder.
+        # When the wait began, or when it was last an ordinary wait for another holder.
         self._usual_s = requests.clock()
-        # It grows while a replica shows a free lock that is then refused.
+        # This pause grows while a replica shows the lock as free, but then refuses it.
         self._pause_s = 0.0
 
     def goes_on_after(self, error: RegistryError) -> bool:
@@ -423,7 +437,7 @@ class _Waiter:
 
 
 def _check_name(name: object, *, is_election: bool) -> None:
-    """Refuse what would not reach the registry as a name; it checks the rest."""
+    """Reject names that cannot be sent safely; the registry validates the rest."""
     if not isinstance(name, str) or not name.strip(".") or not name.isprintable():
         raise InvalidRequest.of("name", f"{name!r} is not the name of a lock")
     if name.startswith(ELECTION_PREFIX) and not is_election:

@@ -1,10 +1,11 @@
-"""What the holder of a lock knows of it, and until when it may rely on that.
+"""A lock as its holder sees it, and how long the holder may rely on it.
 
     sent               a quarter of the TTL   two thirds           the whole TTL
     |-- acknowledged --|-- the next renewal --|-- the work stops --|-- it passes on
 
-The time counts from the sending of the last acknowledged request. The registry counts
-from its arrival, which is later. So the holder learns of a loss first (K3).
+The holder counts from the sending of the last acknowledged request. The registry counts
+from that request's arrival, which is later. So the holder learns of a loss first (K3 in
+docs/internals/locks.md).
 """
 
 import math
@@ -17,7 +18,8 @@ from collections.abc import Callable
 from registry.client.errors import LockLost
 
 RENEW_SHARE, GIVE_UP_SHARE = 1 / 4, 2 / 3
-# By then the program must have got LockLost, as the lock is about to pass on.
+# By this share of the TTL the program must have got LockLost, as the lock is about to
+# pass on.
 LAST_SHARE = 9 / 10
 # How often a holder reads its clock. Timers stand still while a machine is suspended.
 LOOK_S = 0.25
@@ -36,8 +38,9 @@ def steady_s() -> float:
 class Lock:
     """One grant of a lock. It may be used from any thread.
 
-    - ``fence``: each later grant has a higher one. Send it with each write, and let the
-      resource refuse a lower one than it has seen.
+    - ``fence``: the fencing token; each later grant has a higher value. Send it with
+      each write, and let the resource refuse a value lower than the highest that it has
+      seen.
     - ``lost``: this ``threading.Event`` is set once the work must stop, for good.
     """
 
@@ -86,7 +89,7 @@ class Lock:
 
     @property
     def is_held(self) -> bool:
-        """False after a loss. It reads the clock, so it is right after a pause, too."""
+        """False after a loss. This reads the clock, so it is correct after a pause."""
         return self.valid_for_s > 0
 
     def check(self) -> None:
@@ -116,8 +119,8 @@ class Lost(threading.Event):
 
     It reads the clock itself, so it is on time even if the client's thread is stuck.
 
-    Like any event, it is always true. Otherwise ``stop or Event()`` would replace it,
-    and the work would never stop.
+    Like any event, the object is always truthy. Otherwise ``stop or Event()`` would
+    replace it, and the work would never stop.
     """
 
     def __init__(self, lock: Lock, wake: threading.Event) -> None:

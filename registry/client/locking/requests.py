@@ -22,19 +22,23 @@ from registry.client.asking.asker import Asker, decoded, now_s
 from registry.client.errors import ClientClosed, Refused, RegistryError
 from registry.client.locking.lock import steady_s
 
-# The blocking reads of one client, for held locks and again for wanted ones.
+# The most blocking reads of one client for held locks. Awaited locks have a separate
+# limit of the same size.
 MAX_WATCHES = 64
-# The bounds of one blocking read. A replica that hangs is left 3 s after its end. That
-# may delay a waiter by about its TTL, like a dead holder. A holder has its renewals.
+# The bounds of the wait of one blocking read. If a replica hangs, the read times out
+# 3 s after that wait. This may delay a waiter by about its TTL, as a dead holder would.
+# A holder still learns of a loss from its renewals.
 MIN_WATCH_S, MAX_WATCH_S = 5.0, 30.0
 # The mean pause after a failure, and while the instance of a candidate is not listed.
 PAUSE_S = 0.5
 # A replica gets this share of the TTL to answer before the next one is asked, too.
 HEDGE_SHARE, MIN_HEDGE_S, MAX_HEDGE_S = 1 / 16, 0.2, 1.0
-# The releases of one client that go on after their TTL: how many wait, how many of them
-# ask at a time, and for how long. Any other lock ends by its TTL.
+# Limits for the releases of one client that are still retried after the lock's TTL: how
+# many may wait, how many may send requests at a time, and for how long. Any further
+# lock expires by its TTL.
 MAX_LATE, MAX_LATE_ASKING, LATE_S = 1_000, 4, 86_400.0
-# These answers to a late release are no outage, so the TTL is passing.
+# These statuses end the retries of a late release: they show that there is no outage,
+# so the lock's TTL is running out.
 _DENIED = (401, 403, 405)
 
 
@@ -47,7 +51,7 @@ class Shown(msgspec.Struct):
 
 
 class Reply(NamedTuple):
-    """A replica's answer to a write, and when that write was sent."""
+    """A replica's response to a write, and when that write was sent."""
 
     shown: Shown
     url: str
@@ -55,20 +59,21 @@ class Reply(NamedTuple):
 
 
 class LockRequests:
-    """It belongs to one event loop."""
+    """Sends the lock requests of one client. It belongs to one event loop."""
 
     def __init__(self, asker: Asker, clock: Callable[[], float] = steady_s) -> None:
         self.clock = clock
         self.watches_of_holders = asyncio.Semaphore(MAX_WATCHES)
         self._watches_of_waiters = asyncio.Semaphore(MAX_WATCHES)
-        # Only an operator can end that state, so the program is told at once.
+        # Only an operator can end a pending upgrade, so that error is raised at once
+        # instead of being retried.
         self._asker = asker.sibling(final_code="upgrade_pending")
         self._queues = weakref.WeakValueDictionary[tuple[str, str], asyncio.Lock]()
         self._late = 0
         self._late_turns = asyncio.Semaphore(MAX_LATE_ASKING)
 
     async def take(self, path: str, terms: object, *, within_s: float) -> Reply:
-        """Ask for a lock, within the client's time limit. Raises RegistryError."""
+        """Ask for a lock, within the client's timeout. Raises RegistryError."""
         sent_s, within_s = self.clock(), min(within_s, self._asker.timeout_s)
         try:
             answer = await self._asker.write("PUT", path, terms, timeout_s=within_s)
@@ -151,9 +156,9 @@ class LockRequests:
     async def until(
         self, name: str, is_wanted: Callable[[Shown], bool], wait_s: float
     ) -> bool:
-        """Follow a lock with blocking reads; False if it is as wanted at once.
+        """Watch a lock with blocking reads until ``is_wanted`` accepts its state.
 
-        Raises RegistryError.
+        Return False if the first read was already accepted. Raises RegistryError.
         """
         index = 0
         while True:
@@ -166,7 +171,7 @@ class LockRequests:
             index = answer.index
 
     async def until_free(self, name: str, ttl_s: float) -> bool:
-        """Return when it is worth asking for a lock again; False if that is at once."""
+        """Wait until the lock is worth requesting again; False if it was free."""
         if self._watches_of_waiters.locked():
             await pause(MIN_WATCH_S)
             return True

@@ -16,7 +16,8 @@ class Details(TypedDict, total=False):
 
     # An id of your own; by default a new one.
     service_id: str
-    # How long it stays listed without a heartbeat or a passing check; 0: forever.
+    # How long the instance stays listed without a heartbeat or a passing check; 0 means
+    # forever.
     ttl_s: float
     # A path that the registry checks, such as ``/health``.
     health_endpoint: str
@@ -27,14 +28,17 @@ class Details(TypedDict, total=False):
     metadata: Mapping[str, MetadataValue]
     tags: Sequence[str]
     zone: str
-    # Its share of the calls; 0: only if no other instance is left.
+    # The instance's share of the calls. With 0, it gets calls only if no other instance
+    # is left.
     weight: int
     version: str
-    # ``starting``: not listed before its check passes for the first time.
+    # With ``starting``, the instance is not listed until its check has passed once.
     initial_status: Literal["healthy", "starting"]
-    # True: it has its own status, even if the service is registered at this address.
+    # If True, the instance has its own status, even if the service is already
+    # registered at this address.
     separate: bool
-    # False: it neither ends other services at its address, nor is ended by them.
+    # If False, the registration neither replaces other services at its address, nor is
+    # replaced by them.
     exclusive: bool
 
 
@@ -53,7 +57,7 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     zone: str = ""
     weight: int = 1
     version: str = ""
-    # None: as in the settings of the registry.
+    # None means the default from the registry's settings.
     initial_status: str | None = None
     checks: Sequence[Mapping[str, object]] = ()
     separate: bool = False
@@ -65,7 +69,7 @@ def claim_of(
 ) -> Claim:
     """Build the body; ``new_id`` is the id unless ``details`` have one.
 
-    None means the default, and a number may be a text, as settings often are. Raises
+    None means the default, and a number may be a string, as settings often are. Raises
     InvalidRequest.
 
     >>> claim_of("billing", "10.0.0.7", 8080, {"ttl_s": 15}, new_id="x").ttl_seconds
@@ -86,7 +90,7 @@ def claim_of(
 
 
 def number(value: object, kind: type[N], field: str) -> N:
-    """Convert a setting, which may be a text. Raises InvalidRequest."""
+    """Convert a setting, which may be a string, to a number. Raises InvalidRequest."""
     try:
         return msgspec.convert(value, kind, strict=False)
     except msgspec.ValidationError:

@@ -1,4 +1,4 @@
-"""Tells a crash from an orderly end, by the exception that ends a service."""
+"""Distinguishes a crash from an orderly shutdown, by the exception that caused it."""
 
 import sys
 import threading
@@ -16,10 +16,11 @@ def crash_of(error: BaseException | None) -> str:
         return ""
     if isinstance(error, BaseExceptionGroup):
         return next(filter(None, map(crash_of, error.exceptions)), "")
-    # Not its subclasses: aiohttp ends in order with GracefulExit, whose code is 1.
+    # Exclude subclasses of SystemExit: aiohttp shuts down normally with GracefulExit,
+    # whose code is 1.
     if type(error) is SystemExit and error.code not in (None, 0):
         return f"exit code {int(error.code) if isinstance(error.code, int) else 1}"
-    # Click and Typer end in order with an Exception that has this attribute.
+    # Click and Typer exit normally with an Exception whose ``exit_code`` is 0.
     if isinstance(error, Exception) and getattr(error, "exit_code", None) != 0:
         return type(error).__name__
     return ""
@@ -28,8 +29,9 @@ def crash_of(error: BaseException | None) -> str:
 def fatal_error() -> BaseException | None:
     """Return the exception that ends the process or the loop. Call it in a new task.
 
-    If its main task fails, ``asyncio.run`` cancels the others while it handles that
-    exception. A task that handles none of its own sees that one.
+    If the main task fails, ``asyncio.run`` cancels the other tasks while it handles
+    that exception. A task that is not handling an exception of its own then sees the
+    main task's exception.
     """
     is_interactive = hasattr(sys, "ps1")
     if threading.main_thread().is_alive() or is_interactive:

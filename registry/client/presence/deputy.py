@@ -3,8 +3,8 @@
     program, and its forks --orders, as lines of JSON--> deputy --heartbeats--> registry
                            <--status, in shared memory--
 
-The deputy is a fork, so it has the client's token and TLS context, and needs no path of
-a Python program.
+The child process, the *deputy*, is a fork. So it has the client's token and TLS
+context, and needs no path to a Python interpreter.
 
 uWSGI's master runs no Python code when it ends or reloads. So the deputy also leaves
 when no process is left that could give orders. It cannot tell if that was a crash.
@@ -31,14 +31,15 @@ from registry.client.locking.contender import TTL_S
 from registry.client.presence.keeper import LEAVE_S, Keeper, RegistrationStatus
 
 LOOK_EVERY_S = 0.25
-# Added to each time limit of the deputy.
+# A margin that is added to each timeout of the deputy.
 EXTRA_S = 2.0
 # After a reload, the time for the new application to register.
 HANDOVER_S = 30.0
 _MAX_ANSWER_BYTES = 1 << 20
-# When the deputy wrote it, the status, and the host.
+# The layout of the shared memory: the time of the last write, the status, the host.
 _STATE = struct.Struct("d16p256p")
-# These are for the server, but `killall uwsgi` sends them to the deputy, too.
+# These signals are meant for the server, but `killall uwsgi` sends them to the deputy,
+# too.
 _IGNORED = ("SIGHUP", "SIGINT", "SIGQUIT", "SIGUSR1", "SIGUSR2")
 
 Block = Callable[[], AbstractContextManager[Keeper]]
@@ -51,7 +52,7 @@ class NoDeputy(Exception):
 
 
 class Deputy:
-    """A Registered that a child process keeps. Forks of the program may use it, too."""
+    """A ``Registered`` that a child process keeps alive. Forks may use it, too."""
 
     # See Kept.
     close: Callable[[], Any]
@@ -123,7 +124,7 @@ class Deputy:
         )
 
     def crashed(self, cause: str) -> None:
-        """Set the cause for ``leave``."""
+        """Record the cause of a crash, which ``leave`` reports to the registry."""
         self._crash = self._crash or cause
 
     def leave(self) -> None:
@@ -151,10 +152,14 @@ class Deputy:
 
 
 def _is_main_interpreter() -> bool:
-    """Python aborts the fork of a subinterpreter, and has no public test for one."""
+    """True in the main thread of the main interpreter, where Python can fork.
+
+    Python aborts the fork of a subinterpreter, and has no public test for one. But
+    ``signal.signal`` raises ValueError there.
+    """
     try:
         signal.signal(signal.SIGKILL, signal.SIG_DFL)
-    except OSError:  # The system always refuses this, but Python does so before.
+    except OSError:  # Python allowed the call; only the system refused it.
         return True
     except ValueError:
         pass
@@ -164,7 +169,7 @@ def _is_main_interpreter() -> bool:
 def _serve(
     block: Block, link: socket.socket, state: mmap.mmap, parent: int
 ) -> NoReturn:
-    """Be the deputy. It must never return into the program that it is a copy of."""
+    """Run the deputy. It must never return into the program that it was forked from."""
     try:
         os.setsid()
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
@@ -175,7 +180,7 @@ def _serve(
             _show(keeper, state)
             known = {"service_id": keeper.service_id, "port": keeper.port}
             known |= {"drain_s": keeper.drain_s, "index": keeper.index}
-            with suppress(ConnectionError):  # ``_follow`` notices that, too.
+            with suppress(ConnectionError):  # ``_follow`` also notices a closed socket.
                 link.sendall(pickle.dumps(known))
             if not _follow(keeper, link, state):
                 _hand_over(keeper, parent)
@@ -210,7 +215,7 @@ def _follow(keeper: Keeper, link: socket.socket, state: mmap.mmap) -> bool:
 
 
 def _hand_over(keeper: Keeper, parent: int) -> None:
-    """Stay listed while the server reloads: it keeps its process id and its port."""
+    """Stay listed while uWSGI reloads, which keeps its process id and its port."""
     keeper.drain_s = 0.0
     until_s = time.monotonic() + HANDOVER_S
     while os.getppid() == parent and time.monotonic() < until_s:

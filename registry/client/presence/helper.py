@@ -41,7 +41,8 @@ _log = logging.getLogger("registry.client")
 def main(parent_pid: int, locks_fd: int = 0) -> None:
     """Follow the parent's orders until it ends.
 
-    A master that still runs an older release passes no file, and shares no locks.
+    A master that still runs an older release passes no ``locks_fd``, and shares no
+    locks.
     """
     asyncio.run(_follow(parent_pid, locks_fd))
 
@@ -71,7 +72,8 @@ async def _follow(parent_pid: int, locks_fd: int) -> None:
         for keeper in registry.registrations:
             keeper.is_replaced |= not _release(locks_fd, keeper.service_id)
         registry.registrations.crashed(order["crash"])
-    # The parent serves until this process ends. The wait is over if it is killed.
+    # The parent keeps serving until this process ends, so wait for ``drain_s``. The
+    # wait ends early if the parent is killed.
     with suppress(TimeoutError):
         async with asyncio.timeout(order["drain_s"] if sent.is_set() else 0.0):
             await _next_order(reader, parent_pid)
@@ -100,7 +102,7 @@ async def _register(
     urls: object,
     **options: Any,
 ) -> None:
-    """Register once a worker runs, and then end the registration before."""
+    """Register once a worker accepts connections, then end the old registration."""
     while not await _is_accepting(bind):
         await asyncio.sleep(LOOK_EVERY_S)
     sent.set()
@@ -120,7 +122,7 @@ async def _register(
 
 
 def _lock(locks_fd: int, service_id: str, how: int) -> bool:
-    """Return False only if another helper's lock is in the way."""
+    """Lock or unlock the id's byte; False only if another helper's lock conflicts."""
     try:
         fcntl.lockf(locks_fd, how, 1, crc32(service_id.encode()))
     except OSError as error:  # Some file systems have no locks.

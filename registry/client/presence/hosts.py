@@ -22,11 +22,11 @@ from registry.client.errors import Refused, Unavailable
 from registry.names.addresses import canonical_host, is_loopback, is_wildcard
 
 LOOKUP_S = 2.0
-# Names that could not be resolved are looked up again after so long, if others cannot
-# reach the present address.
+# Names that could not be resolved are looked up again after this time, if other
+# machines cannot reach the current address.
 LOOK_AGAIN_S = 60.0
-# After so many tries without an answer about the members, the address is chosen without
-# them: a proxy may refuse only this question.
+# After this many unanswered requests for the member list, the address is chosen without
+# the members: a proxy may block only this request.
 MAX_UNANSWERED = 3
 _SCHEME_PORTS = {"http": 80, "https": 443}
 _LINK_LOCAL = ("169.254.", "fe80:")
@@ -37,7 +37,7 @@ _HINT = "set its host (host=, or --host of `registry run`)"
 _log = logging.getLogger("registry.client")
 
 
-# Address and port, and for IPv6 also flow and scope, as the system wants them.
+# A socket address: address and port, and for IPv6 also flow and scope.
 Remote = tuple[Any, ...]
 
 
@@ -53,7 +53,7 @@ class Network:
         return list(dict.fromkeys(remote for *_, remote in found))
 
     def address_towards(self, remote: Remote) -> str:
-        """Return the address from which packets go there; empty if there is no way.
+        """Return the source address for packets to ``remote``; empty without a route.
 
         Connecting a UDP socket sends nothing: the system only looks up the route.
         """
@@ -82,7 +82,7 @@ def _family(host: str) -> socket.AddressFamily:
 
 @dataclass(frozen=True, slots=True)
 class Route:
-    """The way to one address of a replica."""
+    """The network route to one address of a replica."""
 
     # The source address on this machine.
     own: str
@@ -96,8 +96,9 @@ def best_host(routes: Iterable[Route]) -> str:
     The first difference counts:
 
     1. ordinary addresses, then those of one network segment, then loopback
-    2. IPv4 or IPv6: what more replicas advertise
-    3. more addresses of replicas are reached from there, first those of this client
+    2. the IP version (4 or 6) that more replicas advertise
+    3. the address from which more replica addresses are reached, counting the client's
+       own URLs first
     4. IPv4
 
     >>> best_host([Route("::1"), Route("10.0.0.7"), Route("10.0.0.7")])
@@ -138,7 +139,7 @@ async def is_here(host: str) -> bool:
 
 
 async def own_addresses(urls: Sequence[str]) -> list[str]:
-    """Return the addresses of this machine on all ways to these replicas."""
+    """Return this machine's source addresses on all routes to these replicas."""
     network = Network()
     places = filter(None, [_place(url, is_advertised=False) for url in urls])
     lookups = [_resolved(network, p.host, p.port, within_s=LOOKUP_S) for p in places]
@@ -165,7 +166,7 @@ class _Cluster(msgspec.Struct):
     """The fields of ``GET /cluster`` that are needed here."""
 
     members: list[_MemberAddress] = []
-    # From where the request came, as the replica sees it.
+    # The source address of the request, as the replica sees it.
     client_address: str = ""
 
 
@@ -181,16 +182,18 @@ class _Place:
 class OwnHost:
     """The address under which the services of one client are registered.
 
-    An ordinary address is never given up for loopback: the network may be back soon.
+    An ordinary address is never replaced by a loopback address, because the network may
+    be back soon.
     """
 
     def __init__(self, asker: Asker, network: Network | None = None) -> None:
         self._asker = asker
         self._network = network or Network()
         self._host = ""
-        # So that all registrations of a client share one choice.
+        # This lock makes all registrations of a client share one choice of address.
         self._choosing = asyncio.Lock()
-        # Where the replicas are. No address: the name is unknown here.
+        # The resolved addresses of each replica. The list is empty if the name cannot
+        # be resolved here.
         self._places: dict[_Place, list[Remote]] = {}
         self._looked_up_s = 0.0
         self._lookups: dict[_Place, asyncio.Task[list[Remote]]] = {}
@@ -228,7 +231,7 @@ class OwnHost:
             self._host = found
 
     def towards_given(self) -> list[str]:
-        """Return this machine's addresses on the ways to the client's own URLs."""
+        """Return this machine's source addresses on the routes to the given URLs."""
         return [route.own for route in self._routes() if not route.is_advertised]
 
     def warn_if_doubtful(self, service: str) -> None:
@@ -261,7 +264,7 @@ class OwnHost:
         ]
 
     async def _ask_for_places(self, timeout_s: float) -> list[_Place]:
-        """Return the addresses that this client has, and those replicas advertise."""
+        """Return the replica addresses that were given, and the advertised ones."""
         urls, members = self._asker.replicas.given, list[_MemberAddress]()
         try:
             answer = await self._asker.look("/cluster", timeout_s=timeout_s)
@@ -273,7 +276,7 @@ class OwnHost:
             if self._unanswered < MAX_UNANSWERED:
                 raise
         except (Refused, *UNREADABLE):
-            pass  # For example, our token does not permit the question.
+            pass  # For example, the token has no permission for this request.
         places = [_place(url, is_advertised=False) for url in urls]
         places += [_place(member.http, is_advertised=True) for member in members]
         return [place for place in places if place is not None]

@@ -8,8 +8,8 @@
     registered, unreachable    registering   this machine has another address
     any                        left          ``leave`` has taken it off the list
 
-It keeps its id when it is registered again. After leaving, the service has ``drain_s``
-seconds for callers with an older list.
+The registration keeps its id when it is registered again. After leaving, the service
+has ``drain_s`` seconds to serve callers with an older list.
 
 `leave` may be called at any time, also while `start` waits for the registry.
 """
@@ -49,13 +49,13 @@ from registry.client.presence.listeners import is_reached_at, listening_hosts
 from registry.client.presence.switch import off_notice
 from registry.names.addresses import canonical_host, host_port
 
-# Time limit for the deregistration. Without it, the lease expires. Up to half of it is
-# for the answer to a first registration that is still under way.
+# Timeout for the deregistration. If that fails, the lease expires. Up to half of this
+# time is spent waiting for a first registration that is still in flight.
 LEAVE_S = 3.0
 # A leader's work gets this part of LEAVE_S to stop before the instance leaves.
 HAND_OVER_S = 1.0
 MIN_TRY_S = 0.5
-# Time limit of a heartbeat during an outage, so that its end is noticed soon.
+# Timeout of a heartbeat during an outage, so that its end is noticed soon.
 PROBE_S = 1.0
 # The schedule of heartbeats: see ``Renewal``.
 SHARE = 1 / 3
@@ -65,7 +65,8 @@ FIRST_PAUSE_S = 0.1
 MAX_PAUSE_S = 1.0
 # A permanent registration needs no heartbeat, but must notice a new cluster.
 PERMANENT_S = 60.0
-# ``Rivals`` looks once in this many heartbeats: once a minute with the default TTL.
+# ``Rivals`` checks for a duplicate id once in this many heartbeats: once a minute with
+# the default TTL.
 LOOK_EVERY = 12
 LOOK_S = 1.0
 
@@ -77,12 +78,12 @@ _log = logging.getLogger("registry.client")
 class RegistrationStatus(StrEnum):
     """The state of a registration, as far as this process knows."""
 
-    # Not acknowledged yet at this address, or lost by the registry; the client keeps
-    # trying.
+    # The registry has not yet acknowledged the registration at this address, or has
+    # lost it. The client keeps trying.
     REGISTERING = "registering"
     REGISTERED = "registered"
-    # No heartbeat was acknowledged lately, so it may have expired: no replica accepts
-    # them, or this process is too busy to send them.
+    # No heartbeat was acknowledged lately, so the registration may have expired. Either
+    # no replica accepts heartbeats, or this process is too busy to send them.
     UNREACHABLE = "unreachable"
     LEFT = "left"
     # SERVICE_REGISTRY_REGISTER has turned registration off, so nothing is sent.
@@ -94,21 +95,21 @@ class Registered(Protocol):
 
     @property
     def service_id(self) -> str:
-        """The id, which stays the same when it is registered again."""
+        """The id, which stays the same when the instance is registered again."""
 
     @property
     def host(self) -> str:
-        """The host under which it is registered; empty until it is known."""
+        """The host under which the instance is registered; empty until it is known."""
 
     @property
     def port(self) -> int:
-        """The port under which it is registered."""
+        """The port under which the instance is registered."""
 
     @property
     def status(self) -> RegistrationStatus:
         """The state of the registration."""
 
-    # How long it keeps serving after it has left the list.
+    # How long the instance keeps serving after it has left the list.
     drain_s: float
 
     def report(self, status: str, note: str = "") -> None:
@@ -125,9 +126,10 @@ class Registered(Protocol):
     ) -> LockBlock:
         """Wait until this instance leads its service, and lead while the block runs.
 
-        It is a lock: see ``lock`` of the client. Only a listed instance can hold it,
-        and that instance has the tag ``leader``. When the registration leaves, the
-        leader gets LockLost and hands over, and a candidate gets ClientClosed.
+        Leadership is a lock: see the client's ``lock``. Only a listed instance can hold
+        the lock, and that instance has the tag ``leader``. When the registration
+        leaves, the leader gets LockLost and hands over, and a candidate gets
+        ClientClosed.
         """
 
 
@@ -200,7 +202,7 @@ class Keeper:
         drain: Callable[[float], Awaitable[None]],
         locks: Locks,
     ) -> None:
-        """``own_host`` finds the host; None if it was given.
+        """``own_host`` finds this machine's address; None if the program gave a host.
 
         ``is_id_given``: the program chose the id, so other processes may use it, too.
         """
@@ -221,11 +223,12 @@ class Keeper:
         # The last report of each check, and the ids of those that are still to be sent.
         self._checks: dict[str, dict[str, str]] = {}
         self._unsent: set[str] = set()
-        # True if the present outage is in the log already.
+        # True if the current outage has already been logged.
         self._is_logged = False
         self._was_registered = False
         self._due_s = 0.0
-        # When its lease ends, by the last heartbeat.
+        # When the registration's lease ends, counted from the last acknowledged
+        # heartbeat.
         self._listed_until_s = math.inf
         self._wake = asyncio.Event()
         self._first: asyncio.Task[None] | None = None
@@ -234,6 +237,7 @@ class Keeper:
         self._crash = ""
         # True if another Keeper has taken over the id, so leaving must not deregister.
         self.is_replaced = False
+        # The exception that was already being handled at the start, and so is no crash.
         # A loop that was started in an ``except`` block sees that exception all along.
         self._earlier_error: BaseException | None = None
         self._loop = asyncio.get_running_loop()
@@ -271,7 +275,7 @@ class Keeper:
 
     @property
     def index(self) -> int:
-        """The index that includes the writes of its client."""
+        """The Raft index that a read needs to include this client's writes."""
         return self._asker.writes.min_index
 
     @property
@@ -295,10 +299,11 @@ class Keeper:
         if self._leaving is None:
             self._keeper = asyncio.create_task(self._keep(), name=name)
         else:
-            await self.leave()  # What the program does next might block the loop.
+            # Wait here, because what the program does next might block the loop.
+            await self.leave()
 
     def stay_off(self) -> None:
-        """Use this instead of ``start`` to send nothing, also when it leaves."""
+        """Use this instead of ``start`` to send nothing, not even a deregistration."""
         self._status = RegistrationStatus.OFF
         # Programs build URLs from the host.
         self.claim = msgspec.structs.replace(self.claim, host=self.host or "127.0.0.1")
@@ -344,7 +349,7 @@ class Keeper:
         )
 
     def _candidate_address(self) -> str:
-        """Return its address if another process may have registered its id, too."""
+        """Return the instance's address if other processes may use its id, else ""."""
         is_needed = self.is_id_given and self.host
         return host_port(_stored_host(self.host), self.port) if is_needed else ""
 
@@ -365,7 +370,7 @@ class Keeper:
         self._wake.set()
 
     def crashed(self, cause: str) -> None:
-        """Set the cause for ``leave``, unless that has begun, as after SIGTERM."""
+        """Record a crash for ``leave`` to report, unless leaving has already begun."""
         if self._leaving is None:
             self._crash = self._crash or cause
 
@@ -394,7 +399,8 @@ class Keeper:
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(self._due_s):
                     await self._wake.wait()
-            # Before the heartbeat, as a later wake-up needs another one.
+            # Clear the event before the heartbeat, so that a wake-up during the
+            # heartbeat causes another heartbeat.
             self._wake.clear()
             try:
                 await self._renew_or_register()
@@ -442,8 +448,9 @@ class Keeper:
     async def _find_host(self, own_host: OwnHost, timeout_s: float) -> str:
         """Return the best address of this machine, if the service listens there.
 
-        Many servers listen only at 127.0.0.1. If the client reaches a replica from
-        such an address, that one is taken: at least this machine can call it.
+        Many servers listen only at 127.0.0.1. If the client reaches a replica from an
+        address at which the service listens, that address is used instead: then at
+        least this machine can call the service.
         """
         best = await own_host.find(timeout_s=timeout_s)
         before = self._listening
@@ -520,15 +527,15 @@ class Keeper:
         self._status = RegistrationStatus.LEFT
         if was_listed:
             await self._drain(self.drain_s)
-        if stopping:  # They are done after STOP_S, which is within LEAVE_S.
+        if stopping:  # These futures are done after STOP_S, which is within LEAVE_S.
             await asyncio.wait(stopping)
 
     async def _end_tasks(self) -> bool:
-        """Return False if the registration was never sent, or was refused."""
+        """Stop the tasks; return False if the registration was refused or not sent."""
         first = self._first
         if first is None:
             return False
-        if not first.done():  # The deregistration must not overtake it.
+        if not first.done():  # The deregistration must not overtake the registration.
             await asyncio.wait([first], timeout=LEAVE_S / 2)
         last = self._keeper or first
         last.cancel()
@@ -629,7 +636,7 @@ def _is_same(listed: _Instance, claim: Claim) -> bool:
 
 
 def _stored_host(given: str) -> str:
-    """The registry also takes a URL or ``host:port``, and keeps only the host in it.
+    """Return the host as the registry stores it, even from a URL or ``host:port``.
 
     >>> [*map(_stored_host, ("FD00::0a", "[fd00::a]:80", "http://Db:80/", " db:80"))]
     ['fd00::a', 'fd00::a', 'db', 'db']

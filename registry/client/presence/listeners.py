@@ -1,7 +1,7 @@
 """Tells where a local port listens, and if it has connections, without connecting.
 
-Linux answers that by netlink: see ``man 7 sock_diag``. Reading ``/proc/net/tcp`` would
-take milliseconds, or far longer on a machine with many connections.
+Linux provides this through netlink: see ``man 7 sock_diag``. Reading ``/proc/net/tcp``
+would take milliseconds, or far longer on a machine with many connections.
 """
 
 import ipaddress
@@ -20,7 +20,8 @@ _LISTENS, _CONNECTED = 1 << 10, 1 << 1 | 1 << 8
 _HEAD = struct.Struct("=IHHII")
 _REQUEST = struct.Struct("=BBxxI2s46x")
 _SOCKET = struct.Struct("=Bxxx4x16s")
-# The attribute INET_DIAG_SKV6ONLY: a socket at :: that takes no IPv4, as of asyncio.
+# The attribute INET_DIAG_SKV6ONLY. It marks a socket at :: that accepts no IPv4, such
+# as those that asyncio creates.
 _ONLY_IPV6 = struct.pack("=HHB", 5, 11, 1)
 _ANY = {socket.AF_INET: "0.0.0.0", socket.AF_INET6: "::"}
 _MAX_BYTES = 64 * 1024
@@ -30,13 +31,13 @@ _WITHIN_S = 0.1
 def listening_hosts(port: int) -> set[str]:
     """Return the addresses at which the port takes connections.
 
-    Empty if there are none, or if the system does not tell, as others than Linux.
+    The set is empty if there are none, or if the system does not tell. Only Linux does.
     """
     return _hosts(port, _LISTENS)
 
 
 def is_idle(port: int) -> bool:
-    """True if the port listens here, and has no connection. False if it is unknown."""
+    """True if the port is listening and has no connections; False if unknown."""
     return bool(_hosts(port, _LISTENS)) and not _hosts(port, _CONNECTED)
 
 
@@ -52,7 +53,7 @@ def _hosts(port: int, states: int) -> set[str]:
 
 
 def is_reached_at(host: str, listening: Collection[str]) -> bool:
-    """Tell if a port that takes connections there also does at this IP address."""
+    """Tell if a port bound to ``listening`` accepts connections at ``host``."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     return host in listening or _ANY[family] in listening
 

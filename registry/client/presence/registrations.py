@@ -17,7 +17,8 @@ from registry.client.presence.keeper import Keeper
 from registry.client.presence.switch import is_off, warn_of_off
 from registry.names.addresses import is_wildcard
 
-# Short, so that a crashed service soon leaves the list. Heartbeats cost little.
+# The default TTL. It is short, so that a crashed service soon leaves the list.
+# Heartbeats cost little.
 TTL_S = 15.0
 DRAIN_S = 1.0
 SPREAD_S = 1.0
@@ -80,7 +81,8 @@ class Registrations:
 
         ``is_ending``: the process is about to end, so nothing is registered.
         """
-        self._kept.add(keeper)  # So that closing the client waits for it.
+        # Add the keeper first, so that closing the client waits for it.
+        self._kept.add(keeper)
         try:
             if is_ending or self._is_closed:
                 await keeper.leave()
@@ -103,14 +105,14 @@ class Registrations:
         self._asker.writes.wrote(index, before=self._asker.writes.min_index)
 
     def _renew_others_at(self, new: Keeper) -> None:
-        """Revive the other services at its address, which it may have replaced."""
+        """Renew other services at the address, as ``new`` may have replaced them."""
         for one in self._kept:
             is_there = (one.host, one.port) == (new.host, new.port)
             if is_there and one.claim.name != new.claim.name:
                 one.wake()
 
     def crashed(self, cause: str) -> None:
-        """Set the cause with which all registrations end. Any thread may call it."""
+        """Record a crash that all registrations report. Any thread may call this."""
         for keeper in self._kept.copy():
             keeper.crashed(cause)
 
@@ -128,7 +130,8 @@ class Registrations:
     def renew_all(self) -> None:
         """Send all heartbeats soon, as a new cluster has no registrations yet.
 
-        Spread over a second, as all clients notice the new cluster at the same time.
+        The heartbeats are spread over a second, because all clients notice the new
+        cluster at the same time.
         """
         loop = asyncio.get_running_loop()
         for keeper in self._kept:

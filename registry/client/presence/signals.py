@@ -3,10 +3,12 @@
     SIGTERM -> all registrations leave -> SIGTERM again, for the former handler
 
 Otherwise a server would stop listening first, and still get calls while it is listed. A
-second SIGTERM is passed on at once, and so is the first one if an event loop hangs.
+second SIGTERM is passed on at once. If an event loop hangs, the first SIGTERM is passed
+on after a timeout.
+
 Some event loops handle the signal themselves (``loop.add_signal_handler``, as in
-aiohttp's ``run_app``). They cannot be delayed, so registrations leave when their
-``with`` block ends.
+aiohttp's ``run_app``). Their handlers cannot be delayed, so registrations then leave
+when their ``with`` block ends.
 
 If the signal is going to kill the process, its locks end after the registrations, so
 that they pass on at once. A program with a handler decides itself when its work ends.
@@ -25,7 +27,7 @@ from dataclasses import dataclass
 from types import FrameType
 
 Leave = Callable[[], Awaitable[None]]
-# Added to the time limits of the departures.
+# A margin that is added to the timeouts of the departures.
 EXTRA_S = 1.0
 _LOOPS = ("asyncio", "uvloop")
 
@@ -49,7 +51,8 @@ class Departures:
     def __init__(self) -> None:
         self._waiting: dict[Leave, _Departure] = {}
         self._leaving: set[Leave] | None = None
-        # The locks among them that wait until the registrations have left.
+        # The locks in ``_leaving`` that are stopped only after the registrations have
+        # left.
         self._later: dict[Leave, _Departure] = {}
         self._until_s = 0.0
         self._tasks: set[asyncio.Future[None]] = set()
@@ -60,7 +63,7 @@ class Departures:
 
     @property
     def holds_signal(self) -> bool:
-        """True from SIGTERM until it is passed on, or should have been."""
+        """True from SIGTERM until the signal is passed on, or its deadline is over."""
         is_held = self._leaving is not None and self._pid == os.getpid()
         return is_held and time.monotonic() < self._until_s
 
@@ -193,7 +196,7 @@ class Departures:
                 self._begin_all(last)
 
     def _give_up(self, leaving: set[Leave]) -> None:
-        """End the process without the registrations whose loop hangs."""
+        """Raise SIGTERM again, without waiting for departures whose loop hangs."""
         with self._lock:
             if leaving is self._leaving and leaving:
                 _terminate()
@@ -206,10 +209,12 @@ class Departures:
         if callable(self._before):
             self._before(number, frame)
         elif self._before is signal.SIG_DFL:
-            # Needed if another handler calls ours: they would call each other forever.
+            # Reset the handler first. If another handler has called ours, the two would
+            # otherwise call each other forever.
             signal.signal(signal.SIGTERM, signal.SIG_DFL)
             _terminate()
-            # As in containers: the default action does not end process 1.
+            # The default action of SIGTERM does not end process 1, which is common in
+            # containers.
             if os.getpid() == 1:
                 os._exit(128 + number)
 

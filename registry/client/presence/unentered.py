@@ -42,7 +42,7 @@ class Reminder:
     """Logs ``text`` unless ``entered`` is called. It belongs to one block."""
 
     def __init__(self, text: str, *, depth: int) -> None:
-        """``depth``: how many calls the program's own line is above the caller."""
+        """``depth`` is the number of frames from our caller up to the user's code."""
         user = sys._getframe(depth + 1)
         place = f"{user.f_code.co_filename}:{user.f_lineno}"
         self._warn = weakref.finalize(self, _warn, place, text, os.getpid())
@@ -98,7 +98,8 @@ def _later(warn: Callable[[], object]) -> asyncio.TimerHandle | threading.Timer:
         return asyncio.get_running_loop().call_later(ENTER_WITHIN_S, warn)
     timer = threading.Timer(ENTER_WITHIN_S, warn)
     timer.daemon = True
-    if not uwsgi.may_fork():  # A thread could make the new worker hang.
+    # Under uWSGI, a thread could make a newly forked worker hang.
+    if not uwsgi.may_fork():
         with suppress(RuntimeError):  # The process may start no more threads.
             timer.start()
     return timer

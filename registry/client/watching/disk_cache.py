@@ -2,8 +2,8 @@
 
     feed --show, confirm--> pending --one task--> files --load--> a new view
 
-Only a list that a replica has confirmed is written, so a list from disk cannot renew
-itself. No call waits for a write, and trouble with the disk is only logged.
+Only a list that a replica has confirmed is written, so a list from disk cannot extend
+its own lifetime. No call waits for a write, and disk errors are only logged.
 """
 
 import asyncio
@@ -32,15 +32,17 @@ MAX_AGE_S = 3_600.0
 PAUSE_S = 1.0
 # An unchanged list is written again after this time, or a tenth of the maximum age.
 RENEW_S = 60.0
-# Time limits of a read, and of the last writes when the client closes.
+# Timeouts of a read, and of the last writes when the client closes.
 LOAD_S = CLOSE_S = 1.0
 # A disk that hangs costs this many threads for reads, and one for writes.
 MAX_LOADS = 4
-# Other spellings of one service in URLs, such as in lower case or with a port.
+# The most alternative spellings that are kept for one service, such as its name in
+# lower case or with a port.
 MAX_ALIASES = 4
-# For so many services, the log says why their lists on disk were not used.
+# The log explains for at most this many services why their lists on disk were not used.
 MAX_EXPLAINED = 100
-# No service's name has a space.
+# The prefix of an alias's key. It cannot collide with a service name, as those have no
+# spaces.
 _ALIAS = "alias "
 
 _log = logging.getLogger("registry.client")
@@ -57,7 +59,8 @@ def files_for(
 ) -> ListFiles | None:
     """Return the files of a client with these arguments. Raises ValueError.
 
-    A token file counts by its name, as its token may be renewed during an outage.
+    A token file identifies the client by its path, not by its content, as the token may
+    be renewed during an outage.
     """
     if not (max_age_s := float(max_age_s)) > 0:
         raise ValueError(f"cache_max_age_s must be above 0, not {max_age_s:g}")
@@ -70,7 +73,8 @@ def files_for(
         login = str(Path(credentials.file_name(file)).absolute())
     else:
         login = str(credentials.authorization(token))
-    # Passwords in URLs belong to the caller's hash, and must not be written.
+    # Logins in URLs go into the hash that identifies the caller, but must not be
+    # written to disk.
     users = sorted({urlsplit(url).netloc.rpartition("@")[0] for url in urls})
     given = tuple(sorted({credentials.without_login(url)[0] for url in urls}))
     name = caller or os.environ.get(CALLER_SETTING, "")
@@ -80,7 +84,9 @@ def files_for(
 
 
 class DiskCache:
-    """Without ``files`` it keeps nothing. It is also the ``learning.Memory``.
+    """Saves and loads lists; without ``files`` it does nothing.
+
+    It also implements ``learning.Memory``.
 
     Invariant: only ``_task`` changes the files, so no write overtakes a deletion.
     """
@@ -93,10 +99,10 @@ class DiskCache:
         # Lists with the Unix time of their confirmation: not yet written, and written.
         self._pending: dict[str, tuple[SavedList, float]] = {}
         self._written: dict[str, tuple[SavedList, float]] = {}
-        # The lists that must be deleted; None: all of them.
+        # The lists that must be deleted. None means all lists.
         self._doomed: set[str] | None = set()
-        # Lists that were confirmed before a refusal do not count, even if a read-only
-        # disk keeps them.
+        # When the registry last refused the token. Lists that were confirmed before
+        # then are not used, even if a read-only disk keeps them.
         self._refused_s = -math.inf
         self._pruned_s = -math.inf
         self._task: asyncio.Task[None] | None = None
@@ -122,7 +128,7 @@ class DiskCache:
         self._wake()
 
     async def recall(self) -> tuple[str, Sequence[str]]:
-        """See Memory. It reads the disk once, and replicas overrule the disk."""
+        """See Memory. The disk is read once, and what replicas say takes precedence."""
         if self._files is None:
             return "", ()
         self._finding = self._finding or self._in_thread(self._files.find_cluster)
@@ -135,7 +141,7 @@ class DiskCache:
         return self._files.cluster.id, self._files.cluster.members
 
     def show(self, saved: SavedList) -> None:
-        """Note the present list of a followed service."""
+        """Record the current list of a watched service."""
         if self.is_on:
             self._shown[saved.name] = saved
 
@@ -179,7 +185,10 @@ class DiskCache:
         self._wake()
 
     async def load(self, name: str, *, is_in_url: bool = False) -> SavedList | str:
-        """Return a list that counts, or why none does. An alias has only the name."""
+        """Return a usable list, or the reason why there is none.
+
+        The result for an alias contains only the service's real name.
+        """
         saved = await self._load(name)
         if is_in_url and (isinstance(saved, str) or not saved.entries):
             alias = await self._load(_ALIAS + name)
@@ -187,7 +196,7 @@ class DiskCache:
         return saved
 
     def explain(self, name: str, reason: str) -> None:
-        """Log once why a list that was needed does not come from disk."""
+        """Log once per service why its list on disk was not used."""
         if name not in self._explained and len(self._explained) < MAX_EXPLAINED:
             self._explained.add(name)
             _log.warning("No list on disk is used for %s: %s", name, reason)
@@ -262,7 +271,10 @@ class DiskCache:
             await self._in_thread(partial(files.write, due, prunes=prunes))
 
     def _in_thread(self, job: Callable[[], T]) -> "asyncio.Task[T | None]":
-        """Python's own pool would make the process wait for a disk that hangs."""
+        """Run a job in a daemon thread; the result is None if the job fails.
+
+        Python's own pool would make the process wait at exit for a disk that hangs.
+        """
         loop = asyncio.get_running_loop()
         # A blocking client must be able to pause its threads for a fork.
         threads = None if has_lookups(loop) else self._threads

@@ -11,7 +11,7 @@ from registry.client.decoding import UNREADABLE, decode
 
 T = TypeVar("T")
 
-# An instance has at most 64 KiB.
+# The limit for a line or an event. It is generous: an instance has at most 64 KiB.
 MAX_LINE_BYTES = 1024 * 1024
 
 

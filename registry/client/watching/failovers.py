@@ -1,7 +1,7 @@
 """Keeps a standby view of each failover service that the policy of a view names.
 
-Standbys are read in advance, so a failover also works while the registry is down. As
-in a replica, the failover of a failover service does not count.
+Standbys are read in advance, so a failover also works while the registry is down. As in
+a replica, failovers do not chain: the failover of a failover service is ignored.
 """
 
 import asyncio
@@ -12,21 +12,25 @@ from functools import partial
 from registry.client.errors import ClientClosed, Refused, RegistryError
 from registry.client.watching.view import View
 
-# How long a new policy waits for its standbys. It may leave calls nothing else.
+# How long a new policy is held back while its standbys load. The policy may leave calls
+# no other destination than the standbys.
 LOADING_S = 1.0
-# The pause before a service is read again that could not be read.
+# The pause before the next try to read a standby that could not be read.
 AGAIN_S = 5.0
 
 _log = logging.getLogger("registry.client")
 
 
 class Failovers:
-    """Invariant: each open view whose policy has a failover is in ``_loaders``."""
+    """Loads the standby views of each view, and keeps them in step with its policy.
+
+    Invariant: each open view whose policy has a failover is in ``_loaders``.
+    """
 
     def __init__(self, open_view: Callable[[str], Awaitable[View]]) -> None:
         self._open_view = open_view
         self._loaders: dict[View, asyncio.Task[None]] = {}
-        # Also the cancelled tasks, until they have ended.
+        # All loader tasks, including cancelled tasks that have not ended yet.
         self._running: set[asyncio.Task[None]] = set()
         self._loading: dict[View, asyncio.Event] = {}
 
@@ -83,7 +87,8 @@ class Failovers:
         while errors:
             view.has_run_out = False
             await asyncio.sleep(AGAIN_S)
-            # Refusals show in the registry's log, so ask again only for a call in need.
+            # Refusals appear in the registry's log, so repeat a refused read only if a
+            # call has needed the failover.
             is_refused = all(isinstance(error, Refused) for error in errors.values())
             if view.has_run_out or not is_refused:
                 errors = await self._open_missing(view, names)
@@ -107,7 +112,8 @@ class Failovers:
         return errors
 
     def _release(self, view: View) -> None:
-        # In this order, as threads may pick by the former policy until it is replaced.
+        # Replace the policy before closing standbys, because threads may pick by the
+        # former policy until then.
         view.release_policy()
         _keep(view, () if view.is_closed else view.failover)
         if view in self._loading:

@@ -24,7 +24,7 @@ PATIENCE_S = 0.1
 PROBE_S = 0.7
 # The read needs this long to leave a frozen replica, and to ask the next one.
 LAST_WAIT_S = URGENT_TRY_S + 0.4
-# How long the result of a probe counts for further services.
+# How long the result of a probe is reused for other services.
 REMEMBERED_S = 3.0
 
 

@@ -4,13 +4,14 @@
         ^                   |
         +-------------------+ connect again, and continue after the last id
 
-It connects again if the stream ends, breaks or falls silent, if the replica hears no
-leader, and when the watched services or the client's name change. The views keep their
-content meanwhile.
+The feed connects again if the stream ends, breaks or falls silent, if the replica has
+no leader, and when the watched services or the client's name change. The views keep
+their content meanwhile.
 
-Some proxies forward only complete answers, and a stream is never complete. Then queries
-replace the events, and a stream is tried again after pauses that grow. While replicas
-refuse the stream, plain reads replace it. While they refuse the token, the lists stay.
+Some proxies forward only complete responses, and a stream is never complete. Then
+blocking queries replace the events, and a stream is tried again with backoff. While
+replicas refuse the stream, plain reads replace it. While they refuse the token, the
+views keep their last lists.
 """
 
 import asyncio
@@ -41,34 +42,36 @@ from registry.selection.defaults import DEFAULTS_HEADER, Defaults
 
 # A working replica sends something every 15 s.
 SILENCE_S = 40.0
-# Time limit of the first event. A replica may first have to catch up (5 s).
+# Timeout of the first event. A replica may first have to catch up (5 s).
 FIRST_S = 8.0
 # If a stream breaks after this long without any event, a proxy probably buffers it.
 HELD_BACK_S = 3.0
 # A stream's path names at most this many services. With more, it covers all services.
 MAX_NAMED = 100
-# The limit for the length of their names, as a request line may have only 8 KiB.
+# The limit for the total length of the service names in a stream's request, as a
+# request line may have only 8 KiB.
 MAX_NAMED_CHARS = 7_000
 # How long queries replace events before events are tried again; doubled each time.
 POLLED_S = 60.0
 MAX_POLLED_S = 3_600.0
-# After a refused stream, others are tried for this time. Then plain reads replace the
-# events for at least READ_FOR_S.
+# After a replica has refused the stream, the client keeps trying streams for REFUSED_S.
+# Then plain reads replace the events for at least READ_FOR_S.
 REFUSED_S, READ_FOR_S = 1.5, 10.0
 # The pause after a refusal of the token doubles between these times.
 FIRST_DENIED_S, MAX_DENIED_S = 0.1, 5.0
-# Time limit of a plain request, which finds out if a replica without events is alive.
+# Timeout of a plain request, which finds out if a replica without events is alive.
 CHECK_S = 2.0
-# The clients of a lost replica connect to the others spread over this time.
+# The clients of a lost replica spread their reconnections over this time.
 SPREAD_S = 0.25
 _STREAM = "text/event-stream"
-# The kind of request, for the pauses of overloaded replicas.
+# The request kind of event streams, by which the backoff for overloaded replicas is
+# tracked.
 KIND = "events"
 # How many bytes of a refusal are read.
 _MAX_REFUSAL_BYTES = 4_096
 _HELD_BACK = "perhaps a proxy buffers the stream"
 _NO_SUCH_PATH = (404, 405, 406, 501)
-# Some proxies compress events, and then hold them until there is enough to compress.
+# Ask for no compression: some proxies buffer events until there is enough to compress.
 _UNCOMPRESSED = {"Accept-Encoding": "identity"}
 
 _log = logging.getLogger("registry.client")
@@ -108,7 +111,8 @@ class Feed:
     ) -> None:
         """``on_new_cluster`` is called if the cluster lost its data and began again.
 
-        ``is_unnoted`` tells if the next stream must not make the client a caller.
+        ``is_unnoted`` returns True if the registry must not record the client as a
+        caller for the next stream.
         ``on_forbidden`` gets each service that the token may no longer discover.
         """
         self._is_unnoted = is_unnoted
@@ -131,22 +135,25 @@ class Feed:
             on_new_cluster=self._hold,
             on_refused=self._on_refused_query,
         )
-        # A new stream must begin at this index or later, so that no view goes back.
+        # A new stream must begin at this index or later, so that no view goes back in
+        # time.
         self._min_index = 0
         self._polled_until_s = 0.0
-        # How long queries last replaced events; 0 if events arrived since.
+        # The length of the last polling period; 0 if events have arrived since.
         self._polled_s = 0.0
         # Since when streams are refused, and whether plain reads replace them.
         self._refused_s: float | None = None
         self._is_gentle = False
-        # The pause after the last refusal of the token; 0 if it was accepted since.
+        # The pause after the last refusal of the token; 0 if the token was accepted
+        # since.
         self._denied_s = 0.0
-        # The replica that is followed.
+        # The URL of the replica whose stream the feed follows.
         self._url = ""
-        # When queries read each service the last time.
+        # When polling last read each service.
         self._read_s: dict[str, float] = {}
         self._is_closed = False
-        # True if the stream lacks a service: its ``reset`` would empty that list.
+        # True if the open stream lacks a watched service. Its ``reset`` event would
+        # empty that service's list.
         self._is_outdated = False
         self._task: asyncio.Task[None] | None = None
         self._span: asyncio.Timeout | None = None
@@ -192,9 +199,10 @@ class Feed:
                 self._confirm([name])
 
     def compare(self, name: str, listing: Listing, url: str) -> None:
-        """Take a list that was read at ``url`` because calls fail.
+        """Apply a list that was read from ``url`` because calls are failing.
 
-        Connect again if the followed replica has not answered, or has missed a change.
+        Connect again if the replica that sends the stream has missed a change, or if
+        another replica had to answer the read.
         """
         if name not in self._views:
             return
@@ -251,10 +259,11 @@ class Feed:
             self._task.cancel()
             self._task = None
         elif views <= self._caches and not self._is_closed:
-            self._end_stream()  # Or the client would remain a caller.
+            # Otherwise the registry would still count the client as a caller.
+            self._end_stream()
 
     def _used(self) -> list[str]:
-        """Return the services for which the registry must note the stream."""
+        """Return the services for which the registry must record us as a caller."""
         used = (n for n, views in self._views.items() if not views <= self._caches)
         return [] if self._is_unnoted() else sorted(used)
 
@@ -316,7 +325,10 @@ class Feed:
                 await self._asker.look_ahead(url)
 
     def _reads_instead(self, wait_s: float) -> bool:
-        """Tell if plain reads replace a refused stream, which must wait ``wait_s``."""
+        """Tell if plain reads should replace a stream that replicas keep refusing.
+
+        ``wait_s`` is the backoff before the next try of the stream.
+        """
         if now_s() < self._polled_until_s:
             return self._is_gentle
         since_s = self._refused_s
@@ -345,27 +357,28 @@ class Feed:
 
     def _on_no_answer(self) -> None:
         self._freshness.lost()
-        if self._is_gentle:  # It is an outage, which reads do not help with.
+        if self._is_gentle:  # This is an outage, so plain reads do not help either.
             self._stop_polling()
 
     def _on_refused_query(self, name: str, error: Refused) -> None:
         if error.status == 401:
             self._on_denied(error.detail)
-            self._stop_polling()  # One refused stream replaces a query per service.
+            # A stream costs one refused request, and polling one per service.
+            self._stop_polling()
         elif error.status == 403:
             self._disk.delete(name)
             self._on_forbidden(name)
         self._freshness.lost()
 
     def _on_denied(self, detail: str) -> None:
-        """Go on asking, as the token's file may get a new token."""
+        """Back off after a 401, but keep trying: the token file may get a new token."""
         self._freshness.refusal = detail or "answered 401"
         self._denied_s = min(MAX_DENIED_S, 2 * self._denied_s or FIRST_DENIED_S)
         self._refused_s = None
         self._disk.delete()
 
     async def _follow(self, url: str) -> None:
-        """Handle the events of one replica until it ends the stream, or we leave it."""
+        """Handle one replica's events until either side ends the stream."""
         parser, began_s = EventParser(), now_s()
         # Whether the stream is open, and whether it has delivered a whole block.
         is_open = is_heard = False
@@ -415,7 +428,7 @@ class Feed:
         return answer.status < 500
 
     def _on_no_events(self, url: str, error: NoEvents) -> None:
-        """Use queries for a while."""
+        """Switch to polling for a period that doubles each time."""
         if not self._polled_s:
             _log.warning(
                 "No events arrive from %s: %s. Polling for changes instead",
@@ -427,9 +440,10 @@ class Feed:
         self._polled_until_s = now_s() + self._polled_s
 
     def _on_events(self, url: str, *, lasted_s: float) -> None:
-        """Trust events again after the second sign of life.
+        """Reset the polling backoff once a stream has worked for longer than SIGN_S.
 
-        A proxy may pass on the beginning of a stream, and hold back the rest.
+        The first events are no proof: a proxy may pass on the beginning of a stream,
+        and hold back the rest.
         """
         if self._polled_s and lasted_s > SIGN_S:
             self._polled_s = 0.0
@@ -461,7 +475,8 @@ class Feed:
             return
         if response.status == 200 or response.status in _NO_SUCH_PATH:
             raise NoEvents(f"answered {response.status}, {response.content_type}")
-        if response.status == 403:  # Queries ask for each service by itself.
+        # Fall back to polling, which asks for each service separately.
+        if response.status == 403:
             raise NoEvents("the token may not discover all of the watched services")
         if response.status == 400:
             self._mirror.restart()
@@ -532,7 +547,7 @@ class Feed:
             self._confirm([name])
 
     def _confirm(self, names: Collection[str], age_s: float = 0.0) -> None:
-        """Record that these lists are those of a replica."""
+        """Record that a replica has confirmed these lists."""
         for name in [name for name in self._saved_s if name in names]:
             del self._saved_s[name]
             for view in self._views[name]:
@@ -540,7 +555,7 @@ class Feed:
         self._disk.confirm(names, age_s)
 
     def _hold(self, name: str) -> None:
-        """Keep the present list, as the next answer comes from a new cluster."""
+        """Keep the present list, as the next response comes from a new cluster."""
         if self._mirror.hold(name, now_s()):
             self._handle_new_cluster()
 

@@ -3,9 +3,10 @@
     FOLDER/CALLER-URLS.cluster    a ``Cluster``: where the given URLs have led
     FOLDER/OWNER-KEY.list         a ``SavedList``
 
-Line 1 has FORMAT, and a SHA-256 of the file name and line 2. Line 2 is JSON. All parts
-of the names are hashes. ``OWNER`` is that of the caller and the cluster's id, or of the
-given URLs if the replicas name no id. ``KEY`` is that of the service's name.
+Line 1 of a file has FORMAT, and a SHA-256 of the file name and line 2. Line 2 is JSON.
+All parts of the file names are hashes. ``OWNER`` is the hash of the caller and the
+cluster's id, or of the caller and the given URLs if the replicas name no id. ``KEY`` is
+the hash of the service's name.
 
 A file is replaced by a rename, so processes can share the folder without a lock.
 Nothing is synced: a file that a crash has damaged counts as missing.
@@ -30,7 +31,8 @@ from registry.selection.defaults import USUAL, Defaults
 # Files of another format count as missing.
 FORMAT = 1
 MAX_FILE_BYTES = 16 * 1024 * 1024
-# For all callers that share the folder. The oldest files go first.
+# Limits for the whole folder, which several callers may share. The oldest files are
+# deleted first.
 MAX_FILES, MAX_FOLDER_BYTES = 4_000, 128 * 1024 * 1024
 # A time further in the future shows a wrong clock, so the list's age is unknown.
 MAX_AHEAD_S = 60.0
@@ -41,7 +43,7 @@ NO_FILE = "there is none for this caller and cluster"
 
 
 class Cluster(msgspec.Struct, frozen=True):
-    """A client's given URLs, sorted, and what their replicas have last said."""
+    """A client's given URLs, sorted, with the last known cluster id and members."""
 
     given: tuple[str, ...] = ()
     id: str = ""
@@ -56,11 +58,11 @@ class SavedList(msgspec.Struct, frozen=True):
     policy: Policy | None = None
     vacated: frozenset[tuple[str, int]] = frozenset()
     defaults: Defaults = USUAL
-    # When a replica last confirmed it, as a Unix time.
+    # When a replica last confirmed the list, as a Unix time.
     confirmed_s: float = 0.0
 
     def listing(self) -> Listing:
-        """Return it without an index, so that any replica's list replaces it."""
+        """Return a Listing with index 0, so that any replica's list replaces it."""
         policy = self.policy or DEFAULT
         event = PolicyEvent(
             policy=self.policy,
@@ -73,7 +75,7 @@ class SavedList(msgspec.Struct, frozen=True):
 
 
 def default_folder() -> str:
-    """Return our place in the user's cache folder; empty if there is no home."""
+    """Return the default cache folder; empty if the user has no home directory."""
     cache = os.environ.get("XDG_CACHE_HOME", "")
     with suppress(RuntimeError):
         base = Path(cache) if Path(cache).is_absolute() else Path.home() / ".cache"
@@ -87,7 +89,7 @@ class ListFiles:
     def __init__(
         self, folder: Path, caller: str, max_age_s: float, cluster: Cluster
     ) -> None:
-        """``caller``: any text that tells this caller from others."""
+        """``caller`` is any string that distinguishes this caller from others."""
         self.folder, self.max_age_s, self.cluster = folder, max_age_s, cluster
         self._caller = caller
         self._prefix = f"{_hash(repr((caller, cluster.id or cluster.given)))}-"
@@ -99,7 +101,11 @@ class ListFiles:
         return ListFiles(self.folder, self._caller, self.max_age_s, cluster)
 
     def find_cluster(self) -> Cluster | None:
-        """Return the file for the given URLs, or else the newest that has them all."""
+        """Return the saved cluster for the given URLs.
+
+        Without an exact match, return the newest saved cluster that contains all of
+        these URLs.
+        """
         found, start = [], f"{_hash(self._caller)}-"
         with suppress(FileNotFoundError), self._opened() as folder:
             for name in _listed(folder):
@@ -112,7 +118,7 @@ class ListFiles:
         return max(found)[-1] if found else None
 
     def read(self, key: str) -> SavedList | str:
-        """Return a list, or the reason why there is none that counts."""
+        """Return the saved list, or the reason why there is no usable list."""
         try:
             with self._opened() as folder:
                 body = _read(self._name(key), folder)
@@ -126,7 +132,7 @@ class ListFiles:
         return saved if age_s >= -MAX_AHEAD_S else "its time is in the future"
 
     def write(self, lists: Mapping[str, SavedList], *, prunes: bool) -> None:
-        """Save lists by their keys. One that fails does not keep the others back.
+        """Save lists by their keys. A failed write does not stop the other writes.
 
         ``prunes``: also write the cluster's file, and delete old files.
         """
@@ -146,7 +152,7 @@ class ListFiles:
             raise failure
 
     def delete(self, keys: Collection[str] | None) -> None:
-        """Delete these lists, or all of this owner."""
+        """Delete these lists, or all lists of this owner if ``keys`` is None."""
         with suppress(FileNotFoundError), self._opened() as folder:
             for name in _listed(folder) if keys is None else map(self._name, keys):
                 if name.startswith(self._prefix):
@@ -157,7 +163,11 @@ class ListFiles:
 
     @contextmanager
     def _opened(self) -> Iterator[int]:
-        """All work uses the checked descriptor, so the folder cannot be swapped."""
+        """Open the folder, check its permissions, and yield its descriptor.
+
+        All file operations use this descriptor, so the folder cannot be swapped after
+        the check.
+        """
         folder = os.open(self.folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
         try:
             if not _is_ours(os.fstat(folder), 0o022):
@@ -183,7 +193,7 @@ class ListFiles:
         count = total_bytes = 0
         for age_s, size, name in sorted(files):
             count, total_bytes = count + 1, total_bytes + size
-            # Other owners may allow another age.
+            # Expire only our own lists, as other owners may allow a different age.
             is_expired = name.startswith(self._prefix) and age_s > self.max_age_s
             is_old = is_expired if name.count(".") == 1 else age_s > ABANDONED_S
             if is_old or count > MAX_FILES or total_bytes > MAX_FOLDER_BYTES:
@@ -191,7 +201,7 @@ class ListFiles:
 
 
 def _read(name: str, folder: int) -> bytes:
-    """Return line 2. Raises ValueError if line 1 does not match it."""
+    """Return the JSON of a file. Raises ValueError if its header does not match."""
     # A named pipe must not block the call of ``open``.
     flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
     with open(name, "rb", opener=lambda n, _: _open(n, flags, folder)) as file:
@@ -205,7 +215,11 @@ def _read(name: str, folder: int) -> bytes:
 
 
 def _replace(name: str, folder: int, value: SavedList | Cluster, at_s: float) -> None:
-    """If this fails, delete the former file: it may hold a policy that was undone."""
+    """Replace a file atomically.
+
+    If that fails, delete the former file, because it may hold a policy that has since
+    been undone.
+    """
     body = msgspec.json.encode(value)
     content = b"\n".join([_head(name, body), body])
     new = f"{name}.{os.urandom(8).hex()}"
@@ -235,7 +249,7 @@ def _is_ours(found: os.stat_result, forbidden_bits: int) -> bool:
 
 
 def _listed(folder: int) -> list[str]:
-    """Leave out other programs' files, as users can name any folder."""
+    """List only our own files, as a user can name a folder that has other files."""
     with os.scandir(folder) as entries:
         return [entry.name for entry in entries if _OURS.fullmatch(entry.name)]
 

@@ -12,14 +12,15 @@ from registry.model import CUT_OFF, BreakerState, Status
 from registry.names.leader_tag import without_leader_tag
 from registry.selection.defaults import USUAL, Defaults
 
-# Events lack the other fields, and both sources must give equal lists.
+# The instance fields that a view keeps. Events lack the other fields, and reads and
+# events must give equal lists.
 _LASTING = [
     n for n in Instance.__struct_fields__ if n not in ("last_heartbeat", "cause")
 ]
 
 
 class Entry(msgspec.Struct, frozen=True):
-    """One address of a service. Policies and tags also reach unlisted ones."""
+    """One address of a service. Policies and tags can also select unlisted entries."""
 
     instance: Instance
     listed: bool = True
@@ -31,17 +32,17 @@ class Entry(msgspec.Struct, frozen=True):
 
     @property
     def is_available(self) -> bool:
-        """True if it is healthy, and not cut off."""
+        """True if the entry is listed, and its circuit breaker has not ejected it."""
         return self.listed and self.breaker not in CUT_OFF
 
     @property
     def is_on_trial(self) -> bool:
-        """True if only its half-open breaker keeps calls away from it."""
+        """True if only a half-open breaker keeps calls away from the instance."""
         is_ready = self.instance.status == Status.HEALTHY and self.instance.weight > 0
         return is_ready and self.breaker == BreakerState.HALF_OPEN
 
     def as_follower(self) -> "Entry":
-        """Return it without the tag ``leader``."""
+        """Return a copy of the entry without the tag ``leader``."""
         first, *others = (
             replace(one, tags=without_leader_tag(one.tags))
             for one in (self.instance, *self.others)
@@ -58,7 +59,7 @@ class InstanceEvent(Instance, frozen=True, kw_only=True):
     elected: bool = False
 
     def entry(self) -> Entry:
-        """Return what a client keeps of it."""
+        """Return the Entry that a client keeps for this event."""
         others = tuple(map(_lasting, self.others))
         return Entry(_lasting(self), self.listed, self.breaker, others, self.elected)
 
@@ -70,14 +71,15 @@ class PolicyEvent(msgspec.Struct, frozen=True, kw_only=True):
     # For how many milliseconds each instance in slow start has been available.
     starting: dict[str, float] = {}
     vacated: frozenset[tuple[str, int]] = frozenset()
-    # Only the statuses. Replicas before 0.6.0 send none of the fields below it.
+    # ``breaker`` has only the error and ignore statuses. Replicas before 0.6.0 send
+    # none of the fields after it.
     breaker: BreakerSettings = DEFAULT.breaker
     breaker_settings: BreakerSettings | None = None
     timeout_ms: int = 0
     explicit: tuple[str, ...] = ()
 
     def whole(self) -> Policy | None:
-        """Return the policy, with the fields that are sent beside it."""
+        """Return the policy, merged with the fields that are sent separately."""
         policy = self.policy or DEFAULT
         whole = replace(
             policy,
@@ -100,29 +102,30 @@ class Listing(msgspec.Struct, frozen=True):
     def of(
         cls, instances: Iterable[Instance], index: int = 0, elected: Sequence[str] = ()
     ) -> Self:
-        """Return a plain list, without a policy. ``elected`` has its leader's id."""
+        """Return a plain list without a policy. ``elected`` has the leader's id."""
         each = map(_lasting, instances)
         return cls([Entry(i, is_elected=i.service_id in elected) for i in each], index)
 
 
 class RoutingAnswer(PolicyEvent, frozen=True, kw_only=True):
-    """The answer to ``GET /services/NAME/routing``."""
+    """The response to ``GET /services/NAME/routing``."""
 
     instances: list[InstanceEvent]
 
     def listing(self, index: int) -> Listing:
-        """Return what a client keeps of it."""
+        """Return the Listing that a client keeps for this response."""
         return Listing([one.entry() for one in self.instances], index, self)
 
 
 class Routing(msgspec.Struct, frozen=True):
-    """Everything that picks by a policy need."""
+    """All the data that is needed to pick an instance by a policy."""
 
     policy: Policy
     entries: Sequence[Entry]
     # When instances became available, by ``key_of``, in monotonic time.
     since_s: Mapping[str, float] = {}
-    # See ``destinations``.
+    # The addresses that the service has left by a failure or during a drain; see
+    # ``selection.destinations``.
     vacated: frozenset[tuple[str, int]] = frozenset()
 
     @classmethod

@@ -6,13 +6,14 @@
 A block of events is applied when its id has arrived; an incomplete block has no effect.
 So the lists always show the state at one index, and the index only grows.
 
-The first block of each stream, and each one with a ``reset``, has all policies. An
-older replica sends none. Then the client has none, as it would miss their changes.
+The first block of each stream, and each block with a ``reset``, has all policies. An
+older replica sends no policies. The client then drops its policies, because it would
+miss their changes.
 
 If the cluster loses its data and begins again, it has no instances until the services
 have registered again. An empty list would be wrong, as the services still run. So the
 former instances are shown for ``HELD_S``, unless an event says that they are gone.
-No lead outlasts its cluster, so their leader loses its tag.
+Leadership does not outlast its cluster, so the former leader loses its tag.
 """
 
 import time
@@ -32,7 +33,8 @@ from registry.client.watching.listing import (
 from registry.names.addresses import canonical_host
 from registry.selection.defaults import USUAL, Defaults
 
-# Services that use this library register again sooner, at their next heartbeat.
+# How long the instances of a former cluster stay listed. Services that use this library
+# register again sooner, at their next heartbeat.
 HELD_S = 20.0
 # Enough for a service of half a million instances.
 MAX_BLOCK_BYTES = 256 * 1024 * 1024
@@ -57,7 +59,8 @@ class Mirror:
     """The instances and policies of the watched services."""
 
     def __init__(self) -> None:
-        # Where to continue, on any replica: ``CLUSTER-INDEX``.
+        # The id of the last block, ``CLUSTER-INDEX``. A stream can resume from it on
+        # any replica.
         self.last_id = ""
         # The cluster that sent the last block.
         self.cluster = ""
@@ -72,7 +75,7 @@ class Mirror:
         self._block: list[Event] = []
         self._block_bytes = 0
         self._policies: dict[str, _KeptPolicy] = {}
-        # For each service, the defaults of the replica that its policy has come from.
+        # For each service, the defaults of the replica that sent the service's policy.
         self.defaults: dict[str, Defaults] = {}
         self._stream_defaults = USUAL
         self._is_first_block = False
@@ -88,7 +91,7 @@ class Mirror:
         return tuple([e.instance for e in entries if e.breaker and e.is_on_trial])
 
     def routing(self, name: str) -> Routing | None:
-        """Return what picks by the service's policy need; None if it has no policy."""
+        """Return the data for picks by the service's policy; None without a policy."""
         if name not in self._policies:
             return None
         policy, since_s, vacated = self._policies[name]
@@ -136,8 +139,8 @@ class Mirror:
         changed = self._apply(block, at, now_s if is_other else None)
         is_reset = any(kind == "reset" for kind, _, _ in block)
         changed |= self._apply_policies(block, at, has_all=is_first or is_reset)
-        # Otherwise the block comes from a former stream, which lacks some of the
-        # services.
+        # If neither holds, the block comes from a former stream, which lacks some of
+        # the services. The next stream must not resume from it.
         if self.last_id or is_reset:
             self.last_id = event.id
         return changed
@@ -194,7 +197,11 @@ class Mirror:
     def _apply(
         self, block: list[ParsedEvent], at: int, new_cluster_s: float | None
     ) -> set[str]:
-        """``new_cluster_s``: the time, if this block is the first of a new cluster."""
+        """Apply a block's instance events; return the names of the changed services.
+
+        ``new_cluster_s`` is the current time if the block is the first of a new
+        cluster, else None.
+        """
         changed: set[str] = set()
         for kind, head, entry in block:
             if kind == "reset":

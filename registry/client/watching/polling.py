@@ -1,9 +1,9 @@
-"""Follows services by blocking queries, where events do not arrive.
+"""Follows services by blocking queries when events do not arrive.
 
-A proxy may end requests that wait for long. Then plain reads still work, and the
-queries wait for half as long from then on, in the end not at all. Queries that wait
-occupy connections, so many services are read one after another instead. A replica that
-refuses watchers refuses such queries, too, so it gets only a few plain reads.
+A proxy may end requests that wait for long. If plain reads still work, the queries wait
+half as long from then on, and finally not at all. Blocking queries occupy connections,
+so a client with many services uses plain reads instead. A replica that refuses watchers
+refuses blocking queries, too, so it gets only a few plain reads.
 """
 
 import asyncio
@@ -30,28 +30,29 @@ from registry.selection.defaults import Defaults
 WAIT_S = 15
 # Shorter waits are no better than plain reads.
 MIN_WAIT_S = 3
-# The pause after an answer that came at once without a change: the registry, or a proxy
-# in front of it, does not support waiting.
+# The pause after a response that came at once without a change: the registry, or a
+# proxy in front of it, does not support waiting.
 PAUSE_S = 2.0
-# The pause after an answer with a change, as some services change all the time.
+# The pause after a response with a change, as some services change all the time.
 CHANGED_PAUSE_S = 0.2
-# With more services, no query waits: the other reads of the program need connections.
+# With more services than this, no query blocks, because the program's other reads need
+# connections.
 MAX_WAITING = MAX_CONNECTIONS // 2
 READS_PER_S = 25.0
-# The same for replicas that refuse watchers, as they may be overloaded.
+# The rate of reads for replicas that refuse watchers, as they may be overloaded.
 GENTLE_READS_PER_S = 2.0
 UNKNOWN_HISTORY = "index_unknown_history"
 
 
 class Listed(Protocol):
-    """Receives the answers to the queries."""
+    """Receives the responses to the queries."""
 
     def __call__(self, name: str, listing: Listing, *, is_live: bool) -> None:
-        """Take the list of a service; ``is_live``: its next change arrives at once."""
+        """Receive a list. ``is_live`` means that the next change arrives at once."""
 
 
 class InstanceList(msgspec.Struct):
-    """The answer to ``GET /services/NAME``."""
+    """The response to ``GET /services/NAME``."""
 
     instances: list[Instance]
 
@@ -63,7 +64,7 @@ async def listing_of(
     instances: list[Instance],
     min_index: int = 0,
 ) -> Listing:
-    """Complete a list that was just read by the policy and the hidden instances.
+    """Add the policy and the hidden instances to a list that was just read.
 
     Raises Refused or Unavailable.
     """
@@ -80,7 +81,8 @@ async def listing_of(
             listing = decoded(routing, RoutingAnswer).listing(routing.index)
             return replace(listing, defaults=Defaults.parse(routing.defaults))
     elected = []
-    if any(LEADER in one.tags for one in instances):  # An Instance lacks that field.
+    # ``Instance`` has no field ``elected``, so decode the response again.
+    if any(LEADER in one.tags for one in instances):
         shown = decoded(answer, RoutingAnswer).instances
         elected = [one.service_id for one in shown if one.elected]
     listing = Listing.of(instances, answer.index, elected)
@@ -101,8 +103,8 @@ class Polling:
     ) -> None:
         """Each query ends with a call of ``listed``, ``on_refused`` or ``lost``.
 
-        ``on_new_cluster`` is called before the first answer of a cluster that lost its
-        data and began again.
+        ``on_new_cluster`` is called before the first response of a cluster that lost
+        its data and began again.
         """
         self._asker = asker
         self._listed = listed
@@ -138,7 +140,7 @@ class Polling:
                 await asyncio.sleep(1 / GENTLE_READS_PER_S)
 
     async def _follow(self, name: str, index: int = 0) -> None:
-        # The wait of a query that has just failed.
+        # The wait of the blocking query that has just failed; 0 if none has failed.
         failed_s = 0
         while True:
             asked_s, wait_s = now_s(), 0 if failed_s else self._wait_s

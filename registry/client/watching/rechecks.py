@@ -1,7 +1,7 @@
 """Reads a service again when its calls fail or are overdue: its list may be outdated.
 
-A frozen replica looks like a quiet one until its stream has been silent for 40 s. A
-read leaves it after a second.
+A frozen replica looks like a quiet replica until its stream has been silent for 40 s. A
+read, in contrast, switches to another replica after a second.
 """
 
 import asyncio
@@ -18,11 +18,14 @@ _log = logging.getLogger("registry.client")
 
 
 class Rechecks:
-    """Invariant: the task runs from the first ``start`` to ``close``."""
+    """Reads services with failing calls again, from a background task.
+
+    Invariant: the task runs from the first ``start`` to ``close``.
+    """
 
     def __init__(self, recheck: Callable[[str], Awaitable[None]]) -> None:
         self._recheck = recheck
-        # Followed services, oldest first. Threads add to it without a lock.
+        # The services to read again, oldest first. Threads add entries without a lock.
         self._pending: dict[str, None] = {}
         self._added = asyncio.Event()
         self._task: asyncio.Task[None] | None = None
@@ -33,7 +36,7 @@ class Rechecks:
             self._task = asyncio.create_task(self._run(), name="registry rechecks")
 
     def add(self, name: str) -> None:
-        """Record such a call, without blocking. Any thread may call it."""
+        """Request a recheck of a service, without blocking. Any thread may call it."""
         if self._task and name not in self._pending:
             self._pending[name] = None
             with suppress(RuntimeError):  # The loop is closed.

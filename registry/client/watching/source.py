@@ -27,11 +27,12 @@ from registry.client.watching.polling import InstanceList, listing_of
 from registry.client.watching.rechecks import Rechecks
 from registry.client.watching.view import View
 
-# Many services watch others first, and then register. So the stream of a client without
-# a name is not noted for this time, or it would be shown as two callers for a day.
+# Many services watch others first, and register afterwards. So the registry is told not
+# to record the stream of an unnamed client for this time. Otherwise it would show the
+# client as two callers for a day.
 NAME_WAIT_S = 10.0
-# For ``refresh``: how long a read counts as new, its time limit, and the pause after a
-# failure, so that an outage of the registry delays few calls.
+# Settings of ``refresh``: how long a read counts as fresh, its timeout, and the pause
+# after a failure, so that an outage of the registry delays few calls.
 FRESH_S = 1.0
 REFRESH_WITHIN_S = 1.0
 REFRESH_AGAIN_S = 10.0
@@ -40,7 +41,7 @@ _log = logging.getLogger("registry.client")
 
 
 class ServicePage(msgspec.Struct):
-    """The answer to ``GET /services``."""
+    """The response to ``GET /services``."""
 
     services: list[ServiceSummary]
     next: str = ""
@@ -58,7 +59,7 @@ class ViewSource:
         on_new_cluster: Callable[[], None],
         files: ListFiles | None = None,
     ) -> None:
-        """``files``: where the lists are kept on disk, if they are."""
+        """``files`` is the disk cache of the lists; None turns it off."""
         self.asker = asker
         self.disk = DiskCache(files)
         self.fallback = Fallback(asker, transport, self.disk)
@@ -82,7 +83,8 @@ class ViewSource:
 
     async def watch(self, name: str) -> View:
         """Follow a service. The client is its caller until the view is closed."""
-        # A registration may follow and name the client. Only the stream can be renamed.
+        # A later registration may name the client. Only the stream can be renamed then,
+        # so an unnamed client's first read is not recorded.
         is_unnamed = not self._caller.name
         view = await self._follow(name, is_cache=False, is_unnoted=is_unnamed)
         if is_unnamed and not view.instances:
@@ -93,14 +95,14 @@ class ViewSource:
         return await self._failovers.follow(view)
 
     async def cache(self, name: str) -> View:
-        """Follow a service. The registry notes only the first read."""
+        """Follow a service. Only the first read records the client as its caller."""
         view = await self._follow(name, is_cache=True, is_unnoted=False)
         return await self._failovers.follow(view)
 
     async def refresh(self, view: View) -> None:
         """Read a service and its failover again, as the stream may have stood still.
 
-        If that fails, the lists stay, and the next reads are left out for a while.
+        If a read fails, the lists stay, and refreshes are skipped for a while.
         """
         try:
             async with asyncio.timeout(REFRESH_WITHIN_S):
@@ -176,7 +178,7 @@ class ViewSource:
     async def services(
         self, after: str, limit: int, datacenter: str = ""
     ) -> ServicePage:
-        """Return the services whose names follow ``after``; by default, our own."""
+        """Return the services whose names follow ``after``; by default local ones."""
         query = f"?after={quote(after, safe='')}&limit={limit}"
         if datacenter:
             query += f"&datacenter={quote(datacenter, safe='')}"

@@ -40,7 +40,7 @@ from registry.selection.subsets import has_tags
 
 # A replica sends a sign of life every 15 s.
 SIGN_S = 20.0
-# Longer outages are logged; the restart of a replica is shorter.
+# Outages that last longer than this are logged. The restart of a replica is shorter.
 LOG_AFTER_S = 3.0
 # After a tag has gone, calls wait this long for another instance to get it. That covers
 # a leader under `registry run`, which drains for a second before its program ends.
@@ -86,7 +86,7 @@ def _tags_in(entries: Sequence[Entry]) -> set[Tags]:
 
 
 def _finder(known: set[Tags]) -> Callable[[Tags], bool]:
-    """Return a test: whether one instance has all the wanted tags."""
+    """Return a predicate that tells if any one instance has all the wanted tags."""
     return lru_cache(16)(lambda wanted: any(has_tags(own, wanted) for own in known))
 
 
@@ -107,7 +107,7 @@ class Freshness:
         self._is_live = False
         # When the present outage began; None while there is none.
         self._lost_s: float | None = None
-        # True if this outage is in the log, and if a refusal of the token is.
+        # Whether this outage has been logged, and whether a refusal of the token has.
         self._is_logged = self._is_refusal_logged = False
         # Why a replica has refused the token, since changes last arrived.
         self.refusal = ""
@@ -182,14 +182,16 @@ class View:
         # The tags of each healthy instance.
         self._tags: set[Tags] = set()
         self._has = _finder(self._tags)
-        # Until when a missing tag may be on its way. A new view may begin in that gap.
+        # Until this time, a missing tag may be moving to another instance, so calls
+        # wait for it. A new view also waits, as it may begin during a handover.
         self._hand_over_ends_s = time.monotonic() + HAND_OVER_S
         # These wake the threads and the tasks that wait for a tag.
         self._retagged = threading.Condition(self._lock)
         self._retagged_event = asyncio.Event()
-        # The rest is for other modules of the library.
+        # The remaining attributes are for other modules of the library.
         self.policy: Policy | None = None
-        # The policy's retries if their budget applies, and if their rules do, too.
+        # The policy's retry settings. ``retry`` is set if their budget applies, and
+        # ``retry_rules`` if their rules apply, too.
         self.retry: Retry | None = None
         self.retry_rules: Retry | None = None
         self.breaker = DEFAULT.breaker
@@ -197,33 +199,39 @@ class View:
         self.timeout_s: float | None = None
         self.retry_budget = RetryBudget()
         self.has_several_versions = False
-        # The healthy instances that wait for trial calls; when their number changed.
+        # The healthy instances that wait for trial calls, and when their number last
+        # changed.
         self.half_open: tuple[Instance, ...] = ()
         self.half_open_s = 0.0
         # When the view was made, and when the last call to the service began.
         self.opened_s, self.called_s = time.monotonic(), -math.inf
-        # Only where the loop may stand still: when to read the list again before use.
+        # When the list must be read again before use. This matters only where the
+        # loop's thread may be paused, as under uWSGI.
         self.fresh_until_s = 0.0
         # The last arguments of ``update``, and the failover services that they name.
         self._latest: _Update = (), None, (), USUAL
         self.failover: tuple[str, ...] = ()
-        # True while a new policy waits for its standbys.
+        # True while a new policy is held back until its standby views have loaded.
         self.holds_policy = False
         # The views of the policy's failover services; ``Failovers`` keeps them.
         self.standbys: tuple[View, ...] = ()
-        # Set by each pick that finds no instance, or only one that it should avoid.
+        # Set by each pick that finds no instance, or only an instance that it should
+        # avoid.
         self.has_run_out = False
-        # Called when the names of the failover services change, and at the end.
+        # Called when the names of the failover services change, and when the view
+        # closes.
         self.on_failover: Callable[[], None] = lambda: None
-        # All addresses, also the unlisted ones. ``on_update`` is called after each
-        # change of them, and at the end.
+        # All addresses, including the unlisted ones. ``on_update`` is called after each
+        # change of them, and when the view closes.
         self.entries: Sequence[Entry] = ()
         self.on_update: Callable[[], None] = lambda: None
-        # Called with the service, tags and zone of a pick that no stand-in can take.
+        # Called with the service, tags and zone of a pick that failed although the
+        # service lists stand-ins, which are instances of another datacenter.
         self.on_miss: Callable[[str, Tags, str], None] = lambda *_: None
         # Called from any thread with the service of a call that has failed.
         self.on_failure: Callable[[str], None] = lambda _: None
-        # While the list is one from disk: its last confirmation, as a Unix time.
+        # While the list comes from disk: when a replica last confirmed it, as a Unix
+        # time. Otherwise None.
         self.saved_s: float | None = None
 
     def __repr__(self) -> str:
@@ -269,10 +277,10 @@ class View:
 
         - ``policy``: ``round_robin``, ``weighted``, ``least_connections``, ``p2c``,
           ``adaptive`` or ``consistent_hash``, instead of the service's own.
-        - ``key``: the same key gets the same side of a split, and the same instance
-          with ``consistent_hash``.
+        - ``key``: the routing key. The same key gets the same side of a split, and the
+          same instance with ``consistent_hash``.
         - ``zone``: the caller's zone. By default, instances in other zones are picked
-          only if it has none.
+          only if this zone has none.
         - ``headers``, ``attributes``: those of the call, for the policy's routes.
         - ``exclude``: addresses to leave out, for example after a failed try.
         - ``tag``: pick only an instance with this tag, or with all of these tags.
@@ -306,7 +314,8 @@ class View:
         plan = self._plan_for(zone, headers, attributes, tags)
         is_retry = isinstance(exclude, Tried) and bool(exclude)
         unreached = exclude.unreached if isinstance(exclude, Tried) else ()
-        # An instance that has failed, and then an excluded one, is better than none.
+        # Relax the constraints step by step: an unreachable instance, and after that an
+        # excluded instance, is better than no instance.
         for left_out in (*filter(None, (exclude, unreached)), ()):
             for avoids in (True, False):
                 for at, group, repeats in groups_to_try(
@@ -362,7 +371,7 @@ class View:
         return plan
 
     async def await_hand_over(self, tags: Tags, wait_s: float) -> None:
-        """Wait as ``choose`` does, but on the loop of the view."""
+        """Wait for an instance with these tags, like ``choose``, but on the loop."""
         wait_s = min(wait_s, self._hand_over_left_s())
         if wait_s > 0 and not self._has(tags):
             with suppress(TimeoutError):
@@ -382,7 +391,7 @@ class View:
         attributes: Mapping[str, object] | None,
         tags: Tags = (),
     ) -> Callable[[Instance], bool]:
-        """Return a test: whether such a call may go to a half-open instance."""
+        """Return a predicate that tells if this call may go to a half-open instance."""
         with self._lock:
             router = self._router
             router.callee()
@@ -430,7 +439,7 @@ class View:
         return text
 
     def _in_other_case(self, tags: Tags) -> str:
-        """Return a tag of the service that is one of these in lower case."""
+        """Return a tag of the service whose lower-case form is in ``tags``, or ""."""
         own = (tag for some in self._tags for tag in some)
         return next((t for t in own if t not in tags and t.lower() in tags), "")
 
@@ -476,7 +485,7 @@ class View:
         entries: Sequence[Entry] | None = None,
         defaults: Defaults = USUAL,
     ) -> None:
-        """Replace the list by a newer one; ``routing``: if the service has a policy.
+        """Replace the list by a newer one. ``routing`` is None without a policy.
 
         ``entries``: all addresses, as a pick by tag also finds unlisted instances.
         """
@@ -518,7 +527,7 @@ class View:
         former.set()
 
     def release_policy(self) -> None:
-        """Begin to follow the newest policy."""
+        """Stop holding back the newest policy, and apply it."""
         self.holds_policy = False
         self.update(*self._latest)
 
