@@ -97,24 +97,25 @@ SCHEMA = max(BRINGS)
 
 # For ``Register.expected``, since schema 9: the id must not even have a tombstone.
 UNUSED_ID = -2
-# Looking up a member of an enum takes long.
+# An alias for speed: looking up an enum member is slow.
 _HEALTHY = Status.HEALTHY
 
 # An address of a service: name, host, port.
 Key = tuple[ServiceName, str, int]
-# The instance of a separate registration: its address and its id.
+# The key of a separate registration's instance: its address and its id.
 SeparateKey = tuple[ServiceName, str, int, ServiceId]
-# Any instance. That of an address's other registrations has the key of the address.
-# ``key[:3]`` is the address in both cases.
+# The key of any instance. Registrations that are not separate share one instance, whose
+# key is the address. ``key[:3]`` is the address in both cases.
 InstanceKey = Key | SeparateKey
 # The term of a sync's holder, and the number of its request.
 Fence = tuple[int, int]
-# A service, what its caller is named by, and the caller's name; see ``callers``.
+# The called service, the kind of name that identifies the caller, and the caller's
+# name; see ``callers``.
 DependencyKey = tuple[str, str, str]
 
 
 class Command(msgspec.Struct, frozen=True, gc=False, tag_field="type", kw_only=True):
-    """The base of all commands but ``Register``, which has the same field."""
+    """The base of all commands except ``Register``, which has its own ``schema``."""
 
     schema: int = 1
 
@@ -138,23 +139,27 @@ class Register(
     service_id: ServiceId
     at_ms: int
     ttl_seconds: float
-    # Kept since schema 2: a revived registration begins with it again.
+    # Stored since schema 2: a revived registration starts with this status again.
     initial_status: Status = Status.HEALTHY
     # Schema 2: ends instances of other services at this host and port, a bounded number
     # at a time. Before schema 9 no heartbeat revives them.
     exclusive: bool = False
-    # Schema 7: the generation that it replaces; 0: the id must be free; -1: whatever it
-    # is. For a proposer that has read the registration, and changes a part of it.
+    # Schema 7: the generation that this command must replace. 0 means that the id must
+    # be free, and -1 accepts any generation. A proposer sets it when it has read the
+    # registration and changes only a part of it.
     expected: int = -1
-    # Schema 10, for a copy.
+    # Schema 10, for a copy: identifies the sync's holder and its request.
     fence: Fence = (0, 0)
-    # Ignored before schema 12: the other services that its token may register, as names
-    # and prefixes with `*`, as far as they matter (see ``name_claims``). None: all.
+    # Ignored before schema 12. The other services that the client's token may register,
+    # as names and prefixes with `*`. Only those that could compete for a name are
+    # listed (see ``name_claims``). None means all services.
     rights: tuple[str, ...] | None = None
-    # It changes only a part of the registration, so the bars stay, whatever the rights
-    # of this token. There are no bars before schema 12.
+    # True if the command changes only a part of the registration. The registration then
+    # stays blocked from the same names, whatever this token's permissions. Nothing is
+    # blocked before schema 12.
     keeps_bars: bool = False
-    # Ignored before schema 14: it may exceed a limit by the reserve for light users.
+    # Ignored before schema 14. If True, the command may exceed a shared limit by the
+    # reserve that is kept for light users.
     uses_reserve: bool = False
 
 
@@ -163,9 +168,10 @@ class Deregister(Command, frozen=True, gc=False, tag="deregister", kw_only=True)
 
     service_id: ServiceId
     at_ms: int
-    # Schema 5: only if it is of this service, as it was when that was permitted.
+    # Schema 5: the registration must still belong to this service, for which the
+    # permission was checked. Empty means any service.
     name: ServiceName = ServiceName("")
-    # Ignored before schema 11: how the program has crashed; empty: it ends in order.
+    # Ignored before schema 11: how the program crashed. Empty for an orderly shutdown.
     crashed: str = ""
 
 
@@ -174,31 +180,30 @@ class Renew(Command, frozen=True, gc=False, tag="renew", kw_only=True):
 
     service_ids: tuple[ServiceId, ...]
     at_ms: int
-    # Schema 2: the proof is a passing check. It revives nothing: what has expired
-    # comes back by its SetStatus.
+    # Schema 2: the proof of life is a passing check. Such a renewal does not revive an
+    # expired registration; the check's SetStatus does that.
     by_check: bool = False
 
 
 class SetStatus(Command, frozen=True, gc=False, tag="set_status", kw_only=True):
-    """A transition of the instance behind a registration, or a new cause for its
-    status.
-    """
+    """Change the status of a registration's instance, or only its cause."""
 
     service_id: ServiceId
     generation: int
     status: Status
     cause: str
     at_ms: int
-    # Schema 2: seen by the leader's health monitor, which speaks of the newest
-    # registration alone. ``healthy`` is a proof of life, and brings back what expired.
+    # Schema 2: the status comes from the leader's health monitor, which checks only the
+    # instance's newest registration. ``healthy`` is then a proof of life, and revives
+    # an expired lease.
     by_check: bool = False
-    # Schema 2: the service says so itself, and what its check found before must give
-    # way, though the status is the same.
+    # Schema 2: the service itself reports the status. Its cause replaces the cause from
+    # a check, even if the status stays the same.
     by_service: bool = False
     # Schema 7, with ``by_check``: what the probes of its named checks found.
     findings: tuple[CheckFinding, ...] = ()
-    # Ignored before schema 9. With ``by_check``: the id of each failing check, and how
-    # the body of its answer began. It replaces the bodies that are kept.
+    # Ignored before schema 9. With ``by_check``: the id of each failing check, and the
+    # start of its response body. These replace the stored bodies.
     bodies: tuple[tuple[str, str], ...] = ()
 
 
@@ -207,14 +212,15 @@ class ReportCheck(Command, frozen=True, gc=False, tag="report_check", kw_only=Tr
 
     schema: int = NAMED_CHECKS
     service_id: ServiceId
-    # Only if it is of this service, as it was when that was permitted; empty: any.
+    # The registration must still belong to this service, for which the permission was
+    # checked. Empty means any service.
     name: ServiceName = ServiceName("")
     finding: CheckFinding
     at_ms: int
 
 
 class CheckExpiry(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """One result of a named check whose time is over, as the leader saw it."""
+    """A result of a named check that the leader has found to be overdue."""
 
     service_id: ServiceId
     check_id: str
@@ -224,8 +230,10 @@ class CheckExpiry(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class ExpireChecks(Command, frozen=True, gc=False, tag="expire_checks", kw_only=True):
-    """A report that is too old turns to failing, and a check that has failed for too
-    long ends its registration. Refused one by one if the result is newer.
+    """Apply the timeouts of named checks.
+
+    A report that is too old becomes a failure, and a check that has failed for too long
+    ends its registration. An item is refused if its check has a newer result.
     """
 
     schema: int = NAMED_CHECKS
@@ -236,11 +244,11 @@ class ExpireChecks(Command, frozen=True, gc=False, tag="expire_checks", kw_only=
 class SetMaintenance(
     Command, frozen=True, gc=False, tag="set_maintenance", kw_only=True
 ):
-    """Begin or end the maintenance of a registration: a drain that ends with it."""
+    """Begin or end a maintenance: a drain that ends with its registration."""
 
     schema: int = NAMED_CHECKS
     service_id: ServiceId
-    # As in ReportCheck.
+    # The service that the registration must belong to, as in ``ReportCheck``.
     name: ServiceName = ServiceName("")
     is_on: bool
     reason: str = ""
@@ -260,7 +268,7 @@ class Expiry(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class Expire(Command, frozen=True, gc=False, tag="expire", kw_only=True):
-    """Leases that ran out, as the leader saw them; refused one by one if newer."""
+    """Expire the leases that the leader saw run out, except those renewed since."""
 
     schema: int = OWN_CHECKS
     items: tuple[Expiry, ...]
@@ -268,11 +276,12 @@ class Expire(Command, frozen=True, gc=False, tag="expire", kw_only=True):
 
 
 class Suspicion(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """A check that fails at the leader, of an instance's newest registration."""
+    """A check of an instance's newest registration that fails on the leader."""
 
     service_id: ServiceId
     generation: int
-    # None: all its checks together. Version 0.2.0 knows no other kind of question.
+    # None asks about all checks of the instance together. Version 0.2.0 supports only
+    # that form.
     check_id: str | None = None
 
 
@@ -287,13 +296,13 @@ class Suspect(Command, frozen=True, gc=False, tag="suspect", kw_only=True):
 
 
 class ProbeOpinion(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """What one probe of one suspected instance came to."""
+    """The result of one replica's probe of a suspected instance."""
 
     service_id: ServiceId
     generation: int
     passed: bool
     cause: str
-    # As in Suspicion.
+    # The probed check; None means all checks together, as in ``Suspicion``.
     check_id: str | None = None
 
 
@@ -307,8 +316,8 @@ class Opinion(Command, frozen=True, gc=False, tag="opinion", kw_only=True):
     # Position of the Suspect that is answered.
     suspect: int
     at_ms: int
-    # How many questions the replica answers at once. It needs no schema: a leader that
-    # ignores it asks no more than every version can answer.
+    # How many suspicions this replica can probe at once. The field needs no schema: a
+    # leader that ignores it asks no more than every version can answer.
     max_open: int | msgspec.UnsetType = msgspec.UNSET
 
 
@@ -319,9 +328,9 @@ class Drain(Command, frozen=True, gc=False, tag="drain", kw_only=True):
     keys: tuple[Key, ...]
     reason: str
     at_ms: int
-    # 0: until undrained.
+    # The drain's time limit. With 0, the drain lasts until it is undrained.
     limit_seconds: float = 0.0
-    # As in ``Register``.
+    # May exceed the limit by the reserve for light users, as in ``Register``.
     uses_reserve: bool = False
 
 
@@ -332,7 +341,7 @@ class Undrain(Command, frozen=True, gc=False, tag="undrain", kw_only=True):
     keys: tuple[Key, ...]
     cause: str
     at_ms: int
-    # Position of the one Drain to end, when its time limit ran out; 0: any.
+    # When a time limit has run out, the position of the Drain to end. 0 ends any drain.
     drained_at: int = 0
     # Only the maintenance of this registration's instance ends, not those of the others
     # at its address. Before schema 9 an address has no others.
@@ -350,7 +359,7 @@ class Forget(Command, frozen=True, gc=False, tag="forget", kw_only=True):
 
 
 class Past(StrEnum):
-    """The kinds of records of the past. ``Trim`` stores these."""
+    """The kinds of historical records. ``Trim`` stores these values in the log."""
 
     GONE = "gone"
     ENDED = "ended"
@@ -368,16 +377,17 @@ class Trim(Command, frozen=True, gc=False, tag="trim", kw_only=True):
 
     schema: int = TRIMMING
     records: Past
-    # So many stay in any case, which makes a repeated command harmless.
+    # The number of records that stay in any case. This makes a repeated command
+    # harmless.
     keep: int
     at_ms: int
 
 
 class Counts(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """How calls to an instance went, by one reporter, since its last report."""
+    """The outcomes of one reporter's calls to an instance since its last report."""
 
     ok: int = 0
-    # Failures, time-outs among them; those to connect are not.
+    # Failed calls, including timeouts, but not failures to connect.
     errors: int = 0
     connect_errors: int = 0
     # The calls among ``ok`` that were slower than the policy's ``slow_ms``.
@@ -386,7 +396,7 @@ class Counts(msgspec.Struct, frozen=True, gc=False, array_like=True):
     expired: int = 0
     # Failures of any kind since the last success.
     trailing: int = 0
-    # Failures to connect since the last call that did.
+    # Failures to connect since the last call that connected.
     trailing_connect: int = 0
 
 
@@ -401,7 +411,7 @@ class Heard(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class PickReport(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """The end of a call that another replica picked: for the one that did."""
+    """The outcome of a call, forwarded to the replica that made the pick."""
 
     pick: str
     outcome: str
@@ -410,7 +420,7 @@ class PickReport(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class Outcomes(Command, frozen=True, gc=False, tag="outcomes", kw_only=True):
-    """How calls went, as one replica saw it. Input for the breakers; no change."""
+    """The call outcomes that one replica saw. Input for breakers; changes nothing."""
 
     schema: int = BREAKERS_AND_POLICIES
     replica: str
@@ -447,7 +457,8 @@ class SetPolicy(Command, frozen=True, gc=False, tag="set_policy", kw_only=True):
     name: ServiceName
     # None: back to the defaults.
     policy: Policy | None
-    # Position of the policy that it replaces; 0: there is none; -1: whatever it is.
+    # The position of the policy that this command must replace. 0 means that there must
+    # be no policy, and -1 accepts any.
     expected: int = -1
     at_ms: int
     # Ignored before schema 12; see ``PolicyChange``.
@@ -455,12 +466,15 @@ class SetPolicy(Command, frozen=True, gc=False, tag="set_policy", kw_only=True):
     is_automatic: bool = False
     release: Release | None = None
     restores: int | None = None
-    # As in ``Register``.
+    # May exceed the limit by the reserve for light users, as in ``Register``.
     uses_reserve: bool = False
 
 
 class NoteApplied(Command, frozen=True, gc=False, tag="note_applied", kw_only=True):
-    """`registry apply` has accepted a file with this default route. No call changes."""
+    """Record the default route of a file that `registry apply` has accepted.
+
+    The routing of calls does not change.
+    """
 
     schema: int = APPLIED_ROUTES
     name: ServiceName
@@ -494,7 +508,7 @@ class Respell(Command, frozen=True, gc=False, tag="respell", kw_only=True):
 
 
 class Separation(msgspec.Struct, frozen=True, gc=False, array_like=True):
-    """A registration from before schema 9, by a client that goes by ids."""
+    """A registration from before schema 9 whose client identifies instances by id."""
 
     service_id: ServiceId
     generation: int
@@ -514,14 +528,14 @@ class Separate(Command, frozen=True, gc=False, tag="separate", kw_only=True):
     at_ms: int
 
 
-# For ``ReportSync.expected``, since schema 12: any report of the same client.
+# For ``ReportSync.expected``, since schema 12: replace any report of the same client.
 SAME_CLIENT = -1
 
 
 class Unrenewed(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """Services whose copies a sync no longer renews, as its token has lost them."""
+    """Services that a sync's token may no longer register, so their copies expire."""
 
     services: tuple[ServiceName, ...]
     # The position, wall time and lease of the last report that renewed them.
@@ -531,30 +545,32 @@ class Unrenewed(
 
 
 class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
-    """What a process of a sync says of itself and of its source."""
+    """The report of a sync's process about itself and its source."""
 
     # The kind of source. Empty: an administrator has taken the name from ``client``.
     kind: str
     # The name of the process.
     holder: str
-    # How long the copies outlive this report; 0: for ever.
+    # How long the copies outlive this report. With 0, they never expire.
     ttl_seconds: float
-    # The name of its token.
+    # The name of the process's token.
     client: str = ""
-    # Differs between sources; empty: not known.
+    # Identifies the source, to tell different sources apart. Empty if unknown.
     identity: str = ""
     # Why the source cannot be read, and for how long that has been so.
     source_error: str = ""
     source_age_s: float = 0.0
-    # The first problems, and the number of all.
+    # The first few problems, and the total number of problems.
     problems: tuple[str, ...] = ()
     problem_count: int = 0
     is_stopping: bool = False
-    # Schema 12. The replica that takes the report sets it.
+    # Schema 12. Set by the replica that receives the report, not by the sync.
     unrenewed: tuple[Unrenewed, ...] = ()
-    # Schema 12: ``source_error`` concerns a part, and the process follows the rest.
+    # Schema 12: ``source_error`` concerns only a part of the source, and the process
+    # still syncs the rest.
     is_partial: bool = False
-    # Schema 12, likewise. What its token may register; empty: not known.
+    # Schema 12, also set by the replica: the services that the sync's token may
+    # register. Empty if unknown.
     rights: tuple[str, ...] = ()
     # Schema 12. The catalog sets it if the sync expires with only drained copies.
     ended_empty: bool = False
@@ -571,15 +587,15 @@ class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
 
 
 class ReportSync(Command, frozen=True, gc=False, tag="report_sync", kw_only=True):
-    """Store the report of a sync. One by another process begins a new term."""
+    """Store a sync's report. A report from another process begins a new term."""
 
     schema: int = SYNCS
     name: str
     report: SyncReport
-    # The position of the report that it replaces; 0: there is none.
+    # The position of the report that this command must replace; 0 if there is none.
     expected: int
     at_ms: int
-    # As in ``Register``.
+    # May exceed the limit by the reserve for light users, as in ``Register``.
     uses_reserve: bool = False
 
 
@@ -591,7 +607,8 @@ class EndCopies(Command, frozen=True, gc=False, tag="end_copies", kw_only=True):
     fence: Fence
     service_ids: tuple[ServiceId, ...]
     at_ms: int
-    # Ignored before schema 11: how their programs have crashed; empty: in order.
+    # Ignored before schema 11: how their programs crashed. Empty for an orderly
+    # shutdown.
     crashed: str = ""
 
 
@@ -600,9 +617,9 @@ class EndSync(Command, frozen=True, gc=False, tag="end_sync", kw_only=True):
 
     schema: int = SYNCS
     name: str
-    # The position of its last report. A newer report voids the command.
+    # The position of the sync's last report. A newer report voids the command.
     expected: int
-    # False: its lease ran out, and the record stays to show that.
+    # False if the sync's lease ran out. Its record then stays, to show the expiry.
     removes_record: bool
     at_ms: int
     # Schema 12: the sync goes on, and only the copies end that are ``Unrenewed`` since
@@ -638,20 +655,20 @@ class Dependency(
     """One caller of one service."""
 
     key: DependencyKey
-    # One of the addresses that it has asked from; may be empty.
+    # One of the addresses from which the caller has made lookups; may be empty.
     address: str
     ways: tuple[str, ...]
     seen_ms: int
     # The replica that keeps reporting this caller as active, if any.
     steady_at: str = ""
-    # No service had this name when it was written.
+    # True if no service had the requested name when this record was written.
     is_unknown: bool = False
-    # The catalog sets it.
+    # The log position of this record. The catalog sets it, not the proposer.
     position: int = 0
 
 
 class NoteCallers(Command, frozen=True, gc=False, tag="note_callers", kw_only=True):
-    """The look-ups that one replica has answered; see ``callers``."""
+    """The lookups that one replica has answered; see ``callers``."""
 
     schema: int = OUTAGES
     replica: str
@@ -660,7 +677,7 @@ class NoteCallers(Command, frozen=True, gc=False, tag="note_callers", kw_only=Tr
     # The replica has seen each of its steady dependencies since this time; 0: unknown.
     steady_ms: int
     dependencies: tuple[Dependency, ...] = ()
-    # These make room for new ones.
+    # Dependencies to remove, to make room for new ones.
     dropped: tuple[DependencyKey, ...] = ()
     # Services that listed nothing, with the index at which they were asked for.
     missed: tuple[tuple[ServiceName, int], ...] = ()
@@ -672,15 +689,15 @@ class Dismiss(Command, frozen=True, gc=False, tag="dismiss", kw_only=True):
 
     schema: int = OUTAGES
     name: ServiceName
-    # The position at which the outage began; 0 for an unknown name. Since schema 12,
-    # for a service that lists an instance: that of its last failure, or 0 to end its
-    # elections.
+    # The position at which the outage began; 0 for an unknown name. Since schema 12, a
+    # service that lists an instance can be dismissed too. Then this is the position of
+    # its last failure, or 0 to end its elections.
     expected: int
     at_ms: int
 
 
 class NoteLooks(Command, frozen=True, gc=False, tag="note_looks", kw_only=True):
-    """Single look-ups that got nothing, and that are no miss by themselves."""
+    """Single lookups that found no instance. One alone does not count as a miss."""
 
     schema: int = SERVICE_STATES
     # Each service with the index at which it was asked for.
@@ -693,17 +710,21 @@ class Expect(Command, frozen=True, gc=False, tag="expect", kw_only=True):
 
     schema: int = SERVICE_STATES
     name: ServiceName
-    # 0: it may be empty. None: the declaration is removed.
+    # 0 allows the service to be empty. None removes the declaration.
     instances: int | None
     at_ms: int
-    # Schema 13: the number that it replaces. None: there must be no declaration.
+    # Schema 13: the declared number that this command must replace. None means that
+    # there must be no declaration.
     was: int | msgspec.UnsetType | None = msgspec.UNSET
-    # As in ``Register``.
+    # May exceed the limit by the reserve for light users, as in ``Register``.
     uses_reserve: bool = False
 
 
 class Lapse(Command, frozen=True, gc=False, tag="lapse", kw_only=True):
-    """End the records of one term that are older than a position; see ``expiring``."""
+    """End the records with this retention that are older than ``before``.
+
+    See ``expiring``.
+    """
 
     schema: int = SERVICE_STATES
     term_seconds: int
@@ -720,11 +741,13 @@ class CallCounts(msgspec.Struct, gc=False, array_like=True):
     errors: int = 0
     # How many calls fell into each bucket of latency.
     latencies: dict[int, float] = {}
-    # The errors that were 5xx answers. Version 0.4.0 neither writes nor reads it.
+    # The errors that were 5xx responses. Version 0.4.0 neither writes nor reads this
+    # field.
     server_errors: int = 0
-    # These three are 0 before schema 14. The calls that were given up are no errors.
+    # The next three counts are 0 before schema 14. Calls that the caller gave up on do
+    # not count as errors.
     given_up: int = 0
-    # How many of ``given_up``.
+    # How many of the ``given_up`` calls count as hung.
     hung: int = 0
     # The errors that were timeouts, and suggest that the service hangs.
     timeouts: int = 0
@@ -744,23 +767,25 @@ class VersionCounts(msgspec.Struct, gc=False, array_like=True):
     version: str
     calls: int = 0
     errors: int = 0
-    # As in ``CallCounts``. One latency of a sample weighs as much as several calls.
-    # The log has whole numbers, which are shorter.
+    # A latency histogram, as in ``CallCounts``. A sampled latency has the weight of
+    # several calls. The log stores whole numbers, which take less space.
     latencies: dict[int, int | float] = {}
     # The sum of the squares of those weights.
     squares: int | float = 0
-    # Further calls, which are not among ``calls``. It is 0 before schema 14.
+    # Calls that the caller gave up on; they are not included in ``calls``. Always 0
+    # before schema 14.
     given_up: int = 0
 
 
 class TryCounts(msgspec.Struct, gc=False, array_like=True):
-    """First tries; see ``registry.traffic.first_tries``."""
+    """Counts of the first tries of calls; see ``registry.traffic.first_tries``."""
 
     calls: int = 0
     errors: int = 0
     given_up: int = 0
     client_errors: int = 0
-    # As in ``VersionCounts``. The log has them only by key.
+    # A latency histogram, as in ``VersionCounts``. The log stores it only in
+    # ``VersionTries.by_key``.
     latencies: dict[int, int | float] = {}
 
 
@@ -772,7 +797,7 @@ class VersionTries(msgspec.Struct, gc=False, array_like=True):
     # How many succeeded without a status, and how many went to a new instance.
     without_status: int = 0
     cold: int = 0
-    # By the group of the key, and by that of the instance.
+    # The counts by group of routing keys, and by group of instances.
     by_key: dict[int, TryCounts] = {}
     by_instance: dict[int, TryCounts] = {}
 
@@ -792,7 +817,10 @@ class ServiceCounts(msgspec.Struct, gc=False, array_like=True):
 
 
 class InstanceCounts(msgspec.Struct, gc=False, array_like=True):
-    """The same by instance. Few are ever asked for, so ``rows`` is encoded."""
+    """The reported calls of one service within ``span_ms``, by instance.
+
+    Few of these counts are ever read, so ``rows`` stays encoded.
+    """
 
     service: ServiceName
     span_ms: int
@@ -811,18 +839,18 @@ class NoteVersions(Command, frozen=True, gc=False, tag="note_versions", kw_only=
 
 
 class SetToken(Command, frozen=True, gc=False, tag="set_token", kw_only=True):
-    """Replace all entries of a name among the cluster's tokens; none removes it."""
+    """Replace all stored tokens of a name. An empty ``tokens`` removes the name."""
 
     schema: int = TOKENS
     name: str
-    # The position at which they were last set; 0: the name has no entries.
+    # The position at which the name's tokens were last set; 0 if it has none.
     expected: int
     tokens: tuple[StoredToken, ...]
     at_ms: int
 
 
 class NoteTokenUse(Command, frozen=True, gc=False, tag="note_token_use", kw_only=True):
-    """A replica has admitted clients by these entries, of the cluster or its file."""
+    """A replica has accepted these tokens, from the cluster or from its own file."""
 
     schema: int = TOKENS
     ids: tuple[str, ...]
@@ -921,10 +949,11 @@ decode: Callable[[bytes], AnyCommand] = decoder_of(get_args(AnyCommand))
 def _demand_known(
     command: bytes, known: Collection[str], error: msgspec.ValidationError
 ) -> None:
-    """Tell a newer version's command, which stops us, from a malformed one of ours.
+    """Raise UnknownCommandError if an undecodable command is from a newer version.
 
-    A malformed one is refused by every version that knows its schema; stopping
-    for it would let one bad proposal stop the cluster for good.
+    Such a command stops this replica. A malformed command is only refused, by every
+    version that knows its schema. Stopping for it would let one bad proposal stop the
+    cluster for good.
     """
     try:
         header = _header_decoder.decode(command)

@@ -30,7 +30,7 @@ NEVER_SHIPPED = -1
 class CatalogEvent(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """One event."""
+    """One change of the catalog that the leader writes into its log."""
 
     # One of the constants below.
     what: str
@@ -68,13 +68,13 @@ class EventLog(Store):
         self.entries: deque[CatalogEvent] = deque()
         # Events of the log entry that is being applied.
         self.fresh: list[CatalogEvent] = []
-        # False: this replica writes no line about a registration, so ``fresh`` need not
-        # hold one. Not replicated: ``entries`` never depends on it.
+        # False if this replica logs no registration events, so ``fresh`` may omit them.
+        # This flag is not replicated, so ``entries`` never depends on it.
         self.logs_registrations = True
 
     @property
     def needs_registrations(self) -> bool:
-        """True if the event of a registration is logged here, or kept."""
+        """True if registration events are logged here, or kept for log shipping."""
         return self.logs_registrations or self.shipped != NEVER_SHIPPED
 
     def add(self, what: str, name: ServiceName, transition: Transition) -> None:

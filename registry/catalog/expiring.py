@@ -17,7 +17,7 @@ from registry.model import ServiceName
 class Retention(IntEnum):
     """How long a record lasts, in seconds of lease time. ``Lapse`` stores these."""
 
-    # It does not lapse.
+    # A record with this retention never expires.
     HELD = 0
     MINUTES = 180
     TEN_MINUTES = 600
@@ -26,7 +26,7 @@ class Retention(IntEnum):
 
 
 class Timed(Protocol):
-    """A record whose ``term`` has begun at its ``position``."""
+    """A record whose retention period, ``term``, began at its ``position``."""
 
     @property
     def position(self) -> int: ...
@@ -39,7 +39,9 @@ Record = TypeVar("Record", bound=Timed)
 
 
 class ExpiringMap(Generic[Record]):
-    """One record for each service at most. A full term drops its oldest record.
+    """At most one record for each service, grouped by retention (``term``).
+
+    When a retention has too many records, its oldest record is dropped.
 
     Invariant: the records of each term but HELD are in the order of their positions.
     """
@@ -73,12 +75,12 @@ class ExpiringMap(Generic[Record]):
             del self._by_term[former.term][name]
 
     def drop_oldest(self) -> None:
-        """Remove the oldest record of the term that has the most."""
+        """Remove the oldest record of the retention that has the most records."""
         records = max(self._by_term.values(), key=len)
         self.drop(next(iter(records)))
 
     def oldest(self, term: Retention) -> int:
-        """Return the position that ``take_before`` looks at first; 0: none."""
+        """Return the position of the oldest record with this retention, or 0."""
         return next((record.position for record in self._by_term[term].values()), 0)
 
     def take_before(

@@ -14,7 +14,7 @@ MAX_IN_TUPLE = 8
 
 
 class Groups(dict[K, tuple[V, ...] | set[V]]):
-    """No group is empty, and its members are in no certain order."""
+    """Maps each key to a group of members. Groups are unordered and never empty."""
 
     __slots__ = ()
 
@@ -28,7 +28,7 @@ class Groups(dict[K, tuple[V, ...] | set[V]]):
             self[key] = (*group, member) if is_small else {*group, member}
 
     def remove(self, key: K, member: V) -> None:
-        """Remove a member that is there."""
+        """Remove a member, which must be in the group."""
         group = self[key]
         if isinstance(group, set):
             group.remove(member)

@@ -4,11 +4,11 @@ A handler sees the command, its position and the state, nothing else (I1). A ref
 an outcome and leaves the state untouched (I2), so every handler decides before it
 changes anything. The wall times in commands end no lease.
 
-``Suspect``, ``Opinion``, ``Outcomes`` and ``NoteTraffic`` change nothing: the machine
-passes them to its listeners.
+``Suspect``, ``Opinion``, ``Outcomes``, ``NoteTraffic`` and ``NoteVersions`` change
+nothing: the machine passes them to its listeners.
 
-Only its link changes the copy of another datacenter's instance. To all other commands
-it is unknown.
+Only a link can change its copies of another datacenter's instances. All other commands
+treat these copies as unknown.
 """
 
 from collections.abc import Iterator
@@ -209,7 +209,7 @@ def _registration_of(state: State, position: int, command: Register) -> Registra
 def _within_rights(
     state: State, new: Registration, rights: tuple[str, ...]
 ) -> Registration:
-    """Keep a registration from taking what belongs to other tokens' services."""
+    """Keep a registration from taking the tombstone or names of others' services."""
     ended = state.tombstones.ended.get(new.service_id)
     if ended and not matches((new.name, *rights), ended.registration.name):
         free_id = ServiceId(f"{new.service_id[:100]}~{new.generation:x}")
@@ -232,12 +232,15 @@ def _digest(text: str) -> str:
 
 
 def _placed(state: State, registration: Registration, when: When) -> Registration:
-    """Return the registration as it is to be stored: since schema 6, under the
-    canonical text of its host.
+    """Return the registration in the form in which it is stored.
 
-    What is stored under its own spelling moves there first, so that a drain holds.
-    Since schema 9 a registration with annotations is separate, as only protocols that
-    go by ids have them. It may be older, and revived after ``Separate`` is done.
+    Since schema 6, its host is the canonical text.
+
+    Instances and drains stored under the registration's spelling of the host move to
+    the canonical host first, so that a drain still applies. Since schema 9 a
+    registration with annotations is separate, because only protocols that identify
+    instances by id set annotations. This also covers an older registration that is
+    revived after ``Separate`` is done.
     """
     if (
         registration.annotations
@@ -294,8 +297,9 @@ def _full_for(
     """Return the limit that a registration would exceed; ``former`` is replaced."""
     limits = state.limits_for(uses_reserve)
     count = len(state.leases) + len(state.copies.waiting)
-    # Links must leave room for our own services. A copy that is there may always
-    # follow its source, which may have found it unhealthy.
+    # Links may fill only a share of each limit, to leave room for our own services. An
+    # update of an existing copy is not held to that share, because its source may have
+    # found it unhealthy.
     share = LINKS_SHARE if former is None and MARK in name else 1
     if former is None and count >= limits.registrations * share:
         return Code.TOO_MANY_REGISTRATIONS
@@ -313,7 +317,8 @@ def _full_for(
 def _was_here(state: State, claim: Lease | Gone | None, new: Registration) -> bool:
     """True if the id has cleared this address before, or has been replaced there.
 
-    Then the other services there are as alive as it is, so all stay (schema 9).
+    In both cases the other services at the address are as alive as this registration,
+    so all of them stay (schema 9).
     """
     if (
         claim is None
@@ -329,8 +334,9 @@ def _was_here(state: State, claim: Lease | Gone | None, new: Registration) -> bo
 def _clear_address(state: State, owner: Registration, when: When) -> None:
     """End the registrations of other services at the address of an exclusive one.
 
-    At most ``limits.cleared``, oldest first; the next new registration ends more.
-    Since schema 9 a heartbeat revives them: then one process has both names.
+    At most ``limits.cleared`` registrations end, oldest first; the next new
+    registration ends more. Since schema 9 a heartbeat revives them, because it shows
+    that one process serves both names.
     """
     name, host, port = key_of(owner)
     address = (
@@ -459,7 +465,8 @@ def _is_overtaken(state: State, lease: Lease, command: SetStatus, when: When) ->
         return False
     if command.status is Status.HEALTHY:
         return bool(failing)
-    # A single check has no result, and a flapping one is held although it passes.
+    # An unnamed check stores no result, and a flapping check keeps its instance
+    # unhealthy although it passes. Results cannot refute either verdict.
     has_single = registration.has_single_check
     is_failure = kind_of(command.cause) is CauseKind.CHECK_FAILED
     is_waiting = command.status is Status.STARTING
@@ -467,7 +474,7 @@ def _is_overtaken(state: State, lease: Lease, command: SetStatus, when: When) ->
 
 
 def _keep_bodies(state: State, command: SetStatus) -> None:
-    """Replace the bodies of a registration's checks. That is no change for watchers."""
+    """Store the response bodies of failing checks, without waking watchers."""
     bodies, service_id = state.results.bodies, command.service_id
     if not command.bodies:
         bodies.pop(service_id, None)
@@ -476,7 +483,7 @@ def _keep_bodies(state: State, command: SetStatus) -> None:
 
 
 def _has_new_cause(slot: Slot, command: SetStatus) -> bool:
-    """True if the command's cause must replace that of the same status."""
+    """True if the command's cause must replace the current one at equal status."""
     if command.by_service:  # A second report of the service changes nothing.
         return kind_of(slot.cause) not in SAID
     return command.by_check and slot.cause != command.cause
@@ -488,8 +495,9 @@ def _has_new_cause(slot: Slot, command: SetStatus) -> bool:
 def report_check(state: State, position: int, command: ReportCheck) -> Outcome:
     """Store the result of a reported check, and renew the lease.
 
-    To pass again is no change for readers, whatever the output: like a heartbeat, it
-    leaves the service's index as it is. It revives nothing.
+    A check that passes again is no change for readers, whatever its output: like a
+    heartbeat, the report leaves the service's index as it is. A report does not revive
+    an expired registration.
     """
     lease = _lease_of(state, command.service_id, command.name)
     if lease is None or lease.expired:
@@ -578,11 +586,12 @@ def _set_result(
 def renew(state: State, position: int, command: Renew) -> Outcome:
     """Renew leases that run, and revive registrations that have expired.
 
-    A heartbeat revives an expired registration, with a new generation. With a check it
-    begins again with its ``initial_status``, since what was known of it is a lease old.
-    Without one it gets the status that it reported last. The status stays if other
-    registrations kept the instance listed. Before schema 9, an address that was given
-    to another service meanwhile (``exclusive``) is not taken back.
+    A heartbeat revives an expired registration, with a new generation. A probed
+    registration restarts with its ``initial_status``, because its last known status is
+    a whole lease old. Any other registration gets the status that it reported last. The
+    status stays if other registrations kept the instance listed. Before schema 9, an
+    address that was given to another service meanwhile (``exclusive``) is not taken
+    back.
     """
     leases, at_ms = state.leases, command.at_ms
     renewed, codes = Code.OK, []
@@ -618,7 +627,8 @@ def _revive(state: State, service_id: ServiceId, when: When) -> Code:
     if not state.rules.address_sharing and _is_replaced(state, former.registration):
         return Code.UNKNOWN_SERVICE_ID
     if state.rules.guarded_names and state.claims.would_compete(former.registration):
-        return Code.UNKNOWN_SERVICE_ID  # Only a Register tells the rights of its token.
+        # Only a Register carries its token's permissions.
+        return Code.UNKNOWN_SERVICE_ID
     full = _full_for(state, former.registration.name, former.size_bytes, kept, True)
     if full is not None:
         return full
@@ -626,7 +636,8 @@ def _revive(state: State, service_id: ServiceId, when: When) -> Code:
     registration = _placed(state, registration, when)
     slot = state.instances.slot(instance_key(registration))
     if slot is not None and any(not state.leases[i].expired for i in slot.ids):
-        # Others kept the instance listed, and a heartbeat says nothing of its health.
+        # Other registrations kept the instance listed, and a heartbeat says nothing
+        # about its health.
         status, cause = slot.status, slot.cause
     elif registration.is_probed:
         status, cause = registration.initial_status, cause_texts.REVIVED
@@ -703,7 +714,7 @@ def _expire(state: State, item: Expiry, when: When, *, keeps_checked: bool) -> C
     state.remove(item.service_id, when, cause)
     gone = gone_of(lease, slot.status, cause, when)
     if not keeps_checked:
-        # Equal to what is read from a snapshot of schema 1.
+        # Store the same tombstone that a snapshot of schema 1 would restore.
         gone = replace(
             gone, position=registration.generation, cause=cause_texts.EXPIRED
         )
@@ -728,7 +739,8 @@ def forget(state: State, position: int, command: Forget) -> Outcome:
     ``before``: oldest first, a bounded number. Callers, outages, claims on names,
     vacated addresses and the histories of removed policies end likewise.
     """
-    # Not counted: after an upgrade, replicas may remember different ended ones.
+    # These removals do not count in the outcome, because after an upgrade the replicas
+    # may remember different ended registrations.
     state.tombstones.ended.forget_before(command.before, FORGOTTEN_AT_ONCE)
     state.outages.lapse_before(command.before, FORGOTTEN_AT_ONCE)
     state.callers.forget_before(command.before, FORGOTTEN_AT_ONCE, position)
@@ -790,7 +802,8 @@ def _drain(state: State, key: Key, record: DrainRecord, when: When, most: int) -
 def undrain(state: State, position: int, command: Undrain) -> Outcome:
     """End each drain. The instance shows its underlying status again.
 
-    An operator also ends a maintenance with it, but the end of a time limit does not.
+    An operator's Undrain also ends a maintenance, but the end of a drain's time limit
+    does not.
     """
     when = When(position, command.at_ms)
     codes = [_undrain(state, k, command, when) for k in command.keys]
@@ -877,7 +890,8 @@ def _make_separate(
 ) -> None:
     """Make a registration an instance of its own, with the same generation.
 
-    Unless the status is its own, it begins as if its checks had never run.
+    If the shared instance's status may come from another registration, the new instance
+    begins as if its checks had never run.
     """
     former, keeps_status = lease.registration, _has_own_status(state, lease)
     service_id, slot = former.service_id, state.instances.slot_of(former)
@@ -894,7 +908,7 @@ def _make_separate(
         if results := state.results.entries.get(service_id):
             known = zip(former.checks, results, strict=True)
             begun = named_checks.first_results(former, status, when, known)
-            # The times of reports go on.
+            # Reported checks keep their results, so their TTLs keep running.
             each = zip(former.checks, results, begun, strict=True)
             results = tuple([old if c.is_reported else new for c, old, new in each])
             state.results.update(service_id, results)
@@ -926,9 +940,9 @@ def _has_own_status(state: State, lease: Lease) -> bool:
 def set_breaker(state: State, position: int, command: SetBreaker) -> Outcome:
     """Change the state of an address's breaker; the outcome has its new epoch.
 
-    The leader judges the calls. Here stands what must hold for every judgement, however
-    late it comes: it is about one generation and one epoch (I5), and breakers cut off a
-    limited number of a service's instances (R1).
+    The leader judges the calls. This handler enforces what must hold for every
+    decision, however late it arrives: it applies to one generation and one epoch (I5),
+    and breakers eject only a limited number of a service's instances (R1).
 
     Refused, in this order: UNKNOWN_SERVICE_ID if there is no such instance,
     STALE_GENERATION, EJECTION_LIMIT.
@@ -964,10 +978,10 @@ def set_breaker(state: State, position: int, command: SetBreaker) -> Outcome:
 
 
 def _may_open(state: State, service: Service, key: Key) -> bool:
-    """True if the policy allows one more instance to be cut off.
+    """True if the policy allows one more instance to be ejected.
 
     Breakers that an operator forced open do not count. Unlisted instances count as
-    healthy, because they return when the others are cut off.
+    healthy, because they return when the others are ejected.
     """
     policy = state.policies.in_force(service.name)
     ejected = service.ejected + (service.shown[key].status is Status.HEALTHY)

@@ -27,8 +27,8 @@ from registry.names.remote_names import is_remote
 # An annotation: the id that a registration did not get, because a service of another
 # token had it. The key is stored in the log, so it never changes.
 STANDS_FOR = "stands_for"
-# An annotation of a record, with its value: the machine has left, and the leader
-# removes the record once it applies to no instance.
+# An annotation of a machine's record, with its value. It says that the machine has
+# left; the leader removes the record once it applies to no instance.
 LEFT = ("machine.left", "true")
 # The annotations that registrations can be found by. The field ``machine`` cannot serve
 # for that, as registrations from before schema 9 lack it.
@@ -40,7 +40,8 @@ MAX_AT_AN_ADDRESS = 1_000
 class SortedNames:
     """The names of all services, each once, in order.
 
-    Invariant: what ``all`` returned never changes; it is copied once after each change.
+    Invariant: a tuple that ``all`` returned never changes. The first call after a
+    change builds a new tuple.
     """
 
     __slots__ = ("_all", "_sorted")
@@ -65,7 +66,7 @@ class SortedNames:
         self._all = None
 
     def remove(self, name: ServiceName) -> None:
-        """Remove a name that is there."""
+        """Remove a name, which must be present."""
         del self._sorted[bisect_left(self._sorted, name)]
         self._all = None
 
@@ -79,10 +80,10 @@ class SortedNames:
 
 
 def former_canonical_host(host: str) -> str:
-    """Return what the catalog compared before schema 6.
+    """Return the form in which the catalog compared hosts before schema 6.
 
-    It misses some spellings of IPv6 addresses. But logs of that time have outcomes that
-    follow from it, so it can never change.
+    It misses some spellings of IPv6 addresses. But the outcomes of old logs depend on
+    this function, so it can never change.
     """
     return host.lower().strip("[]")
 
@@ -125,7 +126,7 @@ class Addresses:
         return (key for port in ports for key in self.at(host, port))
 
     def hosts(self) -> Collection[str]:
-        """Return each ``host_value``; no copy."""
+        """Return the ``host_value`` of every host, as a live view."""
         return self._hosts.keys()
 
     def services_on(self, host: str) -> set[ServiceName]:
@@ -145,7 +146,7 @@ class Addresses:
             _name, host, port = key
             value = host_value(host)
             if value == host:
-                value = host  # Nearly always. Then both can use one string.
+                value = host  # The usual case: share one string object to save memory.
             ports = hosts.setdefault(value, key)
             if ports is key:
                 continue
@@ -195,10 +196,10 @@ class Addresses:
 
 
 def host_value(host: str) -> str:
-    """Return what is equal for all spellings of a host, or of a machine's name.
+    """Return the same text for all spellings of a host or of a machine's name.
 
-    It must be equal wherever ``former_canonical_host`` is, which ignores letter case in
-    zones, too.
+    Hosts that are equal by ``former_canonical_host`` must be equal here too. That
+    function also ignores the letter case of IPv6 zones.
     """
     return canonical_host(host).lower()
 
@@ -206,7 +207,8 @@ def host_value(host: str) -> str:
 class Substitutes:
     """The registrations with the annotation ``STANDS_FOR``, by its value.
 
-    No command reads it, so it needs no schema. It lacks other datacenters' copies.
+    No command reads this index, so it needs no schema. It omits the copies from other
+    datacenters.
     """
 
     __slots__ = ("ids",)
@@ -240,8 +242,9 @@ def stands_for(registration: Registration) -> str:
 class Annotated:
     """The registrations by the values of their ``INDEXED`` annotations, in lower case.
 
-    No command reads it, so it needs no schema. A single id is stored without a dict.
-    It lacks the copies of other datacenters, whose nodes and ids may be ours, too.
+    No command reads this index, so it needs no schema. A single id is stored without a
+    dict. The index omits the copies from other datacenters, whose nodes and ids may
+    collide with ours.
     """
 
     __slots__ = ("by_key",)

@@ -1,8 +1,8 @@
 """Interning: equal values of different registrations are one object in memory. Pure.
 
 A decoder makes new objects for each occurrence. With 100,000 registrations of a few
-hundred services, sharing them saves two thirds of the catalog's memory, and look-ups
-are faster when equal strings are the same object.
+hundred services, sharing them saves two thirds of the catalog's memory, and lookups are
+faster when equal strings are the same object.
 
 Names and tags nearly always repeat, so all of them are interned. Hosts and metadata may
 be different for each registration. They are compared with a bounded number of recent
@@ -37,7 +37,8 @@ REMEMBERED = 4_096
 # Larger metadata, tags and checks are not shared, as they repeat less.
 MAX_SHARED_BYTES = 512
 
-# These versions never free an interned text, so each invented name would stay.
+# These Python versions never free an interned string, so every name that a client ever
+# sent would stay in memory.
 _INTERNS_FOR_EVER = (3, 12) <= sys.version_info < (3, 12, 7)
 intern: Callable[[str], str] = (
     lru_cache(4 * REMEMBERED)(str) if _INTERNS_FOR_EVER else sys.intern
@@ -56,7 +57,7 @@ def shared_host(host: str) -> str:
 
 @lru_cache(REMEMBERED)
 def shared_seconds(seconds: float) -> float:
-    """Return the same number, shared. Not for zero: 0.0 and -0.0 are equal."""
+    """Return an equal, shared float. Do not pass zero: 0.0 and -0.0 are equal."""
     return seconds
 
 
@@ -94,7 +95,7 @@ def shared_metadata(metadata: Metadata) -> Metadata:
 
 
 def decoded_metadata(encoded: bytes) -> Metadata:
-    """Return ``shared_metadata`` of what is in these bytes. Raises like a decoder."""
+    """Decode metadata and share it, like ``shared_metadata``. May raise DecodeError."""
     return _metadata(encoded) if len(encoded) <= MAX_SHARED_BYTES else _decode(encoded)
 
 

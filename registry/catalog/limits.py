@@ -72,14 +72,15 @@ MAX_CHECKS = 16
 MAX_CHECK_ID_LENGTH = 256
 # All named checks of a registration together, as they stand in the log.
 MAX_CHECKS_BYTES = 16_384
-# Longer ones are cut. Each named check counts so many bytes towards MAX_BYTES.
+# Longer outputs of checks are truncated. Each named check counts this many bytes
+# towards MAX_BYTES.
 MAX_OUTPUT_LENGTH = 512
 # All annotations of a registration together, as they stand in the log.
 MAX_ANNOTATIONS_BYTES = 8_192
 
-# The beginning of the body of a failed check's answer.
+# How much of a failed check's response body is kept.
 MAX_BODY_LENGTH = 512
-# For how many registrations bodies are kept. Further checks keep none.
+# The most registrations for which response bodies of failed checks are kept.
 MAX_BODIES = 10_000
 
 MAX_REGISTRATIONS_PER_INSTANCE = 64
@@ -87,7 +88,8 @@ MAX_REGISTRATIONS = 1_000_000
 MAX_SERVICES = 100_000
 # All registrations together, as their commands in the log.
 MAX_BYTES = 2 * 1024**3
-# A link gets a new copy only while the catalog is below this share of these three.
+# A link may add a copy only while the catalog is below this share of the three limits
+# above.
 LINKS_SHARE = 0.5
 # Expired registrations, which a heartbeat can revive.
 MAX_GONE = 100_000
@@ -95,20 +97,24 @@ MAX_GONE_BYTES = 256 * 1024**2
 # Registrations that were deregistered, replaced or displaced, for `registry why`.
 MAX_ENDED = 20_000
 MAX_ENDED_BYTES = 64 * 1024**2
-# Names and tags that no registration has any more, and that their service still holds.
+# Claims on names and tags that a service still holds, although no registration uses
+# them any more.
 MAX_LEFT_CLAIMS = 50_000
 MAX_LEFT_TAGS_OF_SERVICE = 256
-# How long these three kinds are remembered, in lease time: a day.
+# How long expired registrations, ended registrations and unused claims are remembered,
+# in lease time: a day.
 GONE_FOR_S = 86_400.0
 
-# One exclusive Register ends at most so many registrations of other services at its
-# address, which takes some milliseconds. The next one ends more.
+# One exclusive Register ends at most this many registrations of other services at its
+# address, which takes some milliseconds. The next exclusive Register ends more.
 MAX_CLEARED = 100
-# It looks at so many, as it passes over those that share their address.
+# An exclusive Register examines at most this many registrations. It skips those that
+# agree to share their address.
 MAX_LOOKED_AT_TO_CLEAR = 1_000
 
 MAX_SYNCS = 5_000
-# The links among them, and the names and prefixes in one list of a link.
+# How many syncs may be links, and how many names and prefixes one list of a link may
+# have.
 MAX_LINKS = 64
 MAX_LINK_PATTERNS = 100
 MAX_LINK_ORDER = 1_000
@@ -126,11 +132,12 @@ MAX_MACHINE_NAMES = 8
 # The names that all syncs together have reserved.
 MAX_RESERVED_NAMES = 50_000
 
-# Records of services that are down; as many dismissed ones, and as many idle ones.
+# The most outage records of each state: down, dismissed and idle.
 MAX_OUTAGES = 20_000
-# Services with a record of losses, and as many with each other kind of setback.
+# The most records of each kind of setback (losses, crashes, ...), for each retention.
 MAX_SETBACKS = 20_000
-# Expectations by operators; as many from the metadata of services without instances.
+# The most expectations by operators. The same limit applies separately to those kept
+# from the metadata of services that have no instances left.
 MAX_EXPECTATIONS = 10_000
 # The most instances that can be expected of a service.
 MAX_EXPECTED = MAX_REGISTRATIONS
@@ -139,7 +146,8 @@ MAX_DEPENDENCIES = 50_000
 MAX_CALLERS = 500
 MAX_UNKNOWN_DEPENDENCIES = 1_000
 
-# Entries of the cluster's tokens, and as many of each kind of their tombstones.
+# The most entries of the cluster's tokens. The same limit applies separately to each
+# kind of their tombstones.
 MAX_TOKENS = 10_000
 MAX_TOKEN_BYTES = 16 * 1024**2
 
@@ -157,12 +165,12 @@ MAX_REMOTE_HISTORY = 20_000
 # Events that are not in a shipped log yet: those of some seconds, while there is a
 # leader.
 MAX_EVENTS = 20_000
-# Light users may exceed a shared limit by so much; see ``budgets.fair_share``.
+# Light users may exceed a shared limit by this percentage; see ``budgets.fair_share``.
 RESERVE_PCT = 10
 
 
 def with_reserve(limit: int, uses_reserve: bool = True) -> int:
-    """Return what all users together can hold.
+    """Return a shared limit, including the reserve for light users.
 
     >>> with_reserve(20_000), with_reserve(4), with_reserve(4, False)
     (22000, 5, 4)

@@ -58,7 +58,7 @@ def _of_store(name: str, handle: Callable[..., Outcome]) -> Handler:
     return lambda state, position, sent: handle(getattr(state, name), position, sent)
 
 
-# Register is missing, as it also needs its size in the log.
+# Register is not in this table, because its handler also needs the command's size.
 _HANDLERS: dict[type, Handler] = {
     command: _of_store(name, handle)
     for name, store in STORES.items()
@@ -71,7 +71,8 @@ for _module in (handlers, sync_handlers, caller_handlers, state_handlers, past):
 class Listener(ABC):
     """Follows the catalog on every replica, also while the log is replayed at a start.
 
-        within an entry      renewed, suspected, opined, heard, counted
+        within an entry      renewed, suspected, opined, heard, counted,
+                             versions_counted
         after an entry       policy_changed, vacated_changed, changed,
                              instances_changed, outputs_changed, instances_failed,
                              tokens_changed, applied
@@ -98,33 +99,37 @@ class Listener(ABC):
         return
 
     def vacated_changed(self, name: ServiceName) -> None:
-        """The service's failover has other remote instances at vacated addresses now.
+        """The remote instances at this service's vacated addresses have changed.
 
-        ``changed`` gets each address that such a service vacates or frees.
+        This concerns only services whose policy has a failover. ``changed`` gets each
+        address that such a service vacates or frees.
         """
         return
 
     def changed(self, keys: list[Key]) -> None:
-        """Something at these addresses came, changed or went. Keys may repeat.
+        """Instances at these addresses were added, changed or removed.
 
-        The list includes the instances of a service with a new policy, and those that
-        are listed, or no longer, because the panic of their service began or ended. It
-        also has the keys of remote services, and of stand-ins: see ``failovers``.
+        Keys may repeat. The list includes the instances of a service with a new policy,
+        and those that were listed or delisted because their service entered or left
+        panic mode. It also has the keys of remote services and of stand-ins: see
+        ``failovers``.
         """
         return
 
     def instances_changed(self, keys: list[InstanceKey]) -> None:
         """Like ``changed``, for a listener that follows each instance by itself.
 
-        It also gets the keys of separate instances, and of records of machines. So it
-        need not look at all instances of an address. A key may name nothing.
+        This call also gets the keys of separate instances and of machine records, so
+        the listener need not look at all instances of an address. A key may name an
+        instance that does not exist.
         """
         return
 
     def outputs_changed(self, keys: list[InstanceKey]) -> None:
         """Checks of these instances or machines have passed again, with a new output.
 
-        That is no change of their service: its index stays, and no other call tells.
+        This does not change their service: its index stays, and no other call announces
+        it.
         """
         return
 
@@ -133,11 +138,11 @@ class Listener(ABC):
         return
 
     def tokens_changed(self, entries: list[TokenEntry]) -> None:
-        """These entries of the cluster's tokens came, changed or went."""
+        """These entries of the cluster's tokens were added, changed or removed."""
         return
 
     def applied(self, index: int, events: list[CatalogEvent]) -> None:
-        """The entry at ``index`` is applied, and caused these events. Often none."""
+        """The entry at ``index`` is applied. ``events`` has its events, often none."""
         return
 
     def renewed(self, command: Renew) -> None:
@@ -145,11 +150,11 @@ class Listener(ABC):
         return
 
     def suspected(self, position: int, command: Suspect) -> None:
-        """The leader asks for an opinion."""
+        """The leader asks the other replicas to probe instances with failing checks."""
         return
 
     def opined(self, position: int, command: Opinion) -> None:
-        """A replica gave its opinion."""
+        """A replica has reported its probes of suspected instances."""
         return
 
     def heard(self, position: int, command: Outcomes) -> None:
@@ -182,13 +187,14 @@ class CatalogMachine:
 
     @property
     def listeners(self) -> tuple[Listener, ...]:
-        """All that follow the catalog."""
+        """The listeners that are notified of the catalog's changes."""
         return self._listeners
 
     @listeners.setter
     def listeners(self, listeners: tuple[Listener, ...]) -> None:
         self._listeners = listeners
-        # A call to a dozen listeners that ignore it would cost a microsecond an entry.
+        # Keep only the listeners that override each frequent call. Calling a dozen
+        # listeners that ignore it would cost a microsecond per log entry.
         self._on_renewed = _overriding(Listener.renewed, listeners)
         self._on_changed = _overriding(Listener.changed, listeners)
         self._on_instances = _overriding(Listener.instances_changed, listeners)
@@ -196,7 +202,7 @@ class CatalogMachine:
         self._on_applied = _overriding(Listener.applied, listeners)
 
     def listen(self, listener: Listener) -> None:
-        """Tell a listener of all that happens from now on."""
+        """Add a listener, which is notified of every change from now on."""
         self.listeners += (listener,)
 
     @property
@@ -210,7 +216,7 @@ class CatalogMachine:
         return self._state.events
 
     def log_registrations(self, *, is_on: bool) -> None:
-        """Say whether the listeners need the events of new instances."""
+        """Set whether this replica creates events for registrations, to log them."""
         self._state.events.logs_registrations = is_on
 
     def apply_all(
@@ -336,7 +342,7 @@ class CatalogMachine:
         return bool(self._replaced)
 
     def _changed_by_panic(self, keys: list[Key]) -> list[Key]:
-        """Return the cut-off instances of the services whose panic began or ended."""
+        """Return the ejected instances of services that entered or left panic mode."""
         found: list[Key] = []
         for name in {key[0]: None for key in keys}:
             if self.catalog.is_panic(name) == (name in self._panicking):

@@ -11,8 +11,9 @@ import msgspec
 
 
 class Code(IntEnum):
-    """The stable answer codes; 0 is success, the rest are refusals that changed
-    nothing.
+    """The stable result codes of commands.
+
+    OK and REVIVED are successes. The others are refusals, which changed nothing.
     """
 
     OK = 0
@@ -30,7 +31,7 @@ class Code(IntEnum):
     TOO_MANY_BYTES = 10
     NOT_DRAINED = 11
     TOO_MANY_DRAINS = 12
-    # As many instances as the policy allows are cut off already.
+    # The breakers have already ejected as many instances as the policy allows.
     EJECTION_LIMIT = 13
     POLICY_CHANGED = 14
     TOO_MANY_POLICIES = 15
@@ -67,11 +68,11 @@ class Code(IntEnum):
     # The service does not list the instance that wants to lead it.
     NOT_LISTED = 35
 
-    # The entries of this name are not those that the proposer has seen.
+    # The tokens of this name have changed since the proposer read them.
     TOKEN_CHANGED = 36
     # Another entry has this secret or certificate.
     TOKEN_TAKEN = 37
-    # A removed secret may have leaked, so it never returns.
+    # A removed secret may have leaked, so it can never be added again.
     TOKEN_REMOVED = 38
     TOO_MANY_TOKENS = 39
 

@@ -1,8 +1,8 @@
 """The records of the past, and how ``Trim`` ends them early. Pure; schema 14.
 
-Each kind drops the record that it also drops at its limit. ``Forget`` cannot serve
+Each kind drops the same record that it would drop at its limit. ``Forget`` cannot serve
 here: it ends all kinds by one age, so one client's churn would end the drains, outages
-and claims of all others.
+and claims of all other clients.
 """
 
 from collections.abc import Callable, Sized
@@ -22,7 +22,10 @@ def count_of(stores: Stores, kind: Past) -> int:
 
 
 def trim(state: State, _position: int, command: Trim) -> Outcome:
-    """The outcome has no count, as replicas may remember different ended ones."""
+    """Drop the oldest records of one kind, a bounded number at a time.
+
+    The outcome has no count, as replicas may remember different ended registrations.
+    """
     records, drop_oldest = _records(state, command.records)
     for _ in range(min(TRIMMED_AT_ONCE, len(records) - max(0, command.keep))):
         drop_oldest()

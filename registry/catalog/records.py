@@ -66,7 +66,8 @@ class Slot(
 
     key: Key
     ids: tuple[ServiceId, ...]
-    # Given by registrations, reports and checks. Readers see a drain instead.
+    # The status from registrations, reports and checks. During a drain, readers see
+    # "draining" instead.
     status: Status
     cause: str
     # Wall time of the command that gave the status and cause.
@@ -101,7 +102,7 @@ class Crowd:
     __slots__ = ("_ranks", "healthy", "members")
 
     def __init__(self) -> None:
-        # In the order in which they came.
+        # In the order in which the instances were added.
         self.members: dict[InstanceKey, tuple[Slot, Instance]] = {}
         self.healthy = 0
         self._ranks: list[_Rank] = []
@@ -145,7 +146,7 @@ def _rank(key: InstanceKey, instance: Instance) -> _Rank:
 
 
 class ServiceView(msgspec.Struct, frozen=True, gc=False):
-    """One service at one moment. It has at least one instance.
+    """An immutable view of a service that has at least one instance.
 
     Its tuples have each address once: the representative, if it has several instances
     (see ``Crowd``). A reader with a filter calls ``preferring`` or ``listed_of``, and a
@@ -157,12 +158,12 @@ class ServiceView(msgspec.Struct, frozen=True, gc=False):
     index: int
     # One for each address, oldest first.
     instances: tuple[Instance, ...]
-    # Those with status healthy, in the same order.
+    # The healthy ones among ``instances``, in the same order.
     healthy: tuple[Instance, ...]
-    # What is listed by default: the healthy ones that are not cut off; in panic, those
-    # that an operator did not force open.
+    # The instances that are listed by default: the healthy ones that are not ejected.
+    # In panic mode, the healthy ones that an operator did not force open.
     listed: tuple[Instance, ...]
-    # True if all healthy instances are cut off, and are listed all the same.
+    # True if all healthy instances are ejected, and are listed all the same.
     is_panic: bool = False
     # All instances of the addresses that have several.
     crowds: Mapping[Key, tuple[Instance, ...]] = {}
@@ -200,8 +201,9 @@ class ServiceView(msgspec.Struct, frozen=True, gc=False):
     def listed_of(self, matches: Callable[[Instance], bool]) -> tuple[Instance, ...]:
         """Return the instances to choose from for a reader that wants only some.
 
-        Breakers do not empty a filtered list either: if every wanted instance is cut
-        off, it is chosen from those. ``matches`` tells if the reader wants an instance.
+        Breakers do not empty a filtered list either: if every wanted instance is
+        ejected, the ejected instances are returned too. ``matches`` tells if the reader
+        wants an instance.
         """
         view = self.preferring(matches)
         is_cut = not view.is_panic and len(view.listed) < len(view.healthy)
@@ -219,18 +221,18 @@ def view_of(
     are_healthy: bool = False,
     may_be_cut_off: bool = True,
 ) -> ServiceView:
-    """Return the view of these instances. The flags only save looking at each one.
+    """Return the view of these instances. The flags are only hints for speed.
 
-    It lists the healthy instances that are not cut off. Breakers never empty a list:
-    if all healthy instances are cut off (panic), it lists them all the same, except
-    those that an operator forced open.
+    The view lists the healthy instances that are not ejected. Breakers never empty a
+    list: if all healthy instances are ejected (panic mode), the view lists them all the
+    same, except those that an operator forced open.
     """
     healthy = instances
     if not are_healthy:
         healthy = tuple([i for i in instances if i.status is Status.HEALTHY])
     listed, panics = healthy, False
     if may_be_cut_off:
-        # ``is_cut_off`` written out, which takes a third of the time.
+        # This inlines ``is_cut_off``, and so takes a third of the time.
         listed = tuple(
             [i for i in healthy if i.breaker is None or i.breaker.state not in CUT_OFF]
         )
@@ -241,7 +243,7 @@ def view_of(
 
 
 def last_resort(healthy: tuple[Instance, ...]) -> tuple[Instance, ...]:
-    """Return what to list when breakers cut off every healthy instance."""
+    """Return what to list when breakers have ejected every healthy instance."""
     return tuple([i for i in healthy if not is_forced_open(i)])
 
 
@@ -264,9 +266,10 @@ class Service(msgspec.Struct, gc=False):
     shown: dict[Key, Instance]
     # How many of ``shown`` are healthy.
     healthy: int = 0
-    # How many of the healthy ones are cut off by their breakers.
+    # How many of the healthy instances have a breaker that keeps them off the list.
     cut_off: int = 0
-    # How many of those an operator did not force open.
+    # How many of ``cut_off`` were ejected automatically, not forced open by an
+    # operator.
     ejected: int = 0
     view: ServiceView | None = None
     # Ids that were renewed since ``shown`` was updated. Some may have ended.
@@ -284,7 +287,7 @@ class Service(msgspec.Struct, gc=False):
 
     @property
     def has_available(self) -> bool:
-        """True if an instance is healthy, and not cut off."""
+        """True if an instance is healthy, and neither ejected nor forced open."""
         return self.healthy > self.cut_off
 
     def every(self) -> Iterator[Instance]:
@@ -343,7 +346,7 @@ class Changes:
         self.outputs: list[InstanceKey] = []
 
     def announce(self, slot: Slot) -> None:
-        """Have the listeners told that an instance came, changed or went."""
+        """Queue an added, changed or removed instance for the listeners."""
         if type(slot) is SeparateSlot:
             self.separate.append(slot.instance_key)
             if self.addresses and self.addresses[-1] == slot.key:

@@ -17,25 +17,26 @@ class SchemaRules:
 
         # All spellings of an address are one instance, under its canonical text.
         self.addresses_by_value: Final = schema >= 6
-        # The command line of 0.1.0, which confirms no backup, refuses a snapshot.
+        # Snapshots are in a form that the command line of 0.1.0 refuses. That version
+        # does not confirm backups.
         self.snapshots_outgrow_first_release: Final = schema >= 6
         # A lenient check is no longer stored as an ordinary check.
         self.no_strict_stand_in: Final = schema >= 6
-        # A lenient check is stored as what it is.
+        # A lenient check is stored as a lenient check.
         self.lenient_checks: Final = schema >= 8
 
         # A registration can be an instance of its own, also at a shared address.
         self.separate_instances: Final = schema >= 9
         # Machines have records, and a registration can name its machine.
         self.machines: Final = schema >= 9
-        # Two services that both live stay at an exclusive address: a heartbeat revives
-        # a replaced registration, and a registration can choose to share.
+        # Two live services can both stay at an exclusive address: a heartbeat revives a
+        # replaced registration, and a registration can choose to share.
         self.address_sharing: Final = schema >= 9
         # Our own API takes `checks`, and reports of them with a heartbeat.
         self.native_named_checks: Final = schema >= 9
-        # The bodies of the answers to failing checks are kept.
+        # The response bodies of failing checks are kept.
         self.check_bodies: Final = schema >= 9
-        # A Register can demand an id that has not even a tombstone.
+        # A Register can demand an unused id, which does not even have a tombstone.
         self.unused_ids: Final = schema >= 9
         # A former leader's verdict is stale if it contradicts newer results.
         self.refuses_late_verdicts: Final = schema >= 9
@@ -56,7 +57,7 @@ class SchemaRules:
 
         # No token takes over a name or a tombstone of another token's service.
         self.guarded_names: Final = schema >= 12
-        # The copies of a sync have a lease only within the rights of its token.
+        # The copies of a sync have a lease only within the permissions of its token.
         self.sync_rights: Final = schema >= 12
         # A sync can reserve names for parts of its source, and be stale in part.
         self.sync_parts: Final = schema >= 12
@@ -68,8 +69,8 @@ class SchemaRules:
         self.any_note_fails: Final = schema >= 12
         # A snapshot has the agreed schema, and its header counts every section.
         self.counted_snapshots: Final = schema >= 12
-        # Losses, relapses and expectations are recorded. The end of a drained instance
-        # is no outage, and neither is one look-up.
+        # Losses, relapses and expectations are recorded. Neither the end of a drained
+        # instance nor a single empty lookup begins an outage.
         self.service_states: Final = schema >= 12
         # The leader unlists a silent sync's copies whose ports no longer answer. An
         # older leader would never list them again.
@@ -88,20 +89,20 @@ class SchemaRules:
 
         # A machine that leaves, or is removed, ends its sessions without a TTL.
         self.sessions_end_with_machine: Final = schema >= 13
-        # A claim that can change the bars of stand-ins raises their service's index.
+        # A name claim that can block or unblock stand-ins raises their service's index.
         self.index_follows_bars: Final = schema >= 13
         # The failures of each address are counted, and not only a service's last 16.
         self.failures_by_address: Final = schema >= 13
         # A lead ends when its registration moves to another address.
         self.lead_stays_at_address: Final = schema >= 13
-        # A link's failover also begins when all healthy instances are cut off.
+        # A link's failover also begins when all healthy instances are ejected.
         self.panic_fails_over: Final = schema >= 13
         # The addresses of lost or drained instances are kept, and failovers avoid them.
         self.vacated_addresses: Final = schema >= 13
         # Every replica tells links which instances are held back.
         self.exports_held_back: Final = schema >= 13
-        # Empty look-ups count during a failover, and after that of a service that has
-        # never run here.
+        # Empty lookups count during a failover. For a service that has never run here,
+        # they also count after its failover.
         self.misses_in_failover: Final = schema >= 13
         # A release has ``old_instances``. An older replica would drop that field.
         self.release_counts_instances: Final = schema >= 13

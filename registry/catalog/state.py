@@ -98,9 +98,10 @@ class State(Stores):
     ) -> None:  # fmt: skip
         """Add a registration as the newest of its instance, and set the status.
 
-        It replaces the registration with the same id, which may have had another
+        The registration replaces the one with the same id, which may have had another
         instance. If the instance has too many registrations, its oldest one ends, as if
-        it had been deregistered. ``has_passed``: a new one's checks begin as passing.
+        it had been deregistered. With ``has_passed``, the checks of a new registration
+        begin as passing.
         """
         registration = lease.registration
         service_id, own = registration.service_id, instance_key(registration)
@@ -138,7 +139,8 @@ class State(Stores):
             since_ms = slot.since_ms
         kind = SeparateSlot if registration.is_separate else Slot
         key = own[:3] if slot is None else slot.key
-        # First, so that the service does not disappear when a registration moves.
+        # Show the new instance before leaving the old one, so that the service does not
+        # disappear when a registration moves.
         self.show(kind(key, ids, status, cause, since_ms), when)
         if former is not None:
             self.instances.weigh(former, -1)
@@ -182,7 +184,8 @@ class State(Stores):
         status = self.instances.slot_of(registration).status
         self.events.note(DEREGISTERED, registration, when, cause)
         lease = self.remove(service_id, when, cause)
-        if not is_remote(service_id):  # Its own datacenter keeps the tombstone.
+        # A remote copy has its tombstone in its own datacenter.
+        if not is_remote(service_id):
             self.tombstones.ended.remember(gone_of(lease, status, cause, when))
 
     def _claims_at(self, when: When) -> int:
@@ -263,7 +266,7 @@ class State(Stores):
         return service
 
     def put_slot(self, slot: Slot) -> tuple[Instance | None, Instance]:
-        """Set an instance, and derive what readers see of it. No listener is told.
+        """Store an instance and derive what readers see, without notifying listeners.
 
         Its service and leases must be set before. Returns what readers saw, and what
         they see now.
@@ -319,7 +322,10 @@ class State(Stores):
             self.unlistings.changing(name)
 
     def relist(self, when: When | None) -> None:
-        """Unlist and spare instances after a command; None: after a snapshot."""
+        """Hide or relist instances of unlisted versions after a command.
+
+        ``when`` is None after a snapshot.
+        """
         keys = self.unlistings.settle()
         if when is not None:
             self._show_all(self._relisted(keys, when.at_ms), when)
@@ -332,7 +338,7 @@ class State(Stores):
     def _relisted(
         self, keys: list[InstanceKey], at_ms: int
     ) -> Iterator[tuple[Slot, Instance]]:
-        """Hide the listed ones of these healthy instances, and list the hidden ones."""
+        """Flip each of these healthy instances between listed and hidden."""
         healthy, draining = Status.HEALTHY, Status.DRAINING
         for key in keys:
             slot = self.instances.slot(key)
@@ -356,15 +362,15 @@ class State(Stores):
             yield slot, replace(before, status=status, cause=cause, since_ms=since_ms)
 
     def _show_all(self, changes: Iterable[tuple[Slot, Instance]], when: When) -> None:
-        """Like ``show`` for each slot, which comes with what readers will see of it.
+        """Like ``show``, for many slots, each with the instance that readers will see.
 
-        One command can drain or list thousands of instances. That takes a shorter way
-        while it has no effect on the outages of their service.
+        One command can drain or list thousands of instances. A fast path handles each
+        change that has no effect on the outages of its service.
         """
         position, at_ms = when.position, when.at_ms
         healthy, draining = Status.HEALTHY, Status.DRAINING
         lines: list[tuple[ServiceName, Transition]] = []
-        # The last service whose outages were found to be settled.
+        # The last service for which ``following.is_settled`` was true.
         settled = None
         for slot, after in changes:
             name, host, port = key = slot.key
@@ -411,8 +417,9 @@ class State(Stores):
     ) -> None:
         """Set an instance, and note the change that readers see.
 
-        ``why``: see ``refresh``. An instance that is ``split_from`` another one is not
-        new to readers, so the history shows only how the two differ.
+        ``why`` is the cause for the history, as in ``refresh``. An instance that is
+        ``split_from`` another one is not new to readers, so the history shows only how
+        the two differ.
         """
         key = slot.key
         if is_machine(key):
@@ -430,7 +437,8 @@ class State(Stores):
         was_off = before is not None and before.status is not Status.HEALTHY
         is_back = was_off and after.status is Status.HEALTHY
         if is_back and self.rules.since_follows_return and after.since_ms < when.at_ms:
-            # A drain or its machine has kept it off the list until now.
+            # A drain or its machine has kept the instance off the list until now, so
+            # its ``since_ms`` is the time of its return.
             _, after = self.put_slot(replace(slot, since_ms=when.at_ms))
         self.changes.announce(slot)
         was, cause = "", why or after.cause
@@ -447,7 +455,7 @@ class State(Stores):
     def _show_machine(
         self, slot: Slot, when: When, before: Instance | None, after: Instance | None
     ) -> None:
-        """Update the instances that a record applied to, or applies to now."""
+        """Update the instances that a machine record applied to, or applies to now."""
         self.changes.separate.append(slot.instance_key)
         records = [each for each in (before, after) if each is not None]
         names = {name for each in records for name in reach_of(each)}
@@ -471,7 +479,8 @@ class State(Stores):
             status, cause, since_ms = slot.status, slot.cause, slot.since_ms
             are_expired = [self.leases[other].expired for other in ids]
             if all(are_expired) and status is not Status.UNHEALTHY:
-                # Only expired ones are left. A passing check makes it healthy again.
+                # Only expired registrations are left. A passing check makes the
+                # instance healthy again.
                 status, cause = Status.UNHEALTHY, ALL_EXPIRED
                 since_ms = when.at_ms
             self.show(Slot(slot.key, ids, status, cause, since_ms), when)

@@ -1,4 +1,4 @@
-"""What a kind of state tells the rest of the catalog about itself. Pure."""
+"""The interface that each store of the catalog implements. Pure."""
 
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Collection, Iterator, Mapping, Sized
@@ -24,11 +24,12 @@ class Section(Struct, frozen=True):
     # The schema that a snapshot with such items needs.
     schema: int
     # Returns the items. Their order must be the same on every replica, also after
-    # ``load``. The order of a map is, if only commands change the map.
+    # ``load``. A map's order meets that if only commands change the map.
     items: Callable[[], Collection[object]]
     # Adds one item, and may raise ValueError. A tuple is passed as several arguments.
     load: Callable[..., object]
-    # True if the items have no such order, and must be sorted for writing.
+    # True if the order of the items may differ between replicas, so that they must be
+    # sorted for writing.
     is_sorted: bool = False
     # Returns the schema of one item, where fields were added before schema 12.
     schema_of: Callable[[Any], int] | None = None
@@ -49,7 +50,7 @@ class Store(ABC):
     concerns_while: Sized | None = None
 
     def concerns(self, key: Key, service_id: ServiceId, is_separate: bool) -> bool:
-        """True if this store affects a new instance, so that no batch may add it."""
+        """True if this store affects a new instance, which rules out the fast path."""
         return False
 
     def sections(self) -> Iterator[Section]:
@@ -58,7 +59,10 @@ class Store(ABC):
 
     @abstractmethod
     def discard(self, count: int) -> bool:
-        """Pass the large maps to ``free``, after a restore has replaced this store."""
+        """Free up to ``count`` entries of each large map; return True when done.
+
+        Called repeatedly after a restore has replaced this store. See ``free``.
+        """
 
 
 class _Freeable(Sized, Protocol):

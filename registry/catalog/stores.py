@@ -1,7 +1,7 @@
 """The list of the catalog's stores. Pure.
 
-A store may use those that are made before it. A change that concerns later ones, too,
-belongs to ``State`` or to a handler.
+A store may use the stores that are created before it. A change that also concerns later
+stores belongs to ``State`` or to a handler.
 """
 
 from typing import Any
@@ -71,7 +71,7 @@ class Stores:
         """Return how many instances an operator, or else the metadata, expects."""
         if not self.rules.service_states:
             return None
-        # Without the call of ServiceName, as each change of a status comes here.
+        # Skip the call of ServiceName() for speed: every status change runs this.
         return self.expectations.of(name, self.instances.service(name))  # type: ignore[arg-type]
 
     def may_be_empty(self, name: str) -> bool:

@@ -59,9 +59,9 @@ from registry.names.remote_names import is_remote, plain_name
 
 
 def is_panic(service: Service) -> bool:
-    """True if all healthy instances are cut off, not all of them by an operator.
+    """True if all healthy instances are ejected, not all of them by an operator.
 
-    Lists go by ``Catalog.is_panic``, as stand-ins may replace these instances.
+    Lists must use ``Catalog.is_panic``, as stand-ins may replace these instances.
     """
     return 0 < service.cut_off == service.healthy and service.ejected > 0
 
@@ -122,7 +122,7 @@ class Catalog(Stores):
 
     @property
     def registrations(self) -> int:
-        """How many registrations stand behind our own instances."""
+        """How many registrations our own instances have."""
         others = len(self.machines.slots) + self.remote_copies
         return len(self.instances.leases) - others
 
@@ -156,7 +156,7 @@ class Catalog(Stores):
         return replace(own, listed=(), is_panic=False)
 
     def _empty(self, name: str) -> Service | None:
-        """Return what holds the index and view of a service with only stand-ins."""
+        """Return the placeholder of a failed-over service; see ``Failover.empty``."""
         entries = self.failovers.entries
         return entries[ServiceName(name)].empty if name in entries else None
 
@@ -182,17 +182,20 @@ class Catalog(Stores):
         return self.vacated_addresses.of(name)
 
     def remote_failovers(self, name: str) -> list[Service]:
-        """Return the remote services that a policy's failover may reach, and their
-        twins in other datacenters. A local service may reach them by its stand-ins.
+        """Return the remote services that a policy's failover may reach.
+
+        These are the services with a failover target's name, in every datacenter. A
+        local target may reach them through its stand-ins.
         """
         others = map(plain_name, self.policies.in_force(name).failover)
         names = {n for one in others for n in self.failovers.remote_spellings(one)}
         return [self.instances.services[one] for one in names]
 
     def view_number(self, name: str) -> int:
-        """Return a number that only the service's present view has; 0: none is built.
+        """Return a number that identifies the service's current view; 0 if none.
 
-        A reader that kept the view to compare it would keep all its instances alive.
+        Readers compare this number instead of the view, because keeping an old view
+        would keep all its instances in memory.
         """
         service = self.instances.service(name) or self._empty(name)
         return 0 if service is None or service.view is None else service.view_number
@@ -213,7 +216,7 @@ class Catalog(Stores):
         return service.index
 
     def is_panic(self, name: str) -> bool:
-        """True if a service lists instances that are cut off, as it has no others."""
+        """True if a service lists ejected instances because it has no others."""
         return name not in self.failovers.entries and self.is_all_cut_off(name)
 
     def is_all_cut_off(self, name: str) -> bool:
@@ -255,10 +258,11 @@ class Catalog(Stores):
         return self.instances.get(instance_key(lease.registration))
 
     def lists(self, name: str, service_id: str) -> bool:
-        """True if a service lists this registration, which is ours and lives.
+        """True if the service lists this registration, which is local and unexpired.
 
-        A failover makes no difference, as no stand-in could take over a lead. An
-        instance that a rollback has unlisted counts, because a lead lists it again.
+        A failover makes no difference, as a stand-in cannot become the leader. An
+        instance that a rollback has unlisted counts, because becoming the leader lists
+        it again.
         """
         lease, instance = self.lease(service_id), self.instance(service_id)
         if lease is None or instance is None or lease.expired or is_remote(name):
@@ -269,19 +273,19 @@ class Catalog(Stores):
         return is_own and is_listed(instance, is_panic=self.is_all_cut_off(name))
 
     def barred(self, name: str) -> int:
-        """Return how many registrations of a service are barred from a name."""
+        """Return how many registrations of a service are blocked from a name."""
         stored = self.claims.barred.get(name, 0)
         return stored + self._has_barred_lead(name, self.elections.get(name))
 
     @property
     def barred_count(self) -> int:
-        """How many registrations of all services are barred from a name."""
+        """How many registrations of all services are blocked from a name."""
         elections = self.elections.entries.items()
         leads = sum([self._has_barred_lead(*each) for each in elections])
         return self.claims.barred.total() + leads
 
     def _has_barred_lead(self, name: str, election: Election | None) -> bool:
-        """True if a leader has a bar only by its election."""
+        """True if a leader is blocked from a name only through its election."""
         if election is None or election.end is not None or not election.bars:
             return False
         leader = self.registration(election.service_id)
@@ -345,12 +349,12 @@ class Catalog(Stores):
         return self.outages.contacts.get(ServiceName(name), NO_CONTACT)
 
     def oldest_of(self, term: Retention) -> int:
-        """Return the position of the oldest record with this term; 0: none."""
+        """Return the position of the oldest record with this retention, or 0."""
         oldest = [records.oldest(term) for records in self.expiring()]
         return min(filter(None, oldest), default=0)
 
     def senior_of(self, name: str, tag: str = SPELLING) -> str:
-        """Return the service that bars all instances from a claim; empty: none does.
+        """Return the senior service that blocks all instances from a claim, or "".
 
         In a failover only the stand-ins count, as no other instance is listed.
         """
@@ -367,7 +371,7 @@ class Catalog(Stores):
         return self.senior_of(name, WITH_PORT if PORT.search(name) else SPELLING)
 
     def state_of(self, name: str) -> ServiceState:
-        """Return what is stored of a service. Users get the state from ``verdict``."""
+        """Return a service's stored state. Users get the state from ``verdict``."""
         if (outage := outage_of(self, name)) is not None:
             return outage.state
         return ServiceState.UP if self.counts(name)[0] else ServiceState.UNKNOWN
@@ -384,7 +388,7 @@ class Catalog(Stores):
     def holder(self, service_id: str) -> Registration | None:
         """Return the registration that keeps others from using this id.
 
-        An expired one does, as a heartbeat can revive it.
+        An expired registration still holds its id, as a heartbeat can revive it.
         """
         gone = self.tombstones.gone.get(service_id)
         return self.registration(service_id) if gone is None else gone.registration
@@ -400,7 +404,7 @@ class Catalog(Stores):
         return None if last is None else last.registration
 
     def substitutes(self, wanted: str) -> tuple[ServiceId, ...]:
-        """Return the present and ended registrations that stand for this id."""
+        """Return the ids of all substitutes for an id, including ended ones."""
         return (
             *self.instances.substitutes.ids.get(wanted, ()),
             *self.tombstones.gone.substitutes.ids.get(wanted, ()),

@@ -63,18 +63,18 @@ class CauseKind(StrEnum):
 
 _K = CauseKind
 
-# The status of a copy that is no failure.
+# Causes of a copy that is starting or stopping. These are not failures.
 IN_TRANSITION = frozenset({_K.STARTING_AT_SOURCE, _K.ENDING_AT_SOURCE})
-# The source of a copy keeps it off the list.
+# Causes by which the source of a copy keeps the copy off the list.
 BY_SOURCE = IN_TRANSITION | {_K.UNHEALTHY_AT_SOURCE}
 # The service, or the source of its copy, says "unhealthy". That outranks its checks.
 SAID_UNHEALTHY = BY_SOURCE | {_K.REPORTED_UNHEALTHY}
-# The service, or the source of its copy, has given the status.
+# Causes of a status that the service, or the source of its copy, has reported.
 SAID = SAID_UNHEALTHY | {_K.REPORTED}
 # A check keeps the instance off the list.
 FOUND_UNHEALTHY = frozenset({_K.CHECK_FAILED, _K.FLAPPING})
 EXPIRIES = frozenset({_K.LEASE_EXPIRED, _K.SYNC_EXPIRED, _K.SYNC_LOST_RIGHT})
-# The instance has not ended in order.
+# Causes of an instance that ended without an orderly deregistration.
 LOSSES = EXPIRIES | {
     _K.FAILING_TOO_LONG,
     _K.UNHEALTHY_TOO_LONG,
@@ -104,7 +104,7 @@ _BY_WHOLE_TEXT = {
     texts.ELSEWHERE: _K.MOVED,
     texts.SPELLINGS_MERGED: _K.MERGED,
 }
-# The first row that fits counts.
+# The first row whose prefix matches decides the kind.
 _BY_BEGINNING = (
     (texts.CHECK_FAILED, _K.CHECK_FAILED),
     (texts.WAITING, _K.WAITING),
@@ -142,9 +142,9 @@ _OF_BREAKERS = re.compile(
         for template in (*texts.BreakerCause, *texts.FORMER_BREAKER_CAUSES)
     )
 )
-# A long cause is cut, perhaps within the name.
+# A long cause is truncated, perhaps in the middle of the service's name.
 _REPLACED = re.compile(rf"{texts.REPLACED}(\S+) belongs to (\S+)( now)?")
-# The name of a token has no quotation mark.
+# A token's name contains no quotation mark, so the next one ends the author.
 _AUTHOR = re.compile(r"policy \w+" + texts.by_author('([^"]*)'))
 
 
@@ -169,7 +169,7 @@ def status_if_listed(instance: Instance) -> Status:
     return Status.HEALTHY if is_unlisted(instance) else instance.status
 
 
-# What a cause names, beyond its kind
+# Details that can be read from a cause, apart from its kind
 
 
 def successor_in(cause: str) -> tuple[str, str] | None:
@@ -188,7 +188,7 @@ def author_in(cause: str) -> str | None:
 
 
 def output_in(cause: str) -> str:
-    """Return what a cause of the kind ``CHECK_FAILED`` quotes of its check."""
+    """Return the check's output from a cause of the kind ``CHECK_FAILED``."""
     return cause.partition(": ")[2]
 
 
@@ -213,12 +213,12 @@ def expired_with_check(cause: str) -> bool:
 
 
 def is_from_machine(cause: str, record: Instance) -> bool:
-    """True if an instance has its cause from this record of a machine."""
+    """True if an instance's cause comes from this machine record."""
     return cause == texts.of_machine(record.registration.machine[0], record.cause)
 
 
 def is_from_maintenance(cause: str, maintenance: Drain) -> bool:
-    """True if an instance has its cause from this maintenance."""
+    """True if an instance's cause comes from this maintenance."""
     return cause == texts.in_maintenance(maintenance)
 
 

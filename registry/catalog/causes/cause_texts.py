@@ -34,7 +34,7 @@ TIME_IS_OVER = "drained: time limit reached"
 MAINTENANCE_OVER = "maintenance is over"
 UNLISTED = "its version is rolled back and unlisted"
 
-# Beginnings, which the functions below complete.
+# Prefixes of causes. The functions below add the rest.
 REPORTED = "reported "
 LEAD_TAKEN = "lead taken by "
 LEAD_ENDED = "lead ended: "
@@ -51,7 +51,7 @@ CRASHED = "crashed: "
 PORT_CLOSED = "port_closed: "
 REPLACED = "replaced: "
 RESPELLED = "the same address as "
-# It is also the whole cause of the tombstones in a snapshot of schema 1.
+# In a snapshot of schema 1, this prefix is the whole cause of each tombstone.
 EXPIRED = "lease_expired"
 EXPIRED_WITH_CHECK = "lease_expired: no heartbeat or passing check"
 SYNC_EXPIRED = "lease_expired: no report of the sync"
@@ -61,7 +61,7 @@ UNHEALTHY_TOO_LONG = "deregistered: unhealthy for"
 LEFT_SOURCE = "deregistered: the source of the sync"
 SYNC_REMOVED = "deregistered: the sync"
 
-# Between the cause of an expiry and the cause that it replaces.
+# Separates the cause of an expiry from the previous cause; see ``with_former``.
 BEFORE = "; before: "
 
 # What syncs send about a copy that is unhealthy, but has not failed.
@@ -89,15 +89,15 @@ class BreakerCause(StrEnum):
     NOT_TRIED = "no caller has tried this instance in one round"
     NEVER_TRIED = "no caller has tried this instance in {rounds} rounds"
     MODE = "the policy's mode is {mode}"
-    # An operator's orders; see ``with_reason``.
+    # Causes of an operator's commands. ``with_reason`` adds the operator's reason.
     FORCED_OPEN = "forced open"
     FORCED_CLOSED = "forced closed"
     RESET = "reset"
-    # It is shown for an instance without the record of a breaker.
+    # The cause that is shown for an instance that has no breaker record.
     NEVER_OPEN = "it never was open"
 
 
-# Versions up to 0.2 have stored these.
+# Breaker causes that versions up to 0.2 stored.
 FORMER_BREAKER_CAUSES = (
     "failure_rate {rate} % >= {limit} % of {calls} calls",
     "slow {rate} % >= {limit} % of {calls} calls",
@@ -145,22 +145,22 @@ def check_failed(output: str) -> str:
 
 
 def check_failed_often(output: str, failures: int, needed: int) -> str:
-    """Return the same with the number of failures in a row."""
+    """Return a ``check_failed`` cause with the number of failures in a row."""
     return check_failed(f"{output} ({failures} of {needed})")
 
 
 def check_failed_elsewhere(output: str) -> str:
-    """Return the same for a probe that the leader itself could not make."""
+    """Return a ``check_failed`` cause for a probe that the leader could not make."""
     return check_failed(f"seen by the other replicas (here: {output})")
 
 
 def with_check_id(check_id: str, output: str) -> str:
-    """Return the output of a probe with the id of its check, one among several."""
+    """Prefix a probe's output with its check id, to tell several checks apart."""
     return f"{check_id[: MAX_CAUSE_LENGTH // 2]}: {output}"
 
 
 def flapping(changes: int, within_s: float, must_pass_s: float) -> str:
-    """Return the cause of an instance that passes, but has changed too often."""
+    """Return the cause of an instance whose check passes, but is flapping."""
     return (
         f"{FLAPPING}: {changes} changes in {within_s:g} s;"
         f" must pass for {must_pass_s:g} s"
@@ -168,13 +168,13 @@ def flapping(changes: int, within_s: float, must_pass_s: float) -> str:
 
 
 def unreachable(replicas: tuple[str, ...], output: str) -> str:
-    """Return the cause of an instance whose probe fails at a minority."""
+    """Return the cause of an instance whose probe fails on a minority of replicas."""
     only = " only" if len(replicas) == 1 else ""
     return f"{UNREACHABLE}{', '.join(replicas)}{only}: {output}"
 
 
 def crashed(how: str) -> str:
-    """Return the cause of the end of a program that has crashed."""
+    """Return the cause of a deregistration after the program has crashed."""
     return f"{CRASHED}{how}"[:MAX_CAUSE_LENGTH]
 
 
@@ -196,7 +196,7 @@ def of_check(beginning: str, result: CheckResult) -> str:
 
 
 def of_machine(name: str, cause: str) -> str:
-    """Return the cause of an instance whose machine has this cause."""
+    """Return an instance's cause, given the name and the cause of its machine."""
     beginning, _, rest = cause.partition(": ")
     if not rest:
         beginning, rest = WAITING, "not probed yet"
@@ -204,12 +204,12 @@ def of_machine(name: str, cause: str) -> str:
 
 
 def failed_too_long(check_id: str, after_s: float) -> str:
-    """Return the cause of the end of a registration whose named check fails."""
+    """Return the cause of a removal because a named check failed for too long."""
     return f"{FAILING_TOO_LONG} {after_s:g} s: {check_id}"[:MAX_CAUSE_LENGTH]
 
 
 def replaced(address: str, name: str) -> str:
-    """Return the cause of an end by an exclusive registration of the service."""
+    """Return the cause of a removal because service ``name`` took the address."""
     return f"{REPLACED}{address} belongs to {name} now"[:MAX_CAUSE_LENGTH]
 
 
@@ -225,7 +225,7 @@ def expired(after_s: float, *, has_check: bool) -> str:
 
 
 def expired_again(after_s: float) -> str:
-    """Return the cause of the end of an instance that was kept after its expiry."""
+    """Return the cause for removing an instance that was kept after its expiry."""
     return f"{UNHEALTHY_TOO_LONG} {after_s:g} s"
 
 
@@ -255,12 +255,12 @@ def datacenter_in(cause: str) -> str:
 
 
 def lead_taken(address: str, service_id: str, fence: int) -> str:
-    """Return the cause of a new leader."""
+    """Return the cause that records the election of a service's leader."""
     return f"{LEAD_TAKEN}{address} with fence {fence}: {service_id}"[:MAX_CAUSE_LENGTH]
 
 
 def lead_ended(address: str, end: LockEnd) -> str:
-    """Return the cause of the end of a lead."""
+    """Return the cause that records why an instance is no longer the leader."""
     how = {
         LockEnd.RELEASED: f"{address} has released it",
         LockEnd.NOT_RENEWED: f"{address} has not renewed it in time",
@@ -271,12 +271,12 @@ def lead_ended(address: str, end: LockEnd) -> str:
 
 
 def left_source(sync: str) -> str:
-    """Return the cause of the end of a copy by its sync."""
+    """Return the cause for removing a copy that its source no longer has."""
     return f"{LEFT_SOURCE} {sync} no longer has it"
 
 
 def sync_expired(sync: str, ttl_s: float) -> str:
-    """Return the cause of the end of a copy whose sync is silent."""
+    """Return the cause for removing a copy whose sync has stopped reporting."""
     return f"{SYNC_EXPIRED} {sync} for {ttl_s:g} s"
 
 
@@ -286,10 +286,10 @@ def port_closed(sync: str, output: str) -> str:
 
 
 def sync_lost_right(sync: str, ttl_s: float) -> str:
-    """Return the cause of the end of a copy that its sync may no longer renew."""
+    """Return the cause for removing a copy that its sync may no longer renew."""
     return f"{SYNC_LOST_RIGHT} {sync} has had no right to register it for {ttl_s:g} s"
 
 
 def sync_removed(sync: str) -> str:
-    """Return the cause of the end of a copy whose sync an operator has removed."""
+    """Return the cause for removing a copy whose sync an operator has removed."""
     return f"{SYNC_REMOVED} {sync} was removed"

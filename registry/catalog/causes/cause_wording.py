@@ -14,7 +14,8 @@ from registry.catalog.causes.cause_texts import BEFORE, BreakerCause
 # first row that fits counts. Python and JavaScript must read each pattern alike.
 Rewording = tuple[str, str]
 
-# Programs may read these words in pipes and in `GET /why`, so no row is added here.
+# Programs may parse these words in piped output and in `GET /why`. Do not add rows
+# here, as that would change what they read.
 _CODES: tuple[Rewording, ...] = (
     (rf"{texts.EXPIRED}\b", "lease expired"),
     (rf"{texts.CHECK_FAILED}\b", "check failed"),
@@ -60,7 +61,8 @@ REWORDINGS: tuple[Rewording, ...] = (
     (r"failure_rate (\d+ %) >= (\d+ %) (of .*)", "$1 $3 failed; the limit is $2"),
     (r"slow (\d+ %) >= (\d+ %) (of .*)", "$1 $3 were slow; the limit is $2"),
 )
-# For the cause of a service's state, after REWORDINGS: its drain may be over by now.
+# Applied after REWORDINGS to the cause of a service's state. It uses the past tense,
+# because the drain may be over by now.
 IN_THE_PAST: tuple[Rewording, ...] = (
     (r"(machine \S+) is (?=in maintenance)", "it was drained while $1 was "),
     (r"(?=drained\b|in maintenance\b)", "it was "),
@@ -83,7 +85,7 @@ def in_the_past(text: str) -> str:
 
 
 def without_codes(cause: str) -> str:
-    """Return a cause for a sentence that programs may read, too."""
+    """Reword only the codes in a cause, for text that programs may also parse."""
     return _reworded(cause, _CODES)
 
 

@@ -31,13 +31,13 @@ Marks = tuple[int, int, int, int]
 
 
 def marks_of(state: State) -> Marks:
-    """Return what ``follow`` needs to tell the changes of the next command."""
+    """Mark the current changes, so that ``follow`` finds the next command's."""
     changes, vacated = state.changes, len(state.vacated_addresses.changed)
     return len(changes.addresses), len(changes.separate), len(changes.policies), vacated
 
 
 def follow(state: State, marks: Marks, when: When) -> None:
-    """Make the failovers fit what a command has changed."""
+    """Begin, update or end failovers according to a command's changes."""
     failovers, changes = state.failovers, state.changes
     changed: dict[ServiceName, list[InstanceKey]] = {}
     addresses, separate = changes.addresses[marks[0] :], changes.separate[marks[1] :]
@@ -65,7 +65,7 @@ def follow(state: State, marks: Marks, when: When) -> None:
 
 
 def follow_claims(state: State) -> None:
-    """After an entry, announce the stand-ins whose bars it may have changed."""
+    """After a log entry, announce the stand-ins whose blocked names may differ."""
     claims, failovers = state.claims, state.failovers
     names: set[ServiceName] = set()
     for lower in claims.changed if failovers.entries else ():
@@ -78,7 +78,7 @@ def follow_claims(state: State) -> None:
 
 
 def load(state: State, name: ServiceName, stored: StoredFailover) -> Failover:
-    """Add a failover, and derive its stand-ins. No listener is told."""
+    """Add a failover and derive its stand-ins, without notifying listeners."""
     failover = Failover(name, stored, state.claims, state.syncs.records)
     state.failovers.entries[name] = failover
     own, source = state.services.get(name), state.services.get(failover.source)
@@ -91,7 +91,7 @@ def load(state: State, name: ServiceName, stored: StoredFailover) -> Failover:
 
 
 def _datacenter_for(state: State, name: ServiceName, now: Failover | None) -> str:
-    """Return where a service must fail over to; empty: nowhere."""
+    """Return the datacenter that a service must fail over to, or "" for none."""
     own, failovers = state.services.get(name), state.failovers
     if own and (own.has_available if state.rules.panic_fails_over else own.lists_any):
         return ""
@@ -111,7 +111,11 @@ def _datacenter_for(state: State, name: ServiceName, now: Failover | None) -> st
 
 
 def _has_listing_spelling(state: State, name: ServiceName) -> bool:
-    """A token without the right to a name must not be able to stop its failover."""
+    """True if another spelling of the name lists instances that are not blocked.
+
+    Blocked instances do not count, because a token without permission for a name must
+    not be able to stop its failover.
+    """
     services = map(state.services.get, state.claims.spellings_of(name))
     return any(
         not barred_by(one.registration)
@@ -122,7 +126,7 @@ def _has_listing_spelling(state: State, name: ServiceName) -> bool:
 
 
 def _is_free(state: State, source_name: ServiceName, here: Key) -> bool:
-    """True if a remote service has a stand-in at an address of the plain one."""
+    """True if the remote service provides a stand-in at the address ``here``."""
     source = state.services.get(source_name)
     representative = (
         source.shown.get((source_name, here[1], here[2])) if source else None
@@ -144,7 +148,11 @@ def _is_ours(state: State, key: Key) -> bool:
 
 
 def _revise_barren(state: State, changed: dict[ServiceName, list[InstanceKey]]) -> None:
-    """Without this cache, each change would search two services at equal addresses."""
+    """Remove from ``barren`` the remote services that now provide a stand-in.
+
+    Without that cache, every change would scan a remote service whose addresses are all
+    used here as well.
+    """
     barren = state.failovers.barren
     for name, keys in changed.items():
         for source in barren.intersection(
@@ -160,7 +168,7 @@ def _update(
 ) -> None:
     """Follow changes of the service's own instances, and of the copies."""
     name, addresses = failover.empty.name, failover.addresses
-    # Each changed address, and whether it has had a stand-in.
+    # For each changed address: whether it had a stand-in before this update.
     had: dict[Key, bool] = {}
     for key in keys:
         if key[0] not in (name, failover.source):
@@ -202,7 +210,10 @@ def _switch(state: State, name: ServiceName, there: str, when: When) -> None:
 
 
 def _restart_misses(state: State, name: ServiceName, line: Transition) -> None:
-    """Let callers miss a service that has run only elsewhere, between its failovers.
+    """Update the outage record of a service that has only ever run remotely.
+
+    Between two failovers, its callers can then make it count as down. The record has no
+    address, because no instance has ended here.
 
     Its record has no address, as no instance has ended here.
     """
@@ -219,7 +230,7 @@ def _restart_misses(state: State, name: ServiceName, line: Transition) -> None:
 def _announce(
     state: State, failover: Failover, addresses: Iterable[Key], index: int | None
 ) -> None:
-    """Have the listeners told that all stand-ins at some addresses have changed."""
+    """Queue a change for listeners about all stand-ins at these addresses."""
     source = state.services.get(failover.source)
     for key in sorted(addresses):
         state.changes.addresses.append(key)
@@ -229,7 +240,7 @@ def _announce(
 
 
 def _touch(state: State, failover: Failover, index: int | None) -> None:
-    """Drop the service's view. Without an ``index``, the service keeps its own."""
+    """Drop the service's cached view, and set its index unless ``index`` is None."""
     for service in (failover.empty, state.services.get(failover.empty.name)):
         if service is not None:
             service.index = service.index if index is None else index

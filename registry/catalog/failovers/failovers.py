@@ -6,7 +6,7 @@ name. These *stand-ins* are derived, and never stored.
 
 1. A service is failed over exactly while it lists no instance of its own, no other
    spelling of its name does, and a link with a failover for it has a stand-in. A
-   spelling whose instances are all barred from the name does not count.
+   spelling whose instances are all blocked from the name does not count.
    Since schema 13, stand-ins also replace the instances that it would list in panic.
    A panic from before the upgrade ends with the service's next change.
 2. The first such link counts, in the operator's order. But its datacenter may be gone,
@@ -16,8 +16,8 @@ name. These *stand-ins* are derived, and never stored.
    13 a ``vacated`` one. A call to that address would arrive here, and not in the west.
 4. No stand-in has the tag ``leader``, as the other datacenter has its own elections.
 5. A change of the stand-ins raises the service's index, and listeners get their keys.
-6. Stand-ins are barred from the names of other services here: see ``name_claims``.
-   A cluster without tokens bars nothing. There, the link's report names no client.
+6. Stand-ins are blocked from the names of other services here: see ``name_claims``.
+   A cluster without tokens blocks nothing. There, the link's report names no client.
 """
 
 from collections.abc import Collection, Iterable, Mapping
@@ -80,15 +80,17 @@ class Failover:
     ) -> None:
         self._claims, self._links = claims, links
         self.datacenter = stored.datacenter
-        # Wall time at which it has begun, for people.
+        # Wall time at which the failover began, for display only.
         self.since_ms = stored.since_ms
-        # The name of the copies.
+        # The service name under which the copies are stored, such as ``shop@west``.
         self.source = remote_name(name, stored.datacenter)
-        # It holds the index and the view while the service has no instance of its own.
+        # A placeholder that holds the service's index and view while the service has no
+        # instance of its own.
         self.empty = Service(name, stored.index, {})
         # The addresses of the stand-ins, under the service's own name.
         self.addresses: set[Key] = set()
-        # Each copy with its stand-in. Readers' caches go by the identity of instances.
+        # Each copy with its stand-in. The stand-in is reused because readers' caches
+        # compare instances by identity.
         self._renamed: dict[ServiceId, tuple[Instance, Instance]] = {}
 
     def stored(self) -> StoredFailover:
@@ -96,7 +98,7 @@ class Failover:
         return StoredFailover(self.datacenter, self.since_ms, self.empty.index)
 
     def bars(self, copy: Registration | None = None) -> tuple[Bar, ...]:
-        """Return the bars of one stand-in, or those that all have; see rule 6."""
+        """Return the names from which one stand-in, or all, are blocked (rule 6)."""
         link = self._links.get(link_name(self.datacenter))
         if link is not None and not link.report.client:
             return ()
@@ -119,7 +121,7 @@ class Failover:
         self._renamed.pop(service_id, None)
 
     def forget_all(self) -> None:
-        """Drop all stand-ins, as their bars may have changed."""
+        """Drop all cached stand-ins, as their blocked names may have changed."""
         self._renamed.clear()
 
     def at(self, source: Service, key: Key) -> list[Instance]:
@@ -152,7 +154,7 @@ def copies_at(source: Service, key: Key) -> list[Instance]:
 
 
 class Failovers(Store):
-    """The services that are failed over, and what is derived to decide that (I8)."""
+    """The services that are failed over, and derived data to decide on it (I8)."""
 
     def __init__(self) -> None:
         self.entries: dict[ServiceName, Failover] = {}
@@ -173,7 +175,7 @@ class Failovers(Store):
         return MARK in key[0] or (bool(self.entries) and key[0].lower() in self.sources)
 
     def remote_spellings(self, name: str) -> Collection[ServiceName]:
-        """Return the remote services with this plain name, in any case; no copy."""
+        """Return the remote services with this plain name, ignoring case; no copy."""
         return self.sources.get(name.lower(), ())
 
     def datacenters(self) -> list[str]:
@@ -182,13 +184,13 @@ class Failovers(Store):
         return sorted([datacenter_of(n) for n, one in links if not one.is_removed])
 
     def has_link(self, datacenter: str) -> bool:
-        """True if this is one of ``datacenters``."""
+        """True if this datacenter has a link that was not removed."""
         links = self.records
         record = links.get(link_name(datacenter)) if links else None
         return record is not None and not record.is_removed
 
     def relink(self, name: str, record: SyncRecord | None) -> None:
-        """Follow the report or the end of a link; None: its record is gone."""
+        """Update the links after a link's report or end. None removes its record."""
         if record is None:
             del self.records[name]
         else:
@@ -206,7 +208,7 @@ class Failovers(Store):
         return (there for there, services in self.links if matches(services, name))
 
     def spelled(self, name: str) -> set[ServiceName]:
-        """Return the plain names of remote services that are this name in any case."""
+        """Return the plain names of remote services that match, ignoring case."""
         return set(map(plain_name, self.sources.get(name.lower(), ())))
 
     def add_source(self, name: ServiceName) -> None:

@@ -1,8 +1,8 @@
 """The addresses at which a service was lost, or has left during a drain. Pure.
 
 Another datacenter may use the same private address, but a call to it would arrive here.
-So no failover uses it. Tombstones cannot tell these addresses: they go by id, and end
-after a day even if the outage goes on.
+So no failover uses a vacated address. Tombstones cannot replace this store: they are
+keyed by id, and end after a day even if the outage goes on.
 
 1. The last instance that has ended at an address decides. A record stays while a new
    instance is there, so registrations do no work for this store.
@@ -21,13 +21,14 @@ from registry.catalog.store import Section, Store, free
 from registry.model import ServiceName
 
 Address = tuple[str, int]
-# The position at which its day began, and whether the instance was lost.
+# The log position from which the record is kept for a day, and whether the instance was
+# lost.
 _Record = tuple[int, bool]
 _NONE = frozenset[Address]()
 
 
 class VacatedAddresses(Store):
-    """``entries`` is in the order of positions. The rest is derived (I8)."""
+    """The vacated addresses. ``entries`` is in log order; the rest is derived (I8)."""
 
     def __init__(self, max_count: int) -> None:
         self._max_count = max_count
@@ -55,7 +56,7 @@ class VacatedAddresses(Store):
             self.drop_oldest()
 
     def drop_oldest(self) -> None:
-        """Remove the oldest record. There must be one."""
+        """Remove the oldest record. The store must not be empty."""
         self.drop(next(iter(self.entries)))
 
     def drop(self, key: Key) -> None:
@@ -72,7 +73,7 @@ class VacatedAddresses(Store):
             self.drop(key)
 
     def oldest(self) -> int:
-        """Return the position that ``forget_before`` looks at first; 0: none."""
+        """Return the position of the oldest record, or 0 if the store is empty."""
         return next((position for position, _ in self.entries.values()), 0)
 
     def forget_before(

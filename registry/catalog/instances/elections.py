@@ -8,7 +8,7 @@ shows its holder, with the tag ``leader``.
    service is down then, the record of its outage keeps the election for its return.
 2. Meanwhile only the leader has the tag. Instances that registered with it lose it.
 3. An election claims the DNS name of the tag, and no other name. The token of its
-   leader may be barred from that name, as if it had registered the tag.
+   leader may be blocked from that name, as if it had registered the tag.
 4. The leader represents its address, so that lists and events show the tag.
 5. Since schema 13, a lead ends when its id registers at another address. The holder
    may still work at the former one, and the process at the new one has no lock.
@@ -38,9 +38,10 @@ class Election(
     address: str
     # Wall time at which the lead began or ended, for people; 0: not known.
     since_ms: int
-    # The bar on the DNS name of the tag, if any. It lasts until the next grant.
+    # Set if the leader is blocked from the DNS name of the tag. The block lasts until
+    # the lock is granted again.
     bars: tuple[Bar, ...] = ()
-    # None while that registration leads.
+    # How the lead ended. None while ``service_id`` is still the leader.
     end: LockEnd | None = None
 
     def is_led_by(self, ids: tuple[str, ...]) -> bool:
@@ -58,13 +59,17 @@ class Election(
 
 
 class Elections(Store):
-    """The elections by service. Invariant: ``claims`` counts each one without a bar."""
+    """The elections by service.
+
+    Invariant: ``claims`` counts each election that is not blocked from its DNS name.
+    """
 
     def __init__(self, claims: NameClaims) -> None:
         self._claims = claims
         self.entries: dict[ServiceName, Election] = {}
         self.get = getter(self.entries)
-        # The leads that the present command ends by a move: see rule 5.
+        # The services whose leader the current command has moved to another address.
+        # Their leads end; see rule 5.
         self.moved: list[tuple[ServiceName, When]] = []
         self.concerns_while = self.entries
 
@@ -81,7 +86,10 @@ class Elections(Store):
     def bars_of(
         self, leader: Registration, rights: tuple[str, ...] | None
     ) -> tuple[Bar, ...]:
-        """Return the bars of a new lead. ``rights`` are as in ``Register``."""
+        """Return the block on a new leader's DNS name, if there is one.
+
+        ``rights`` are the token's permissions, as in ``Register``.
+        """
         name, bars = leader.name, leader.bars
         if rights is not None:
             bars += self._claims.bars(claimant(name), rights)
@@ -89,7 +97,10 @@ class Elections(Store):
         return (Bar(name, LEADER, ServiceName(senior)),) if senior else ()
 
     def may_have_own_tags(self, name: ServiceName) -> bool:
-        """False if no instance of a service without an election has the tag."""
+        """False if no instance of the service has registered with the leader tag.
+
+        Only meaningful for a service without an election.
+        """
         return self._claims.is_registered(name, LEADER) or name in self._claims.barred
 
     def is_vacant(self, name: ServiceName) -> bool:
@@ -126,7 +137,7 @@ def _claims_of(name: ServiceName, election: Election) -> tuple[Claim, ...]:
 
 
 def claimant(name: ServiceName, bars: tuple[Bar, ...] = ()) -> Registration:
-    """Return a registration that needs the same rights to names as an election."""
+    """Return a dummy registration that claims the same names as an election."""
     return Registration(
         name,
         "",

@@ -8,11 +8,12 @@ from collections.abc import Hashable
 
 from registry.model import Registration
 
-# Measured; see "Method" in docs/operations/sizing.md. A probed check includes the
-# leader's schedule, and a tag its claim on a name.
+# Measured; see "Method" in docs/operations/sizing.md. The size of a probed check
+# includes the leader's schedule, and the size of a tag includes its claim on a name.
 METADATA_BYTES, TAG_BYTES, ANNOTATION_BYTES = 170, 200, 300
 CHECK_BYTES, PROBE_BYTES = 400, 1_100
-# So many metadata values, or tags, count for each registration even if they are shared.
+# Up to this many metadata values, or tags, count for each registration even if they are
+# shared.
 FEW = 4
 
 
@@ -34,7 +35,7 @@ def _tags_bytes(tags: tuple[str, ...]) -> int:
 
 
 class Footprint:
-    """The sum of ``parts_bytes``. What ``interning`` has shared counts once."""
+    """The sum of ``parts_bytes``. Parts shared by ``interning`` count only once."""
 
     __slots__ = ("_users", "size_bytes")
 

@@ -37,12 +37,12 @@ class History:
     def __init__(self, *, max_in_all: int, max_of_service: int) -> None:
         self.max_in_all = max_in_all
         self.max_of_service = max_of_service
-        # By number. Newer ones have higher numbers.
+        # The transitions by sequence number. Newer transitions have higher numbers.
         self.entries: dict[int, tuple[ServiceName, Transition]] = {}
         self._by_service: dict[ServiceName, list[int]] = {}
         self._next = 0
-        # No transition has a lower number. The dict could tell its first key, too, but
-        # gets slower at that as first ones are removed.
+        # A lower bound of the sequence numbers in ``entries``. Asking the dict for its
+        # first key would get slower as more of its first keys are removed.
         self._oldest = 0
 
     def __len__(self) -> int:
@@ -76,7 +76,7 @@ class History:
         self._next = number
 
     def drop_oldest(self) -> None:
-        """Remove the oldest transition. There must be one."""
+        """Remove the oldest transition. The history must not be empty."""
         entries = self.entries
         tries = MAX_TRIES
         while self._oldest not in entries:
@@ -89,7 +89,7 @@ class History:
             del self._by_service[name]
 
     def discard(self, count: int) -> bool:
-        """See ``Store``."""
+        """Free up to ``count`` entries per map; True when done. See ``Store``."""
         return free(count, self.entries, self._by_service)
 
     def of(self, name: ServiceName) -> tuple[Transition, ...]:
@@ -105,8 +105,8 @@ class History:
     ) -> list[tuple[ServiceName, Transition]]:
         """Return the last transitions with their services, newest first.
 
-        ``names``: of these services only. Otherwise of ours, and those of
-        ``datacenters``.
+        If ``names`` is given, only those services count. Otherwise our own services
+        count, and those of ``datacenters``.
         """
         if names is None:
             lines = reversed(self.entries.values())
@@ -128,7 +128,7 @@ class History:
 class Histories(Store):
     """The history of our own services, and that of other datacenters' services.
 
-    They are apart, so that another datacenter cannot push our own lines out.
+    The two are kept apart, so that another datacenter cannot evict our own transitions.
     """
 
     def __init__(self, limits: Limits, leases: Mapping[ServiceId, Lease]) -> None:

@@ -33,12 +33,16 @@ from registry.model import MARK, Instance, Registration, ServiceId, ServiceName,
 from registry.names.addresses import canonical_host
 from registry.names.remote_names import is_remote
 
-# How many renewals of a service are left to its next reader: a millisecond or two.
+# How many renewals of a service may wait for its next reader to apply them. Applying
+# that many takes a millisecond or two.
 MAX_UNSHOWN = 1_000
 
 
 class Instances(Store):
-    """``leases``, ``slots`` and ``services`` are stored; the rest is derived (I8)."""
+    """All registrations, instances and services.
+
+    ``leases``, ``slots`` and ``services`` are stored; the rest is derived (I8).
+    """
 
     def __init__(
         self, machines: Machines, results: CheckResults, breakers: BreakerRecords
@@ -46,7 +50,8 @@ class Instances(Store):
         self._machines, self._results, self._breakers = machines, results, breakers
         # Each registration with its last renewal.
         self.leases: dict[ServiceId, Lease] = {}
-        # The representative of each address. The service's ``crowds`` has the others.
+        # For each address, the instance that represents it. Further instances at the
+        # address are in the service's ``crowds``.
         self.slots: dict[Key, Slot] = {}
         self.services: dict[ServiceName, Service] = {}
         # Returns a service without building its view, so its heartbeats may lag.
@@ -65,7 +70,8 @@ class Instances(Store):
         self.footprint = Footprint()
         # Our own services, and those that are failed over.
         self.names = SortedNames()
-        # The services of other datacenters, their addresses, and the healthy ones.
+        # The names of remote services, and the counts of all their addresses and of the
+        # healthy ones.
         self.remote_names = SortedNames()
         self.remote_addresses = self.remote_healthy = 0
 
@@ -85,7 +91,7 @@ class Instances(Store):
         return self.remote_addresses, self.remote_healthy
 
     def weigh(self, lease: Lease, change: int) -> None:
-        """Count the size of a lease that comes (1) or goes (-1)."""
+        """Add (``change`` is 1) or subtract (-1) a lease in the size totals."""
         self.bytes += change * lease.size_bytes
         self.footprint.count(lease.registration, change)
 
@@ -169,8 +175,8 @@ class Instances(Store):
     def keys_of(self, name: str, host: str, port: int) -> list[Key]:
         """Return the keys of a service's instance, by any spelling of its host.
 
-        There is one at most, or before schema 6 one for each spelling: then the one
-        that is written like this comes first.
+        There is at most one key. Before schema 6 there can be one for each spelling;
+        then the key that is spelled like ``host`` comes first.
         """
         if is_remote(name):
             key = (ServiceName(name), canonical_host(host), port)
@@ -185,12 +191,12 @@ class Instances(Store):
     def hosts(self) -> list[str]:
         """Return the hosts of instances, and the machines that they name; a copy.
 
-        Each is a ``host_value``, and may be there twice.
+        Each entry is a ``host_value``, and may appear twice.
         """
         return [*self.addresses.hosts(), *self._machines.guests.entries]
 
     def has_own(self, key: Key) -> bool:
-        """True if a present registration at an address is no copy."""
+        """True if an address has a current registration that is not a sync's copy."""
         return any(
             lease.registration.copy is None and key_of(lease.registration) == spelled
             for spelled in self.addresses.at(key[1], key[2])
@@ -231,8 +237,8 @@ class Instances(Store):
     def show_renewals(self, service: Service) -> None:
         """Update ``last_heartbeat_ms`` and ``results`` of all instances of a service.
 
-        A renewal leaves that to the next reader, as most are followed by another one
-        before the next read.
+        A renewal leaves this work to the next reader, because most renewals are
+        followed by another renewal before the next read.
         """
         for service_id in service.renewed:
             if (lease := self.leases.get(service_id)) is not None:

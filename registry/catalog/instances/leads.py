@@ -50,7 +50,7 @@ def end_lead(state: State, name: ServiceName, end: LockEnd, when: When) -> None:
 
 
 def end_election(state: State, name: ServiceName, when: When) -> None:
-    """Let a service without a leader hold no more elections."""
+    """End the election of a service, if it has no leader at present."""
     if state.elections.is_vacant(name):
         state.elections.drop(name, when.position)
         if state.elections.may_have_own_tags(name):

@@ -10,9 +10,10 @@ it in the same way. It never expires, and leaves no tombstone and no history.
     tags         the services that its writer may register: names, or prefixes with `*`
     service_id   follows from the machine's name and those services: see ``record_id``
 
-So a machine has one record for each set of rights, and no writer reaches further than
-its own. While a record is not healthy, it takes each instance of those services off the
-lists whose ``machine``, or else whose host, is one of the record's names.
+So a machine has one record for each set of permissions, and no writer affects services
+that it may not register. While a record is not healthy, it takes an instance of those
+services off the lists if the instance's ``machine``, or else its host, is one of the
+record's names.
 """
 
 import hashlib
@@ -59,10 +60,11 @@ def site_of(registration: Registration) -> str:
 
 
 def reach_of(record: Instance) -> Iterable[str]:
-    """Return the names of the machines whose instances show something of a record.
+    """Return the machine names whose instances this record affects.
 
-    A mere description is shown under its own name only. So thousands of machines may
-    give one address, and a write to one of them does not concern the others.
+    A healthy record without checks only describes its machine, and applies under its
+    own name alone. So thousands of machines may share one address, and a write to one
+    of them does not affect the others.
     """
     if record.results or record.status is not Status.HEALTHY:
         return names_of(record.registration)
@@ -82,7 +84,7 @@ class _KeysByName:
         return sorted({key for name in names for key in self.entries.get(name, ())})
 
     def add(self, registration: Registration, names: Iterable[str] = ()) -> None:
-        """``names`` are some of its names; by default all."""
+        """Index a registration under ``names``; by default under all its names."""
         key = instance_key(registration)
         for name in names or names_of(registration):
             self.entries.setdefault(name, {})[key] = None
@@ -113,8 +115,9 @@ class Machines(Store):
         # The instances that name their machine. The others are found by their host.
         self.guests = _KeysByName()
         self.concerns_while = self.blocking.entries
-        # The last verdict, with all that it depends on beside the records: a change of
-        # a record asks for it once for each instance on the machine.
+        # A cache of the last verdict, keyed by all its inputs except the records. A
+        # change of a record asks for the same verdict once for each instance on the
+        # machine.
         self._last: tuple[Hashable, _Verdict | None] = None, None
 
     def concerns(self, key: Key, service_id: ServiceId, is_separate: bool) -> bool:
@@ -159,7 +162,7 @@ class Machines(Store):
             self.blocking.remove(record.registration)
 
     def follow(self, former: Instance | None, instance: Instance | None) -> None:
-        """Update ``guests`` after a change of an instance; None: it is not there."""
+        """Update ``guests`` after an instance changed. None means no instance."""
         if former is not None and former.registration.machine:
             self.guests.remove(former.registration)
         if instance is not None and instance.registration.machine:
@@ -172,8 +175,9 @@ class Machines(Store):
     def verdict(self, registration: Registration, status: Status) -> _Verdict | None:
         """Return the status, cause and time that an instance gets from its machine.
 
-        ``status`` is the instance's own. A maintenance outranks its failure, but a
-        failure of the machine does not. None: the instance keeps its status.
+        ``status`` is the instance's own status. A maintenance of the machine overrides
+        a failure of the instance, but a failure of the machine does not. Returns None
+        if the instance keeps its status.
         """
         r = registration
         case = r.machine or r.host, r.name, r.datacenter, status
@@ -193,7 +197,8 @@ class Machines(Store):
         return None
 
     def _covering(self, keys: _KeysByName, guest: Registration) -> list[Instance]:
-        if guest.datacenter:  # Its address may be that of one of our machines.
+        # A remote instance may have the same address as a local machine.
+        if guest.datacenter:
             return []
         found = [self.shown[key] for key in keys.of(names_of(guest))]
         return [

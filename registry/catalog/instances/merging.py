@@ -43,7 +43,8 @@ def respell(state: State, key: Key, when: When) -> bool:
         return False
     _move_drain(state, key, target)
     if slot is not None:
-        # First, so that the service does not disappear.
+        # Add the merged instance before removing the old one, so that the service does
+        # not disappear.
         merged = _merged(state, slot, target, when)
         state.show(merged, when)
         state.take_away(slot, slot.ids[-1], when, respelled(target[1]))
@@ -82,7 +83,7 @@ def _merged(state: State, slot: Slot, target: Key, when: When) -> Slot:
 
 
 def _rank(state: State, slot: Slot) -> tuple[bool, bool, int]:
-    """The instance that clients are sent to comes first, then the newest."""
+    """Rank instances for a merge: healthy first, then not ejected, then newest."""
     breaker = state.breakers.get(slot.key)
     is_cut_off = breaker is not None and breaker.state in CUT_OFF
     newest = state.leases[slot.ids[-1]].registration.generation
@@ -90,7 +91,7 @@ def _rank(state: State, slot: Slot) -> tuple[bool, bool, int]:
 
 
 def _joined(state: State, slot: Slot, other: Slot, when: When) -> tuple[ServiceId, ...]:
-    """Return all their registrations, after ending those that are too many."""
+    """Return the ids of both slots, after ending registrations beyond the limit."""
 
     def generation(service_id: ServiceId) -> int:
         return state.leases[service_id].registration.generation
@@ -116,7 +117,7 @@ def _move_breaker(state: State, key: Key, target: Key, better: Key, when: When) 
     if forced:
         breaker = max(forced, key=lambda each: each.epoch)
     if breaker is None:
-        # Its new epoch makes messages about the other one's breaker stale.
+        # The new epoch makes messages about the other instance's breaker stale.
         breaker = Breaker(
             BreakerState.CLOSED, SPELLINGS_MERGED, when.at_ms, when.position
         )

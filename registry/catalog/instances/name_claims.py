@@ -11,13 +11,14 @@ Our own API tells all services apart, but other protocols do not:
    instance of Eureka also claims the spellings of its application and VIP addresses.
 2. Claims of different services on one name are rivals. The earlier claim is senior.
    Claims from before schema 12 are all equally old.
-3. A registration whose token may not register a senior rival is *barred* from the name.
-   It does not get the claim, and readers of that name leave the registration out. The
-   bar is part of the registration, so it lasts until the client registers again.
+3. A registration whose token may not register a senior rival is *blocked* from the
+   name. It does not get the claim, and readers of that name leave the registration out.
+   The block (a ``Bar``) is part of the registration, so it lasts until the client
+   registers again.
 4. A claim outlives its last registration until ``Forget``. Otherwise a restart, or a
    tag that moves to another instance, would hand the name to the next service.
-5. The copies of another datacenter claim nothing. In a failover, they are barred from
-   each name that only a rival has here, as their token is not known. These bars are
+5. The copies of another datacenter claim nothing. In a failover, they are blocked from
+   each name that only a rival has here, as their token is not known. These blocks are
    derived, so they begin and end with the claims.
 """
 
@@ -49,8 +50,8 @@ K = TypeVar("K")
 # A service's name, and either a tag in lower case, SPELLING, WHOLE or WITH_PORT.
 Claim = tuple[ServiceName, str]
 SPELLING = ""
-# The DNS name without a tag, and the name that ends like a port. No tag in lower case
-# is equal to these.
+# Markers for the claim on a DNS name without a tag, and for the claim on a name that
+# ends like a port. They cannot collide with tags, which are lower case.
 WHOLE, WITH_PORT = "DNS", "PORT"
 PORT = re.compile(r":[0-9]{1,5}\Z")
 
@@ -60,12 +61,12 @@ _PLAIN_TAG = re.compile(r"[A-Za-z0-9._:~-]{1,253}")
 _SRV_NAME = re.compile(r"_(.+)\._([^.]+)")
 _ANY_TAG = ("tcp", "udp")
 _CACHED = 1_024
-# The key of the annotation that holds what a client of Eureka has said, as JSON.
+# The key of the annotation that holds a Eureka client's registration, as JSON.
 EUREKA = "eureka"
 
 
 class _EurekaNames(msgspec.Struct):
-    """The part of that annotation with names. Commas separate several."""
+    """The names in the Eureka annotation. Commas separate several names."""
 
     app: str = ""
     vip_address: str = ""
@@ -76,11 +77,14 @@ _decode_eureka = msgspec.json.Decoder(_EurekaNames).decode
 
 
 class NameClaims(Store):
-    """All claims. A ``position`` of 0 stores nothing, as before schema 12.
+    """All claims on names.
 
-    Invariant: a claim is in ``counts`` with the number of its registrations, or with 0
-    exactly if it is in ``left``. ``since`` has only such claims. An election counts
-    like a registration there, but not in ``barred``.
+    A ``position`` of 0 counts a claim without storing anything, as before schema 12.
+
+    Invariant: ``counts`` has each claim with its number of registrations. That number
+    is 0 exactly if the claim is in ``left``. ``since`` has only claims that are in
+    ``counts``. An election counts like a registration in ``counts``, but not in
+    ``barred``.
     """
 
     def __init__(self, limits: Limits) -> None:
@@ -99,12 +103,12 @@ class NameClaims(Store):
         self._contested: Counter[tuple[str, str]] = Counter()
         # The names in ``counts`` that have a capital letter, by their lower case.
         self._capitalized: Groups[str, ServiceName] = Groups()
-        # How many registrations of each service have a bar, if any has.
+        # For each service with blocked registrations, how many it has.
         self.barred: Counter[str] = Counter()
         # For each of the ``_other_names``, how many copies of each service have it.
         self.of_copies: dict[str, Counter[ServiceName]] = {}
-        # The names, in lower case, for which this entry may have changed the bars of
-        # stand-ins.
+        # The names, in lower case, for which the current log entry may have blocked or
+        # unblocked stand-ins.
         self.changed: set[str] = set()
 
     def is_registered(self, name: str, tag: str) -> bool:
@@ -125,12 +129,12 @@ class NameClaims(Store):
         return not (is_used or self.seniors_of(name, tag))
 
     def spellings_of(self, name: str) -> list[ServiceName]:
-        """Return the services with a registration that has this name in any case."""
+        """Return the registered services that have this name, ignoring letter case."""
         claims = self._claims(name.lower(), SPELLING)
         return [claim[0] for claim in claims if self.is_registered(*claim)]
 
     def bars(self, new: Registration, rights: tuple[str, ...]) -> tuple[Bar, ...]:
-        """Return the bars of a registration whose token has these rights."""
+        """Return the names from which a token's permissions block a registration."""
         found = []
         for name, tag in _wanted_by(new):
             is_new = tag not in self.counts.get(name, ())
@@ -149,7 +153,7 @@ class NameClaims(Store):
     def stand_in_bars(
         self, name: ServiceName, copy: Registration | None = None
     ) -> tuple[Bar, ...]:
-        """Return the bars of one stand-in of a service, or those that all have.
+        """Return the names from which one stand-in, or all of them, are blocked.
 
         DNS names with a dot have a stricter rule: ``is_free_for``.
         """
@@ -194,7 +198,7 @@ class NameClaims(Store):
             counts[tag] = count + 1
 
     def join(self, name: ServiceName, tags: tuple[str, ...]) -> bool:
-        """A quick ``add`` for a registration without annotations, whatever its rights.
+        """A quick ``add`` for a registration without annotations, for any token.
 
         Returns False and changes nothing, unless present registrations have all of its
         claims, and had them before any rival.
@@ -240,7 +244,7 @@ class NameClaims(Store):
                 self.drop_oldest()
 
     def drop_oldest(self) -> None:
-        """End the oldest claim without a registration. There must be one."""
+        """End the oldest claim in ``left``, which must not be empty."""
         self._end(next(iter(self.left)))
 
     def oldest(self) -> int:
@@ -248,7 +252,7 @@ class NameClaims(Store):
         return next(iter(self.left.values()), 0)
 
     def forget_before(self, position: int, count: int) -> None:
-        """End up to ``count`` claims that have had no registration since then."""
+        """End up to ``count`` claims that are unused since before ``position``."""
         for _ in range(count):
             if not 0 < self.oldest() < position:
                 return
@@ -264,7 +268,7 @@ class NameClaims(Store):
         self._note_left(claim, position)
 
     def _note_later(self, claim: Claim, position: int) -> None:
-        """Add an entry of ``since``."""
+        """Record in ``since`` that a claim began when it already had a rival."""
         self.since[claim] = position
         self._contested.update(_readings(*claim))
 
@@ -331,7 +335,7 @@ def _count_down(counter: Counter[K], key: K) -> None:
 
 
 def dns_name(name: str, tag: str) -> str:
-    """Return the name of a claim in front of ``.service``."""
+    """Return the DNS name of a claim: the part in front of ``.service``."""
     return name.lower() if tag == WHOLE else f"{tag}.{name.lower()}"
 
 
@@ -363,7 +367,7 @@ def _wanted_by(described: InstanceDescription) -> tuple[Claim, ...]:
 
 
 def _other_names(copy: Registration) -> set[str]:
-    """Return the names, beside its own, whose claims can bar a remote copy."""
+    """Return the other names whose claims can block a remote copy."""
     if not is_remote(copy.name):
         return set()
     name = plain_name(copy.name).lower()
@@ -373,7 +377,7 @@ def _other_names(copy: Registration) -> set[str]:
 
 
 def _eureka_names(described: InstanceDescription) -> str:
-    """Eureka's clients also find an instance by its application and its VIPs."""
+    """Return the application and VIP names by which Eureka finds an instance."""
     words = ""
     for key, value in described.annotations:
         if key == EUREKA:
@@ -405,7 +409,7 @@ def is_claimed(name: str, tag: str) -> bool:
 
 
 def claims_of(registration: Registration) -> Sequence[Claim]:
-    """Return the claims that a registration has got."""
+    """Return the claims that a registration holds: those it is not blocked from."""
     wanted = _wanted_by(registration)
     if not registration.bars:
         return wanted
@@ -414,9 +418,9 @@ def claims_of(registration: Registration) -> Sequence[Claim]:
 
 
 def barred_by(registration: Registration, tag: str = SPELLING) -> str:
-    """Return the senior that keeps a registration from a claim of its service, or ''.
+    """Return the senior service that blocks a registration from a claim, or ''.
 
-    A bar on the spelling also bars all tags.
+    A block on the spelling of the registration's service also blocks all tags.
     """
     for bar in registration.bars:
         if bar.name == registration.name and bar.tag in (SPELLING, tag):
@@ -427,7 +431,7 @@ def barred_by(registration: Registration, tag: str = SPELLING) -> str:
 def rights_that_matter(
     rights: tuple[str, ...], described: InstanceDescription
 ) -> tuple[str, ...]:
-    """Return the rights that can cover a rival, so that a command stays small."""
+    """Return only the permissions that can match a rival, to keep commands small."""
     words = _eureka_names(described) if described.annotations else ""
     return _that_matter(rights, described.name, described.tags, words)
 

@@ -4,8 +4,9 @@
                with the status of the instance that follows from all of them.
     reported   the service sends the result, and it holds for the check's TTL.
 
-Reported results never change the status that the monitor gave. They lie over it, as a
-drain does. So a probe that passes cannot undo a report, nor a report a failed probe.
+Reported results never change the status that the monitor gave. They only override it
+for readers, as a drain does. So a passing probe cannot undo a report, and a report
+cannot undo a failed probe.
 
 Invariant: a registration has one result for each of its named checks, in their order.
 """
@@ -30,7 +31,7 @@ from registry.model import (
 )
 
 Results = tuple[CheckResult, ...]
-# The id of each failing check, and how the body of its answer began.
+# The id of each failing check, and the start of its response body.
 Bodies = tuple[tuple[str, str], ...]
 
 # Outputs that the catalog itself gives. They are stored, so they never change.
@@ -48,12 +49,12 @@ class MarkedResult(CheckResult, frozen=True, gc=False):
 
 
 def awaits_report(result: CheckResult) -> bool:
-    """True if the result of a reported check only stands in for its first report."""
+    """True if a reported check's result is a placeholder until its first report."""
     return result.output == NOT_REPORTED and type(result) is not MarkedResult
 
 
 def awaits_probe(result: CheckResult) -> bool:
-    """True if the result of a probed check only stands in for its first probe."""
+    """True if a probed check's result is a placeholder until its first probe."""
     return result.output == NOT_PROBED
 
 
@@ -63,7 +64,7 @@ def is_overdue(check: NamedCheck, result: CheckResult) -> bool:
 
 
 def as_own_note(result: CheckResult) -> CheckResult:
-    """Return a service's report in a form that is not taken for a missing one."""
+    """Mark a service's report, so that it is not mistaken for a missing report."""
     return MarkedResult(**asdict(result), is_own_note=True)
 
 
@@ -73,7 +74,7 @@ def no_report_for(ttl_seconds: float) -> str:
 
 
 def place_of(registration: Registration, check_id: str) -> int | None:
-    """Return the place of a check, and so of its result; None if there is none."""
+    """Return the list position of a check and its result; None for an unknown id."""
     for place, check in enumerate(registration.checks):
         if check.id == check_id:
             return place
@@ -81,7 +82,7 @@ def place_of(registration: Registration, check_id: str) -> int | None:
 
 
 def starts_by_results(registration: Registration) -> bool:
-    """True if each probed check has its own first result, and the status follows.
+    """True if the first results of the probed checks decide the initial status.
 
     Otherwise the instance gets the status that the registration asserts, and the
     results follow from that.
@@ -151,7 +152,7 @@ def passing_results(registration: Registration, when: When) -> Results:
 def next_result(
     former: CheckResult, state: CheckState, output: str, when: When
 ) -> CheckResult:
-    """Return the result that follows. One that goes on failing keeps its position."""
+    """Return a check's next result. A check that keeps failing keeps its position."""
     is_same = state is former.state
     position = when.position
     if is_same and state is CheckState.FAILING:
@@ -166,7 +167,7 @@ def with_findings(
     findings: tuple[CheckFinding, ...],
     when: When,
 ) -> Results:
-    """Return the results after a probe. It is ``results`` if no state has changed."""
+    """Return the results after a probe; ``results`` itself if no state changed."""
     found = {finding.check_id: finding for finding in findings}
     after = list(results)
     for place, check in enumerate(registration.checks):
@@ -177,7 +178,7 @@ def with_findings(
 
 
 def is_change(finding: CheckFinding, result: CheckResult) -> bool:
-    """True if a finding is worth a command: another output alone is not."""
+    """True if a finding needs a command. A changed output alone does not."""
     return finding.state is not result.state or awaits_probe(result)
 
 
@@ -242,7 +243,7 @@ class CheckResults(Store):
         return self.entries.get(ServiceId(service_id), ())
 
     def bodies_of(self, service_id: str) -> Bodies:
-        """Return how the answers to a registration's failing checks began.
+        """Return the start of the response bodies of a registration's failing checks.
 
         Each pair is the id of a check (empty if it has none) and a text. The text
         comes from the service: it belongs in no cause, event or log.
@@ -295,7 +296,7 @@ class CheckResults(Store):
             known = [
                 (check, result)
                 for check, result in zip(before.checks, found, strict=True)
-                # What probes found at another address says nothing here.
+                # Probe results from the former address do not apply to the new one.
                 if check.is_reported or slot is not None
             ]
             self.drop(service_id)

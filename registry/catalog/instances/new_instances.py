@@ -6,8 +6,8 @@ thirty calls to find that out and to store one. Here the maps are looked up once
 of them, and the indexes, the history and the events get them together.
 
 State and outcomes must be exactly those of ``handlers.register`` (I1), since replicas
-of other versions know only that way. Whatever is not plainly new is left to it,
-and so is a registration that a store affects: see ``Store.concerns``.
+of other versions have only that path. Any registration that is not clearly new is left
+to that handler, and so is one that a store affects: see ``Store.concerns``.
 """
 
 from itertools import compress
@@ -56,8 +56,10 @@ class _PlainRegister(
     tag_field="type",
     tag="register",
 ):
-    """The fields of ``Register`` that are understood here. A command with any other
-    one is not decoded, so a new field needs no change here.
+    """The fields of ``Register`` that this fast path understands.
+
+    A command with any other field fails to decode and takes the normal path, so a new
+    field needs no change here.
     """
 
     schema: int = 1
@@ -68,7 +70,7 @@ class _PlainRegister(
     at_ms: int
     ttl_seconds: float
     health_endpoint: str = ""
-    # Not decoded if the same bytes were seen lately.
+    # Kept raw, so that recently seen metadata need not be decoded again.
     metadata: msgspec.Raw = msgspec.Raw(b"\x80")
     tags: tuple[str, ...] = ()
     zone: str = ""
@@ -111,7 +113,8 @@ def register_new(
     healthy, index = Status.HEALTHY, position >> POSITION_BITS
     separates, keeps_origin = rules.separate_instances, rules.check_bodies
     claims, guards_names = state.claims, rules.guarded_names
-    # No batch fills one of these maps, and mostly all are empty.
+    # A store matters only while its map has entries. No batch adds to these maps, and
+    # usually all of them are empty.
     maps = state.concerned_while
     stores = [*compress(state.concerned, maps)] if any(maps) else ()
     position += first

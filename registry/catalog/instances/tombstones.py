@@ -1,9 +1,9 @@
 """Tombstones: what the catalog remembers of registrations that ended. Pure.
 
-There are two lists. A heartbeat can revive those that expired or, since schema 9, lost
-their address. The others only answer questions, such as `registry why`. Both lists
-are bounded by number and bytes, and drop the oldest first. The leader ends them by age
-(``Forget``), since only its clock is monotonic.
+There are two lists. ``gone`` has the registrations that a heartbeat can revive: they
+expired or, since schema 9, lost their address. ``ended`` only serves queries, such as
+`registry why`. Both lists are bounded by number and bytes, and drop the oldest first.
+The leader ends tombstones by age (``Forget``), since only its clock is monotonic.
 """
 
 from collections import OrderedDict
@@ -98,8 +98,8 @@ class GoneList:
     def __init__(self, *, max_count: int, max_bytes: int) -> None:
         self.max_count = max_count
         self.max_bytes = max_bytes
-        # A plain dict gets slower at finding its first entry, as first ones are
-        # removed.
+        # An OrderedDict, because a plain dict gets slower at finding its first entry as
+        # more of its first entries are removed.
         self.entries: OrderedDict[ServiceId, Gone] = OrderedDict()
         self.get = getter(self.entries)
         # The maintenances that go on if a registration comes back to its address.
@@ -131,14 +131,14 @@ class GoneList:
     def remember(self, gone: Gone) -> None:
         """Add the newest tombstone, and remove the oldest if there are too many."""
         if gone.registration.is_machine:
-            return  # A record of a machine leaves none.
+            return  # A machine's record leaves no tombstone.
         self.forget(gone.registration.service_id)
         self.add(gone)
         while len(self.entries) > self.max_count or self.size_bytes > self.max_bytes:
             self.drop_oldest()
 
     def drop_oldest(self) -> None:
-        """Remove the oldest tombstone. There must be one."""
+        """Remove the oldest tombstone. The list must not be empty."""
         self.forget(next(iter(self.entries)))
 
     def forget(self, service_id: ServiceId) -> bool:
@@ -158,9 +158,9 @@ class GoneList:
         return True
 
     def rename(self, service_id: ServiceId, free_id: ServiceId, position: int) -> None:
-        """Give a tombstone a substitute id, as another token's service takes its own.
+        """Move a tombstone to a free id, as another token's service takes its id.
 
-        It becomes the newest, so that the positions stay in order.
+        The tombstone becomes the newest, so that the positions stay in order.
         """
         gone = self.entries[service_id]
         pairs = gone.registration.annotations
@@ -181,13 +181,17 @@ class GoneList:
     def load(self, gone: Gone) -> None:
         """Add a tombstone from a snapshot."""
         share(gone.registration)
-        # Schema 1 has no position. Every replica must choose the same (I1).
+        # Tombstones of schema 1 have no position. Every replica must choose the same
+        # substitute (I1).
         position = gone.position or gone.registration.generation
         self.add(replace(gone, position=position, cause=intern(gone.cause)))
 
 
 class Tombstones(Store):
-    """Both lists. Invariant: an id is in one of them or in ``leases``, at most."""
+    """The two lists of tombstones, ``gone`` and ``ended``.
+
+    Invariant: an id is in at most one of ``gone``, ``ended`` and ``leases``.
+    """
 
     def __init__(self, limits: Limits, leases: Container[ServiceId]) -> None:
         self._leases = leases
@@ -220,7 +224,7 @@ class Tombstones(Store):
         return found
 
     def after(self, index: int, limit: int) -> list[Gone]:
-        """Return up to ``limit`` of each list's tombstones since then, oldest first."""
+        """Return up to ``limit`` tombstones per list after ``index``, oldest first."""
         found: list[Gone] = []
         for gone_list in (self.gone, self.ended):
             newest = islice(reversed(gone_list.entries.values()), limit)
@@ -230,7 +234,7 @@ class Tombstones(Store):
     def at(self, host: str, port: int | None = None) -> list[Gone]:
         """Return the registrations that ended lately at an address, newest first.
 
-        Without a port: at all ports of the host.
+        Without a port, all ports of the host match.
         """
         wanted = canonical_host(host)
         found = [

@@ -17,7 +17,7 @@ from registry.names.remote_names import is_remote
 
 
 def note_callers(state: State, position: int, command: NoteCallers) -> Outcome:
-    """Store what one replica has seen. A service that was missed is down."""
+    """Store the lookups that a replica has seen, and mark missed services as down."""
     callers, replica = state.callers, command.replica
     pulse = callers.pulses.get(replica)
     if command.expected != (pulse.position if pulse else 0):
@@ -75,7 +75,8 @@ def outage_of(state: Stores, name: str) -> Outage | None:
     """Return the record of a service; None: it lists an instance, or is unknown.
 
     A service has no stored record if it has listed nothing since before schema 11, or
-    if the record was dropped. Then its history or an instance stands in.
+    if the record was dropped. Then the record is derived from its history or from one
+    of its instances.
     """
     service = state.instances.service(name)
     if service is not None and service.lists_any:
@@ -93,7 +94,7 @@ def outage_of(state: Stores, name: str) -> Outage | None:
 
 
 def missed_outage(state: Stores, name: str, index: int) -> Outage | None:
-    """Return the present outage if a look-up at ``index`` counts as its miss."""
+    """Return the current outage if a lookup at ``index`` counts as a miss in it."""
     outage = outage_of(state, name)
     if outage is None or outage.state is ServiceState.DISMISSED:
         return None

@@ -5,8 +5,8 @@ and again. So a replica marks such a dependency as *steady*, and from then on wr
 *pulse* for all of them: "I have seen each of my steady dependencies since this time".
 When a caller stops, the replica writes its last time, without the mark.
 
-1. The time that readers get is never later than a reporter has taken a look-up of the
-   caller, by the wall clock of its replica.
+1. The time that readers get is never later than the last time that a reporting replica
+   received a lookup from the caller, by that replica's wall clock.
 2. ``steady`` and ``pulses`` have the same replicas.
 3. ``entries`` is in the order of ``position``.
 """
@@ -24,12 +24,14 @@ from registry.catalog.interning import shared_dependency
 from registry.catalog.limits import Limits
 from registry.catalog.store import Section, Store, free, of_map
 
-# In place of a service: the client fetches all services.
+# Used in place of a service's name when the client fetches all services.
 EVERYTHING = "*"
-# What a caller is named by. OTHERS stands for all that a limit has kept out.
+# The kinds of names that identify a caller. OTHERS stands for all callers that a limit
+# has kept out.
 ITSELF, TOKEN, SERVICE, ADDRESS = "itself", "token", "service", "address"
 OTHERS = "others"
-# Since schema 12, a way may have this and a number at its end; see ``all_ways``.
+# Since schema 12, an entry of ``Dependency.ways`` may end with this character and a
+# number; see ``all_ways``.
 STAMP = "@"
 
 
@@ -51,7 +53,7 @@ class Callers(Store):
         self.pulses: dict[str, Pulse] = {}
         self.of_service: Groups[str, DependencyKey] = Groups()
         self.of_caller: Groups[str, DependencyKey] = Groups()
-        # By replica.
+        # The keys of the steady dependencies, by the replica that reports them.
         self.steady: Groups[str, DependencyKey] = Groups()
         self.unknown: set[DependencyKey] = set()
 
@@ -75,14 +77,15 @@ class Callers(Store):
         return len(keys) - ((service, OTHERS, "") in keys) >= self.limits.callers
 
     def note(self, new: Dependency, position: int) -> None:
-        """Add what a replica has seen to what is known."""
-        # Without ways, a replica only removes its mark from before a restart.
+        """Merge a replica's report of a dependency into the stored record."""
+        # A report without ``ways`` only removes the steady mark that the replica set
+        # before it restarted.
         if (former := self.entries.get(new.key)) is None:
             if new.ways and self.has_room(new.key, is_unknown=new.is_unknown):
                 self.put(replace(new, position=position))
         elif ways := all_ways(former.ways, new.ways):
             seen_ms = max(new.seen_ms, self.seen_ms(former))
-            key = former.key  # The indexes hold this one.
+            key = former.key  # Reuse the key object that the indexes hold.
             self.put(
                 replace(new, key=key, ways=ways, seen_ms=seen_ms, position=position)
             )
@@ -124,7 +127,7 @@ class Callers(Store):
                 del self.pulses[replica]
 
     def oldest(self) -> int:
-        """Return the position that ``forget_before`` looks at first; 0: none."""
+        """Return the position of the oldest dependency, or 0 if there is none."""
         return next(iter(self.entries.values())).position if self.entries else 0
 
     def forget_before(self, before: int, count: int, position: int) -> None:
@@ -159,6 +162,6 @@ class Callers(Store):
 
 @lru_cache(256)
 def all_ways(some: tuple[str, ...], others: tuple[str, ...]) -> tuple[str, ...]:
-    """Return the ways of both, sorted. A higher stamp replaces a lower one."""
+    """Merge two tuples of ways, sorted. A way's higher stamp replaces a lower one."""
     by_age = sorted({*some, *others}, key=lambda way: (len(way), way))
     return tuple(sorted({way.partition(STAMP)[:2]: way for way in by_age}.values()))

@@ -19,7 +19,7 @@ from registry.model import Instance, MetadataValue, ServiceName
 
 # The keys of metadata.
 EXPECT, OWNER, RUNBOOK = "registry-expect", "owner", "runbook"
-# So many of the newest instances are searched for a key.
+# How many of a service's newest instances are searched for a metadata key.
 MAX_SEARCHED = 5
 
 _WHOLE = re.compile(r" *([0-9]{1,7})(?:\.0)? *")
@@ -39,8 +39,8 @@ class Expectation(
     def term(self) -> Retention:
         """How long an expectation from metadata outlives the last instance.
 
-        A service that may be empty must get through a long weekend. One that wants
-        instances is soon taken as retired.
+        A service that may be empty must keep its expectation over a long weekend. A
+        service that expects instances but has none soon counts as retired.
         """
         return Retention.HOUR if self.instances else Retention.WEEK
 
@@ -48,7 +48,7 @@ class Expectation(
 class Contact(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """Whom to tell about a service, and where to read what to do. Both may be empty."""
+    """The owner of a service, and its runbook. Both may be empty."""
 
     owner: str = ""
     runbook: str = ""
@@ -75,7 +75,7 @@ class Expectations(Store):
         return None if number is None else Expectation(number)
 
     def outlive(self, last: Instance, position: int) -> None:
-        """Keep what the last instance of a service has declared."""
+        """Keep the expectation from the metadata of a service's last instance."""
         number = expected_in(_value((last,), EXPECT))
         if number is not None:
             self.left.put(last.registration.name, Expectation(number, False, position))
@@ -95,9 +95,9 @@ def newest_of(service: Service) -> Iterable[Instance]:
 
 
 def expected_in(value: MetadataValue | None) -> int | None:
-    """Return the number in a value of ``EXPECT``; None if it is no valid one.
+    """Parse a value of ``EXPECT``; return None if it is not a valid number.
 
-    Handlers decide by it, so it must never accept more or less (I1).
+    Handlers depend on the result, so the set of accepted values must never change (I1).
     """
     found = None if value is None else _WHOLE.fullmatch(str(value))
     return int(found[1]) if found and int(found[1]) <= MAX_EXPECTED else None

@@ -9,7 +9,8 @@ from registry.catalog.records import Lease, Service, When
 from registry.catalog.stores import Stores
 from registry.model import MARK, Instance, ServiceName, Status, Transition
 
-# The oldest registrations at an address tell a restart from a shared address.
+# How many of the oldest registrations at an address are examined to tell a restart from
+# a shared address.
 SHARERS_LOOKED_AT = 16
 
 
@@ -24,7 +25,7 @@ def follow_outage(
 
     ``before`` is the instance as it was, if its status has changed or it has ended.
     """
-    if MARK in service.name:  # Its own datacenter judges it.
+    if MARK in service.name:  # A remote service is judged by its own datacenter.
         return
     if not state.rules.service_states:
         if state.rules.outages:
@@ -32,7 +33,8 @@ def follow_outage(
         return
     name, outages, setbacks = service.name, state.outages, state.setbacks
     if before is not None:
-        if is_unlisted(before):  # Unlike a drain, this excuses no loss.
+        # Unlike a drained instance, an unlisted one can count as lost.
+        if is_unlisted(before):
             before = replace(before, status=Status.HEALTHY)
         is_job = state.may_be_empty(name)
         setbacks.follow_instance(
@@ -76,9 +78,10 @@ def is_settled(state: Stores, service: Service) -> bool:
 
 
 def was_restarted(state: Stores, ended: Lease, cause: str) -> bool:
-    """True if a program was killed, and listed again before anything showed that.
+    """True if a program was killed and registered again before its lease expired.
 
-    A client without heartbeats may just register again and again.
+    A registration that never sent a heartbeat does not count, as its client may just
+    register again and again.
     """
     r, leases = ended.registration, state.instances.leases
     service, key = state.instances.services.get(r.name), (r.name, r.host, r.port)
@@ -103,7 +106,7 @@ def was_restarted(state: Stores, ended: Lease, cause: str) -> bool:
 
 
 def suspend_election(state: Stores, name: ServiceName, when: When) -> None:
-    """End the elections of an empty service. If it is down, they resume with it."""
+    """End an empty service's vacant election. If it is down, keep it for later."""
     if state.elections.is_vacant(name):
         if name in state.outages.down:
             state.outages.elections[name] = state.elections.entries[name]

@@ -45,8 +45,9 @@ class Outage(
     """A time in which a service lists no instance."""
 
     state: ServiceState
-    # The position at which it began. Commands about another outage have no effect.
-    # 0: the dismissal of an unknown name, which ends with its first registration.
+    # The position at which the outage began. Commands about another outage have no
+    # effect. 0 marks the dismissal of an unknown name, which ends with the name's first
+    # registration.
     position: int
     since_ms: int
     # What happened to the instance at ``address``.
@@ -79,7 +80,8 @@ class Outages(Store):
         self.get = self._all.get
         # Only the names with a capital letter are in this index.
         self._by_lower: Groups[str, ServiceName] = Groups()
-        # Schema 12: from the last instance of a service. It ends with the record.
+        # Schema 12: the owner and runbook from each service's last instance. A contact
+        # ends with the service's record.
         self.contacts: dict[ServiceName, Contact] = {}
         # Schema 12: the elections of services that are down and have no instance. Each
         # resumes with the next instance, or ends when its service is no longer down.
@@ -123,7 +125,7 @@ class Outages(Store):
                 self._by_lower.remove(lower, name)
 
     def drop_oldest(self) -> None:
-        """Remove the oldest record of the state that has the most."""
+        """Remove the oldest record of the state that has the most records."""
         records = max(self._by_state.values(), key=len)
         self.drop(next(iter(records)))
 
@@ -149,7 +151,7 @@ class Outages(Store):
             self.put(service.name, outage)
 
     def follow_drained(self, service: Service, line: Transition) -> None:
-        """Like ``follow``, for an instance that is drained, or has ended so.
+        """Like ``follow``, for an instance that is drained, or ended while drained.
 
         The cause of ``line`` must be that of the drain.
         """
@@ -189,17 +191,17 @@ class Outages(Store):
             self.put(service.name, down)
 
     def keep_contact(self, name: ServiceName, contact: Contact) -> None:
-        """Store what the last instance of a service has said, beside its record."""
+        """Store the contact from a service's last instance beside its outage record."""
         self.contacts.pop(name, None)
         if contact != NO_CONTACT and name in self._all:
             self.contacts[name] = contact
 
     def oldest(self) -> int:
-        """Return the position that ``lapse_before`` looks at first; 0: none."""
+        """Return the oldest ``renewed_at`` of the services that are down, or 0."""
         return next(iter(self.down.values())).renewed_at if self.down else 0
 
     def lapse_before(self, position: int, count: int) -> None:
-        """Make up to ``count`` services idle that no caller has missed since then."""
+        """Make up to ``count`` services idle, if last missed before ``position``."""
         for _ in range(count):
             if not 0 < self.oldest() < position:
                 return
@@ -239,7 +241,11 @@ def _is_undrained(instance: Instance) -> bool:
 
 
 def _has(service: Service, test: Callable[[Instance], bool]) -> bool:
-    """Search from both ends, as many instances mostly change in the order of age."""
+    """True if any instance passes ``test``.
+
+    The search runs from both ends, because many instances usually change in the order
+    of their age.
+    """
     instances = service.shown.values()
     pairs = zip(instances, reversed(instances), strict=True)
     return any(test(older) or test(newer) for older, newer in pairs)
@@ -250,7 +256,8 @@ def _after(
 ) -> Outage | None:
     """Return the new record of a service that lists nothing; None: no change.
 
-    ``is_last``: no instance remains that keeps an outage by unhealthy ones as it is.
+    ``is_last`` means that no instance remains that would keep an outage with the reason
+    FAILING unchanged.
     """
     new, reason, kind = idle_since(line), None, kind_of(line.cause)
     # A copy that fails to start changes only its cause.

@@ -5,7 +5,7 @@
     flaps      how often each address has failed; schema 13
     crashes    lost instances, each of which began after the one before had failed
     relapses   outages that followed each other
-    looks      look-ups that got nothing, until there are enough for an outage
+    looks      lookups that found nothing, until there are enough for an outage
 
 These are facts. ``registry.service_states.verdict`` says what they mean.
 """
@@ -29,8 +29,8 @@ from registry.model import Instance, Registration, ServiceName, Status, Transiti
 from registry.names.addresses import host_port
 
 # A deployment starts the new instance first, and may then kill the old one. So a lost
-# instance counts as replaced by one that came in the last fifth of its life, but at
-# most so long before it failed.
+# instance counts as replaced by an instance that started in the last fifth of its life,
+# but no more than SUCCESSOR_WITHIN_MS before it failed.
 SUCCESSOR_WITHIN_MS, LAST_PART = Retention.TEN_MINUTES * 1_000, 5
 # Instances that begin within this time were started together, however soon one fails.
 SIBLINGS_WITHIN_MS = 2_000
@@ -38,10 +38,10 @@ MAX_ADDRESSES = 16
 # A service is crashing after this many outages, crashes, or failures at one address,
 # each soon after the last.
 CRASHES = 3
-# After this many empty look-ups, a service counts as missed by its callers. A person
-# who only checks on the service makes fewer.
+# After this many empty lookups, a service counts as missed by its callers. A person who
+# only checks on the service makes fewer.
 LOOKS_OF_A_MISS = 4
-# The history also has lines about breakers.
+# Tells status transitions from the history's other lines, such as those of breakers.
 _STATUSES = frozenset(status.value for status in Status)
 
 
@@ -52,12 +52,12 @@ class _Stored(
 
 
 class Losses(_Stored, frozen=True, gc=False):
-    """The losses of a service. The time, address and cause are those of the last."""
+    """The lost instances of a service. Time, address and cause are of the last loss."""
 
     # How many lost instances are not replaced yet.
     count: int
-    # The number of the service's addresses that are no replacements. Each further
-    # address replaces one lost instance.
+    # The baseline: how many of the service's addresses are not replacements. Each
+    # address beyond it replaces one lost instance.
     level: int
     at_ms: int
     address: str
@@ -68,7 +68,10 @@ class Losses(_Stored, frozen=True, gc=False):
 
     @property
     def term(self) -> Retention:
-        """The level outlasts the losses, so that a successor replaces only one."""
+        """The retention. A record without open losses is kept for its ``level``.
+
+        That way one successor replaces only one lost instance.
+        """
         return Retention.HOUR if self.count else Retention.TEN_MINUTES
 
 
@@ -81,7 +84,7 @@ class Failures(_Stored, frozen=True, gc=False):
 
     @property
     def term(self) -> Retention:
-        """Each failure restarts the term."""
+        """The retention, which restarts with each failure."""
         return Retention.MINUTES
 
 
@@ -95,16 +98,16 @@ class Flap(_Stored, frozen=True, gc=False):
 
     @property
     def term(self) -> Retention:
-        """Each failure of this address restarts the term."""
+        """The retention, which restarts with each failure of this address."""
         return Retention.MINUTES
 
 
 class Flaps(ExpiringMap[Flap]):
     """A record for each address of a service that has failed lately.
 
-    A full map takes no new address. If it dropped the oldest, and more addresses than
-    it holds failed in turn, none would reach a second failure. ``Failures`` still
-    notices a few addresses of each service then.
+    A full map accepts no new address. If it dropped its oldest record instead, and more
+    addresses failed in turn than it holds, no address would reach a second failure.
+    While the map is full, ``Failures`` still records a few addresses of each service.
     """
 
     def __init__(self, max_of_term: int) -> None:
@@ -147,7 +150,8 @@ class Crashes(_Stored, frozen=True, gc=False):
     """
 
     count: int
-    # When the first and the last one failed. The address and cause are the last one's.
+    # When the first and the last crash happened. The address and cause are those of the
+    # last crash.
     since_ms: int
     failed_ms: int
     address: str
@@ -155,40 +159,44 @@ class Crashes(_Stored, frozen=True, gc=False):
 
     @property
     def term(self) -> Retention:
-        """Each counted crash restarts the term."""
+        """The retention, which restarts with each counted crash."""
         return Retention.MINUTES
 
 
 class Relapses(_Stored, frozen=True, gc=False):
-    """Outages by a failure that have ended, each soon after the one before."""
+    """A series of past outages caused by failures, each soon after the last."""
 
     count: int
-    # When the first one began.
+    # When the first outage of the series began.
     since_ms: int
     last: Outage
-    # The service was down again when its term ended.
+    # True if the service was down again when the retention ended. The record is then
+    # kept until the service lists an instance.
     is_held: bool = False
 
     @property
     def term(self) -> Retention:
-        """The term begins when an instance is listed."""
+        """The retention, which begins when the service lists an instance again."""
         return Retention.HELD if self.is_held else Retention.MINUTES
 
 
 class Looks(_Stored, frozen=True, gc=False):
-    """Look-ups that got nothing since the service last listed an instance."""
+    """Lookups that found nothing since the service last listed an instance."""
 
     count: int
     since_ms: int
 
     @property
     def is_miss(self) -> bool:
-        """True if callers miss it. Without a failover, an outage is stored instead."""
+        """True if there were enough empty lookups to count the service as missed.
+
+        Only a failed-over service gets this far. Otherwise an outage is stored instead.
+        """
         return self.count >= LOOKS_OF_A_MISS
 
     @property
     def term(self) -> Retention:
-        """Each look-up restarts the term."""
+        """The retention, which restarts with each lookup."""
         return Retention.MINUTES if self.is_miss else Retention.HOUR
 
 
@@ -202,7 +210,8 @@ class InstanceFailure(msgspec.Struct, frozen=True, gc=False):
     up_ms: int
     failed_ms: int
     at_ms: int
-    # The instance has left in order since, so this failure was part of its shutdown.
+    # True if the instance has since deregistered normally, so this failure was part of
+    # its shutdown.
     is_withdrawn: bool
 
 
@@ -219,7 +228,7 @@ class Setbacks(Store):
         self.looks = ExpiringMap[Looks](max_of_term)
         # The failures of the present entry, until the listeners have got them.
         self.fresh: list[InstanceFailure] = []
-        # What a dismissal ends.
+        # The maps from which a dismissal removes the service's record.
         self._failed: tuple[ExpiringMap[Any], ...] = (
             self.losses,
             self.failures,
@@ -236,14 +245,14 @@ class Setbacks(Store):
         return sum(map(len, self.maps))
 
     def drop_oldest(self) -> None:
-        """Remove the oldest record of the map that has the most."""
+        """Remove the oldest record of the map that has the most records."""
         max(self.maps, key=len).drop_oldest()
 
     def follow_instance(
         self, service: Service, line: Transition, before: Instance, alive_ms: int,
         rules: SchemaRules, *, is_job: bool,
     ) -> None:  # fmt: skip
-        """Note a failure or a loss. ``is_job``: only a reported crash counts.
+        """Record a failure or a loss. If ``is_job``, only a reported crash counts.
 
         ``alive_ms`` is the last renewal of a lease that has ended; 0: there was none.
         """
@@ -275,7 +284,7 @@ class Setbacks(Store):
         self, service: Service, killed: Lease, when: When, cause: str,
         rules: SchemaRules,
     ) -> None:  # fmt: skip
-        """Note a kill that no list has shown, as the address was registered again.
+        """Record a kill that readers never saw, as the address was registered again.
 
         If no other address is listed, the service had an outage.
         """
@@ -336,9 +345,9 @@ class Setbacks(Store):
     def _crash(
         self, name: ServiceName, line: Transition, from_ms: int, failed_ms: int
     ) -> None:
-        """Count a lost instance, unless it ran beside the last one that has counted."""
+        """Count a lost instance as a crash, unless it ran beside the last counted."""
         former = self.crashes.get(name)
-        # If it was written again when it failed, its beginning is not known.
+        # An instance that registered again as it failed has no known start time.
         if from_ms >= failed_ms or (former and from_ms <= former.failed_ms):
             return
         failed_ms = max(failed_ms, from_ms + SIBLINGS_WITHIN_MS)
@@ -387,7 +396,7 @@ class Setbacks(Store):
     def follow_listed(
         self, name: ServiceName, outage: Outage | None, position: int
     ) -> None:
-        """Note that a service lists an instance. ``outage``: it was down until now."""
+        """Note that a service lists an instance, which ends ``outage`` if given."""
         self.looks.drop(name)
         former = self.relapses.get(name)
         if outage is not None and outage.reason is not Reason.MISSED:
@@ -424,8 +433,9 @@ class Setbacks(Store):
 def _carried(former: Losses, at_ms: int) -> tuple[int, int, int]:
     """Return ``count``, ``old`` and ``old_ms`` of the losses before a new one.
 
-    Each loss begins the term again. So the old ones end here, or a large service that
-    loses and replaces an instance twice an hour would keep them for ever.
+    Each loss restarts the record's retention. So losses older than an hour are dropped
+    here. Otherwise a large service that loses and replaces an instance twice an hour
+    would keep them for ever.
     """
     count, old = former.count, min(former.old, former.count)
     if old and at_ms - former.old_ms < Retention.HOUR * 1_000:
@@ -444,7 +454,8 @@ def _failed_ms(lost: Instance, line: Transition, alive_ms: int) -> int:
 def _successors_after_ms(lost: Instance, failed_ms: int) -> int:
     """Return the time after which the successor of a lost instance must have begun."""
     if lost.registration.copy is not None and lost.status is Status.UNHEALTHY:
-        # Its sync wrote it again when it failed, so its beginning is not known.
+        # The sync registered the copy again as it failed, so the copy has no known
+        # start time.
         return failed_ms
     within_ms = min(SUCCESSOR_WITHIN_MS, (failed_ms - began_ms(lost)) // LAST_PART)
     return max(began_ms(lost) + SIBLINGS_WITHIN_MS, failed_ms - within_ms)
@@ -470,7 +481,8 @@ def _successors(
 def began_ms(instance: Instance) -> int:
     """Return when an instance began, as far as that is known.
 
-    Registering again changes only the one time, and a status only the other.
+    Registering again resets only ``registered_at_ms``, and a new status resets only
+    ``since_ms``, so the earlier of the two is used.
     """
     return min(instance.registration.registered_at_ms, instance.since_ms)
 

@@ -1,4 +1,4 @@
-"""What the commands about expectations, looks and lapses do. Pure; schema 12."""
+"""Handlers for expectations, empty lookups and ``Lapse``. Pure; schema 12."""
 
 from msgspec import UNSET
 from msgspec.structs import replace
@@ -27,7 +27,7 @@ def expect(state: State, position: int, command: Expect) -> Outcome:
     if is_remote(name):
         return Outcome(Code.UNKNOWN_SERVICE_ID)
     present = declared[name].instances if name in declared else None
-    # The retry of a command finds its own number.
+    # A retried command finds its own number already stored, and must succeed.
     if command.was is not UNSET and present not in (command.was, command.instances):
         return Outcome(Code.EXPECTATION_CHANGED)
     may_have_been_empty = state.may_be_empty(name)
@@ -49,13 +49,13 @@ def expect(state: State, position: int, command: Expect) -> Outcome:
 
 
 def note_looks(state: State, position: int, command: NoteLooks) -> Outcome:
-    """Count look-ups that got nothing. A service whose callers keep asking is down."""
+    """Count empty lookups. A service whose callers keep asking is down."""
     looks = state.setbacks.looks
     for name, index in command.looks:
         outage = missed_outage(state, name, index)
         former = looks.get(name) or Looks(0, 0, command.at_ms)
         counts = outage is not None or counts_in_failover(state, name)
-        # Replicas that were asked at the same time count as one.
+        # Lookups that several replicas answered at the same time count as one.
         if not counts or index < former.position >> POSITION_BITS:
             continue
         if outage is None or former.count + 1 < LOOKS_OF_A_MISS:
@@ -66,7 +66,7 @@ def note_looks(state: State, position: int, command: NoteLooks) -> Outcome:
 
 
 def lapse(state: State, position: int, command: Lapse) -> Outcome:
-    """End the records of a term that are older than a position: a bounded number."""
+    """End a bounded number of records with one retention, older than a position."""
     term, relapses = Retention(command.term_seconds), state.setbacks.relapses
     for records in state.expiring():
         for name, record in records.take_before(term, command.before, EXPIRED_AT_ONCE):

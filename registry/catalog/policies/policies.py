@@ -26,7 +26,7 @@ PART_BYTES, TEXT_BYTES = 300, 75
 
 
 def routes_bytes(routes: Iterable[Route | None]) -> int:
-    """Return about the memory of some routes. No command reads it."""
+    """Estimate the memory of some routes. No command depends on the result."""
     return sum([route_size(one, PART_BYTES, TEXT_BYTES) for one in routes if one])
 
 
@@ -39,8 +39,9 @@ class Policies(Store):
         self.history = PolicyHistory(limits.past_policy_bytes)
         # Returns the release that the split of a service's policy is for.
         self.release = getter(self.history.releases)
-        # The default route of the file that `registry apply` has last accepted, oldest
-        # first. It outlasts the policy, which the leader may remove between releases.
+        # For each service, the default route of the file that `registry apply` last
+        # accepted, oldest first. It outlasts the policy, which the leader may remove
+        # between releases.
         self.applied: dict[ServiceName, Route | None] = {}
         self._max_applied = limits.policies
         # The routes in ``entries`` and ``applied`` take this much of the memory quota.
@@ -73,14 +74,18 @@ class Policies(Store):
         return list(self.entries)
 
     def note_applied(self, _position: int, command: NoteApplied) -> Outcome:
-        """Record a route. At the bound, a service without a policy loses its record."""
+        """Record an applied route.
+
+        At the limit, the oldest route of a service without a policy is dropped.
+        """
         record = self.get(command.name)
         if command.expected not in (-1, record.position if record else 0):
             return Outcome(Code.POLICY_CHANGED)
         self._drop_applied(command.name)
         self._add_applied(command.name, command.route)
         if len(self.applied) > self._max_applied:
-            # There is such a service, because policies have the same bound.
+            # A service without a policy must exist, because policies have the same
+            # limit.
             self._drop_applied(next(n for n in self.applied if n not in self.entries))
         return Outcome(Code.OK)
 

@@ -19,7 +19,8 @@ from registry.model import MetadataValue, ServiceName
 class ZoneUse(StrEnum):
     """How a pick uses the caller's zone."""
 
-    # Its own zone first. Calls spill over to others if too few instances are healthy.
+    # Prefer the caller's zone. Calls spill over to other zones if too few instances are
+    # healthy.
     PREFER = "prefer"
     REQUIRE = "require"
     IGNORE = "ignore"
@@ -28,18 +29,19 @@ class ZoneUse(StrEnum):
 class Balancing(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     """How one of the instances is picked."""
 
-    # Name of the algorithm; empty: that of the registry's settings.
+    # The name of the balancing algorithm. If empty, the registry's settings decide.
     policy: str = ""
     zone: ZoneUse = ZoneUse.PREFER
     # A zone keeps min(1, spill_factor x its healthy share) of its calls. Envoy calls
     # this the overprovisioning factor.
     spill_factor: float = 1.4
-    # How long a new or returning instance needs to reach its full share; 0: none.
+    # How long a new or returning instance needs to reach its full share. 0 turns slow
+    # start off.
     slow_start_ms: int = 0
-    # The share that it begins with.
+    # The share of its full traffic with which an instance begins its slow start.
     slow_start_min_pct: int = 10
-    # If at most this share of the healthy instances is not cut off, picks use the
-    # cut-off ones, too. 0: only if there are no others.
+    # Panic threshold: if at most this share of the healthy instances is not ejected,
+    # picks use the ejected instances too. With 0, they do so only if all are ejected.
     panic_pct: int = 0
 
 
@@ -47,7 +49,7 @@ class BreakerMode(StrEnum):
     """What happens if the calls of an instance fail."""
 
     ENFORCE = "enforce"
-    # The breaker's state is shown, but no instance is cut off.
+    # The breaker's state is shown, but no instance is ejected.
     MONITOR = "monitor"
     DISABLED = "disabled"
 
@@ -63,14 +65,14 @@ class Window(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     """The calls that count for a rate."""
 
     type: WindowType = WindowType.TIME
-    # Milliseconds, or calls.
+    # Milliseconds for a time window, or calls for a count window.
     size: int = 30_000
-    # Only for a window of time.
+    # How many buckets a time window is divided into. A count window ignores it.
     buckets: int = 10
 
 
 class BreakerSettings(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
-    """When an instance is cut off, and how it returns."""
+    """When the circuit breaker ejects an instance, and how the instance returns."""
 
     # None: enforce, unless the registry's settings disable breakers.
     mode: BreakerMode | None = None
@@ -89,16 +91,17 @@ class BreakerSettings(msgspec.Struct, frozen=True, gc=False, omit_defaults=True)
     # Each opening that follows another one lasts this many times longer.
     open_multiplier: float = 2.0
     open_max_ms: int = 300_000
-    # At most this much is added to the time, at random. It is never shortened.
+    # Up to this percentage is added to the open time, at random. Jitter never shortens
+    # the time.
     jitter_pct: int = 10
     # While half open: trial calls in flight at a time, in the whole cluster.
     half_open_permits: int = 3
     half_open_successes: int = 3
     half_open_timeout_ms: int = 10_000
-    # At most this share of the healthy instances is cut off. Unless it is 0, one always
-    # may be.
+    # At most this share of the healthy instances is ejected. Unless it is 0, it always
+    # allows one ejection.
     max_ejection_pct: int = 50
-    # At least this many healthy instances are never cut off.
+    # At least this many healthy instances are never ejected.
     min_healthy: int = 1
     # After ``open_ms``, a passing health check ends the longer back-off early.
     half_open_on_check: bool = True
@@ -148,7 +151,8 @@ class Route(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
 class OptIn(StrEnum):
     """The parts of a policy for which callers have rules of their own."""
 
-    # Otherwise the library keeps calls in its zone while that has an instance.
+    # Without this opt-in, the client library keeps calls in its own zone while that
+    # zone has an instance.
     SPILL_FACTOR = "balancing.spill_factor"
     RETRY = "retry"
 
@@ -174,8 +178,9 @@ DEFAULT = Policy()
 def asks_for(policy: Policy, part: OptIn) -> bool:
     """Tell if a policy replaces the callers' own rule for this part.
 
-    It does if it changes the part, or names it in ``explicit``. A default value alone
-    cannot ask, because every document that was read from the API has all of them.
+    A policy does so if it changes the part, or names it in ``explicit``. A default
+    value alone does not count, because every document that was read from the API
+    contains all default values.
     """
     if part in policy.explicit:
         return True
@@ -186,7 +191,7 @@ def asks_for(policy: Policy, part: OptIn) -> bool:
 
 
 def newer_fields(policy: Policy) -> list[str]:
-    """Name what a policy uses of schema 14."""
+    """Return the names of the features of schema 14 that a policy uses."""
     used = {
         "timeout_ms": policy.timeout_ms,
         "explicit": policy.explicit,
@@ -218,7 +223,7 @@ def attribute_name(name: str) -> str:
 
 
 def max_ejected(healthy: int, settings: BreakerSettings) -> int:
-    """Return how many of the ``healthy`` instances may be cut off at once."""
+    """Return how many of the ``healthy`` instances may be ejected at once."""
     by_share = max(1, healthy * settings.max_ejection_pct // 100)
     if settings.max_ejection_pct == 0:
         by_share = 0

@@ -14,9 +14,9 @@ from msgspec.structs import replace
 from registry.catalog.policies.policy import Policy, Route, Subset
 from registry.model import ServiceName
 
-# So many changes by people can be undone. The leader's own do not count.
+# How many changes by people can be undone. The leader's automatic changes do not count.
 MAX_UNDONE = 10
-# What a change, and each route and subset in it, counts besides its texts.
+# The bytes that a change, and each route and subset in it, count besides their texts.
 CHANGE_BYTES, PART_BYTES = 1_024, 128
 
 
@@ -33,15 +33,15 @@ class Release(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
 
     version: str
     phase: ReleasePhase
-    # Wall times. They also identify the attempt and its present step, so each is later
-    # than those of the release before.
+    # Wall times at which the release and its current step began. They also serve as
+    # ids, so each is later than the times of the previous release.
     began_ms: int
     step_ms: int
     # The shares of the other versions were set by hand, and keep their proportions.
     keeps_proportions: bool = False
     # After a promotion: the versions that had calls until then; "" is no version.
     former: tuple[str, ...] = ()
-    # While it runs: the listed instances that took the calls when it began.
+    # While the release runs: how many listed instances took the calls when it began.
     old_instances: int = 0
     # Schema 13: the retired versions that are off the lists; see ``unlistings``.
     unlisted: tuple[str, ...] = ()
@@ -74,13 +74,13 @@ def default_route(policy: Policy | None) -> Route | None:
 
 
 def size_of(change: PolicyChange) -> int:
-    """Return about the bytes of a change. Its encoding may differ between versions."""
+    """Estimate a change's size without encoding it, as encodings vary by version."""
     routes = change.policy.routes if change.policy else ()
     return CHANGE_BYTES + sum([route_size(one, PART_BYTES, 0) for one in routes])
 
 
 def route_size(route: Route, part_bytes: int, text_bytes: int) -> int:
-    """Return the size of a route's texts, plus so much for each part and each text."""
+    """Return the size of a route's texts, plus an overhead per part and per text."""
     texts = [*route.match, *route.match.values()]
     subsets = [one.subset for one in route.split] or [route.subset or Subset()]
     for subset in subsets:
@@ -91,7 +91,7 @@ def route_size(route: Route, part_bytes: int, text_bytes: int) -> int:
 
 
 class PolicyHistory:
-    """The changes of each service. The first one is what there was before the others.
+    """The policy changes of each service, starting with the state before them.
 
     1. A service's last change has its present policy, and ``releases`` has the release
        of that change. It stays for as long as that policy does.
@@ -113,7 +113,8 @@ class PolicyHistory:
     def add(self, name: ServiceName, change: PolicyChange, first: PolicyChange) -> None:
         """Add the newest change. A split that stays as it is keeps its release.
 
-        ``first``: what it replaces, for a service that has no history yet.
+        ``first`` is the state that the change replaces. It is used only if the service
+        has no history yet.
         """
         kept = self.entries.get(name, (first,))
         last, route = kept[-1], default_route(change.policy)
@@ -153,7 +154,7 @@ class PolicyHistory:
             self.bytes += size
 
     def oldest(self) -> int:
-        """Return the position that ``forget_before`` looks at first; 0: none."""
+        """Return the position of the oldest removal of a policy, or 0 if none."""
         return next(iter(self.removed.values()), 0)
 
     def forget_before(self, position: int, count: int) -> None:
@@ -171,5 +172,5 @@ class PolicyHistory:
             self.releases.pop(name, None)
 
     def maps(self) -> tuple[dict[ServiceName, Any], ...]:
-        """Return all maps by the name of a service."""
+        """Return all maps that are keyed by service name."""
         return self.entries, self.releases, self.past_bytes, self.removed

@@ -59,7 +59,7 @@ def summary(before: Policy | None, change: PolicyChange) -> str:
 
 
 def conditions_of(route: Route) -> Conditions:
-    """Return what identifies a route: no two routes of a policy have the same."""
+    """Return a route's match conditions, which are unique within its policy."""
     return frozenset((attribute_name(name), v) for name, v in route.match.items())
 
 

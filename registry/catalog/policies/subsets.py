@@ -35,7 +35,7 @@ def labels_for(routes: Iterable[Route]) -> Callable[[Registration], Hashable]:
     pairs = frozenset(pair for subset in subsets for pair in subset.metadata.items())
 
     def labels_of(r: Registration) -> Hashable:
-        # Python takes 1 for true, and a subset does not.
+        # Include the type: in Python 1 equals True, but in a subset they differ.
         named = pairs and tuple(
             (p, type(p[1])) for p in r.metadata.items() if p in pairs
         )

@@ -5,10 +5,11 @@ Only ``Release.unlisted`` is stored. Everything here is derived (I8).
 1. Readers see a healthy instance of such a version as draining, in every protocol.
 2. An instance has *roles*: its service, each of its tags, and each route that leads to
    it. A role needs such a version unless another version has a healthy instance in it
-   that is not cut off.
-3. The service and its default route then spare all their instances, as a single one
-   might not bear the load. A tag or another route spares only one. Otherwise the tag
-   ``canary``, or a route for testers, would keep the whole version listed.
+   that is not ejected.
+3. The service and its default route then *spare* (keep listed) all their instances, as
+   a single instance might not bear the load. A tag or another route spares only one.
+   Otherwise the tag ``canary``, or a route for testers, would keep the whole version
+   listed.
 4. An elected instance is always spared.
 5. The choice changes only after a command, because handlers leave instances half
    changed meanwhile. ``State.relist`` then updates the instances.
@@ -30,13 +31,13 @@ from registry.catalog.records import instance_key, is_forced_open
 from registry.catalog.store import Store, free
 from registry.model import Instance, Registration, ServiceId, ServiceName, Status
 
-# The routes are cached for so many combinations of labels.
+# The most combinations of labels for which the matching routes are cached.
 MAX_CACHED = 1_000
 # The names of roles are shown to people.
 SERVICE, DEFAULT_ROUTE = "the service", "the default route"
 
-# Orders the usable instances of a role: whether the version is unlisted, whether the
-# instance is cut off, whether it is not elected, and its key.
+# The sort key of a role's usable instances: whether the version is unlisted, whether
+# the instance is ejected, whether it is not the elected leader, and its key.
 Rank = tuple[bool, bool, bool, InstanceKey]
 
 
@@ -60,11 +61,13 @@ class Unlisting:
         self._cached: dict[Hashable, list[str]] = {}
         # The roles of the last instance, which the next one usually has, too.
         self._last: tuple[Hashable, tuple[str, ...]] = None, ()
-        # The usable instances of each role, sorted, and the reverse.
+        # The usable instances of each role, sorted; and the rank and roles of each
+        # instance.
         self._members: dict[str, list[Rank]] = {}
         self._places: dict[InstanceKey, tuple[Rank, tuple[str, ...]]] = {}
         self._changed: set[str] = set()
-        # The one instance that a role spares, or None. A missing role spares all.
+        # For each role, the one unlisted instance that it keeps listed, or None. A role
+        # without an entry keeps all its instances listed.
         self._spared: dict[str, InstanceKey | None] = {}
         # The version of each instance that is off the lists.
         self.hidden: dict[InstanceKey, str] = {}
@@ -107,8 +110,9 @@ class Unlisting:
         return [role for role in self._members if self._spared.get(role, True)]
 
     def settle(self, due: dict[InstanceKey, None]) -> list[InstanceKey]:
-        """Choose what each changed role spares; return the instances to update."""
-        # Unlike a set, it keeps the members' order, which makes sorting them cheap.
+        """Decide what each changed role keeps listed; return instances to update."""
+        # A dict, unlike a set, keeps the members' order, which makes the later sort
+        # cheap.
         keys: dict[InstanceKey | None, None] = {}
         for role in self._changed:
             members, had_choice = self._members[role], role in self._spared
@@ -169,7 +173,8 @@ class Unlistings(Store):
 
     def __init__(self) -> None:
         self.entries: dict[ServiceName, Unlisting] = {}
-        # The services that this command changed, each with what its former policy hid.
+        # The services that this command changed, each with the instances that its
+        # former policy hid.
         self.due: dict[ServiceName, dict[InstanceKey, None]] = {}
         self.concerns_while = self.entries
 
@@ -177,7 +182,7 @@ class Unlistings(Store):
         return key[0] in self.entries
 
     def changing(self, name: ServiceName) -> Unlisting:
-        """Return the entry of a service, which is settled after the command."""
+        """Return a service's entry, and mark it to be settled after the command."""
         self.due.setdefault(name, {})
         return self.entries[name]
 

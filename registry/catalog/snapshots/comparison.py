@@ -28,7 +28,7 @@ class Difference(NamedTuple):
 
 
 def differences(first: Catalog, second: Catalog) -> Iterator[Difference]:
-    """Compare what people and services have set; heartbeats and statuses change."""
+    """Compare what people and services have set, but not heartbeats or statuses."""
     for what, of in _BY_INSTANCE.items():
         ours, theirs = of(first), of(second)
         for key in sorted(ours.keys() | theirs.keys()):
@@ -47,7 +47,10 @@ def differences(first: Catalog, second: Catalog) -> Iterator[Difference]:
 def _of_tokens(
     first: dict[str, Holder], second: dict[str, Holder]
 ) -> Iterator[Difference]:
-    """Compare whole entries, but show no digest. The name stands in ``service``."""
+    """Compare whole token entries, but show no digest.
+
+    The token's name goes into ``Difference.service``.
+    """
     for name in sorted(first.keys() | second.keys()):
         both = first.get(name, NO_HOLDER), second.get(name, NO_HOLDER)
         if both[0].tokens != both[1].tokens:
@@ -90,7 +93,7 @@ def _policies(catalog: Catalog) -> dict[ServiceName, object]:
 
 
 def _expectations(catalog: Catalog) -> dict[ServiceName, object]:
-    """Only those of operators: the others return with their instances."""
+    """Return only operators' expectations; the others return with their instances."""
     declared = catalog.expectations.by_operator
     return {name: one.instances for name, one in declared.items()}
 

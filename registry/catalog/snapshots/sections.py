@@ -31,7 +31,7 @@ _RELEASED_ORDER = (
 
 
 def _slots_of(state: State) -> list[Slot]:
-    """Return all slots: first those that readers' views of the others depend on."""
+    """Return all slots. Machine records come first, as instances depend on them."""
     slots = list(state.slots.values())
     crowded = {key for service in state.services.values() for key in service.crowds}
     if crowded:

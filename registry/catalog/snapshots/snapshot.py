@@ -137,7 +137,7 @@ def _copy(section: Section) -> list[Any] | _Pairs:
 
 
 def _schema_beside_items(state: State) -> int:
-    """Return the schema that a state needs for reasons that no section shows."""
+    """Return the lowest schema of a state's snapshot, apart from its sections."""
     if state.rules.counted_snapshots:
         return state.rules.schema
     if state.tombstones.gone.maintenance:
@@ -146,7 +146,8 @@ def _schema_beside_items(state: State) -> int:
 
 
 def _chunks(header: Header, counts: dict[str, int], copies: _Copies) -> Iterator[bytes]:
-    # Here, as it looks at every registration: too long for the event loop.
+    # The schema is computed here, not in ``write``, because it looks at every
+    # registration. That would block the event loop for too long.
     needed = {section.schema for section, items in copies if items}
     for section, items in copies:
         needed.update(map(section.schema_of, items) if section.schema_of else ())
@@ -238,7 +239,8 @@ class Reader:
         if header is None:
             raise ValueError("a snapshot is empty")
         if header.counts is not None:
-            # The state cannot tell this, as loading one section may fill another.
+            # Compare with the items read, not with the state, because loading one
+            # section may fill another.
             for tag in header.counts | self._taken:
                 _demand_count(tag, header.counts.get(tag, 0), self._taken[tag])
         for section in self._sections.values():

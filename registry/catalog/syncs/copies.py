@@ -40,7 +40,7 @@ class Copies(Store):
         return lease.registration if lease and lease.registration.copy else None
 
     def must_wait(self, service_id: ServiceId, copy: InstanceDescription) -> bool:
-        """True if its instance has registered itself, at its address or with its id."""
+        """True if a self-registered instance has the copy's address or its id."""
         has_lent_id = service_id in self.waiting and service_id in self._leases
         return has_lent_id or self.is_registered(copy)
 
@@ -74,7 +74,7 @@ class Copies(Store):
     def returning(
         self, ended: Lease, when: When, cause: str
     ) -> Iterator[tuple[Lease, bool]]:
-        """End the wait of the copies that have waited only for an ended registration.
+        """Release the copies that were waiting only for this ended registration.
 
         Yields each copy that the caller must show, and whether its checks begin as
         passing. The ended registration's instance must still be there, so that the

@@ -26,11 +26,13 @@ class Reservations(Store):
 
     def __init__(self, syncs: Syncs, max_names: int) -> None:
         self._syncs, self.max_names = syncs, max_names
-        # By sync, and then by service. No entry is empty, and none has an order.
+        # The owner of each name, by sync and then by service. No inner map is empty,
+        # and the order is undefined.
         self.owners: dict[str, dict[ServiceName, str]] = {}
         self.checksums: dict[str, int] = {}
         self._clients: dict[tuple[str, ServiceName], str] = {}
-        # By client, and then by sync. Only the services have an order: oldest first.
+        # The reserved names, by client and then by sync. Only the innermost maps are
+        # ordered: oldest first.
         self._shares: dict[str, dict[str, dict[ServiceName, None]]] = {}
 
     def __len__(self) -> int:
@@ -71,7 +73,7 @@ class Reservations(Store):
     def _replaceable(
         self, client: str, count: int
     ) -> Iterator[tuple[str, ServiceName]]:
-        """Yield what ``count`` new names of a client may replace, in that order.
+        """Yield the reservations to evict for a client's ``count`` new names, in order.
 
         First come the names of syncs without a record, then those without copies, each
         from the largest sync first. A client's own names with copies stay.

@@ -41,7 +41,8 @@ def report_sync(state: State, position: int, command: ReportSync) -> Outcome:
     if is_remote(command.name):
         state.failovers.relink(command.name, records[command.name])
         if former is not None and bool(former.report.client) != bool(report.client):
-            # Tokens were turned on or off, so the bars of stand-ins begin or end.
+            # Tokens were turned on or off, which blocks or unblocks the names of
+            # stand-ins.
             state.claims.changed.update(map(str.lower, state.failovers.entries))
     return Outcome(Code.OK, term)
 
@@ -96,7 +97,7 @@ def end_sync(state: State, position: int, command: EndSync) -> Outcome:
 
 
 def _first_of_link(state: State, name: str) -> Iterable[ServiceId]:
-    """Return the copies that end next, without a look at each of very many."""
+    """Return the link's next copies to end, without scanning all its copies."""
     most = state.limits.copies_ended
     names = nsmallest(most, state.syncs.services.get(name, ()))
     every = (one for each in names for one in state.services[each].every())
@@ -109,7 +110,7 @@ def _end_some(state: State, ids: Iterable[ServiceId], when: When, cause: str) ->
 
 
 def _end(state: State, service_id: ServiceId, when: When, cause: str) -> bool:
-    """End a copy. Return False if it has waited, so that readers see no change."""
+    """End a copy. Return False if it was waiting, as readers then see no change."""
     if service_id in state.copies.waiting:
         state.copies.drop_waiting(service_id, when.position)
         return False
@@ -134,7 +135,7 @@ def fits_its_sync(command: Register) -> bool:
 
 
 def obstacle(state: Stores, copy: Register) -> Code | None:
-    """Return why another registration keeps this copy out."""
+    """Return the refusal code if another registration keeps this copy out."""
     assert copy.copy is not None
     sync, service_id = copy.copy.sync, copy.service_id
     waits = state.copies.must_wait(service_id, copy)
@@ -156,9 +157,10 @@ def obstacle(state: Stores, copy: Register) -> Code | None:
 def first_status(
     state: State, command: Register, slot: Slot | None
 ) -> tuple[Status, str] | None:
-    """Return the status and cause of a copy; None: as for any registration.
+    """Return a copy's status and cause, or None to treat it as any registration.
 
-    To write a copy again asserts nothing, so the verdict of unchanged checks stays.
+    Rewriting a copy says nothing about its health, so the copy keeps its status if its
+    checks are unchanged.
     """
     assert command.copy is not None
     if command.copy.trouble:

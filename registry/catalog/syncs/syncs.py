@@ -30,11 +30,12 @@ from registry.catalog.store import Section, Store, free, of_map
 from registry.model import Registration, ServiceId, ServiceName
 
 REPORT_EACH_S = 5.0
-# A standby takes over from a holder that was silent, or without its source, so long.
+# A standby takes over after the holder has been silent, or unable to read its source,
+# for this long.
 TAKE_OVER_S = 3 * REPORT_EACH_S
-# A sync counts as gone if no standby has taken over, either.
+# A sync counts as gone after this long, by which time a standby would have taken over.
 GONE_S = TAKE_OVER_S + REPORT_EACH_S
-# A new pod or container may take so long to start before that counts as a failure.
+# A new pod or container may take this long to start before that counts as a failure.
 START_S = 300.0
 
 
@@ -47,23 +48,26 @@ class SyncRecord(
     # Position and wall time of that report.
     position: int
     at_ms: int
-    # The position at which its holder began; 0: the sync has ended.
+    # The position at which the current holder took over; 0 if the sync has ended.
     term: int
     # The newest request of this term that took effect.
     step: int = 0
 
     @property
     def is_removed(self) -> bool:
-        """True if this is no sync, and only keeps ``report.client`` from the name."""
+        """True if the record only remains to block ``report.client`` from the name."""
         return not self.report.kind
 
     @property
     def is_applied(self) -> bool:
-        """True after `--once`: no process follows the source, and none is missed."""
+        """True after `--once`: no process follows the source, and none is expected."""
         return self.report.is_stopping and not self.report.ttl_seconds
 
     def is_held_by(self, report: SyncReport) -> bool:
-        """True if a report continues the term. The holder's name is no secret."""
+        """True if a report continues the term: it has the same holder and token.
+
+        The holder's name alone is not enough, as it is no secret.
+        """
         last = self.report
         is_same = (last.holder, last.client) == (report.holder, report.client)
         return is_same and self.term > 0
@@ -75,10 +79,10 @@ class SyncRecord(
     def vouches(self, service: ServiceName, alive_ms: int, now_ms: int) -> bool:
         """True if a waiting copy may replace an instance last alive at ``alive_ms``.
 
-        A sync that follows its source may have ended with its machine, and its copy
-        would list a dead instance. So it must have reported a current list lately, and
-        well after ``alive_ms``. A wrong clock that fails this test only delays the copy
-        until the sync's next report.
+        A sync that follows its source may have died with its machine, and its copy
+        would then list a dead instance. So the sync must have reported a current list
+        lately, and well after ``alive_ms``. A wrong clock that fails this test only
+        delays the copy until the sync's next report.
         """
         report = self.report
         if not self.term or any(service in one.services for one in report.unrenewed):

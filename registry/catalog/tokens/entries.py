@@ -43,19 +43,19 @@ class TokenEntry(
 
     @property
     def is_for_strangers(self) -> bool:
-        """True if it matches namespaces that it does not name, or every subject."""
+        """True if the entry matches every subject, or namespaces by a wildcard."""
         namespaces = (each.partition("/")[0] for each in self.service_account)
         is_for_all = any(not each.strip("*") for each in self.subject)
         return is_for_all or any("*" in namespace for namespace in namespaces)
 
     @property
     def has_keys(self) -> bool:
-        """True if it permits reading some key."""
+        """True if the entry permits reading at least one key."""
         return self.admin or bool(self.read_keys or self.write_keys)
 
     @property
     def identity(self) -> str:
-        """Tells entries apart, whatever their rights. It may hold the digest."""
+        """The entry's unique key, whatever its permissions. It may hold the digest."""
         if self.sha256:
             return BY_SECRET + self.sha256
         if self.certificate:
@@ -85,12 +85,12 @@ class StoredToken(
     """An entry in the cluster. Each replica judges the expiry by its own clock."""
 
     entry: TokenEntry
-    # 0: unknown, as the entry was imported.
+    # When the entry was created; 0 if unknown because it was imported.
     created_ms: int
     created_by: str = ""
-    # 0: never.
+    # When the token expires; 0 means never.
     expires_ms: int = 0
-    # When a rotation has replaced this secret; 0: none has.
+    # When a rotation replaced this secret; 0 if it was not rotated.
     replaced_ms: int = 0
     # The lifetime that was last set, which a rotation passes on; 0: unlimited.
     life_ms: int = 0

@@ -5,10 +5,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from registry.catalog.tokens.entries import StoredToken
 
 HOUR_MS, DAY_MS = 3_600_000, 86_400_000
-# A token with a shorter life is meant to expire while it is in use.
+# A token with a shorter lifetime is meant to expire while in use, so it gets no
+# warning.
 MIN_LIFE_MS = 2 * DAY_MS
 MAX_NOTICE_MS = 14 * DAY_MS
-# A use counts up to this long before the notice begins, which covers monthly jobs.
+# A token counts as in use if it was used up to this long before the notice period
+# begins. That covers monthly jobs.
 IN_USE_MS = 32 * DAY_MS
 # The recorded last use of a busy token is never this old.
 QUIET_MS = 2 * HOUR_MS
@@ -19,8 +21,9 @@ def expiring(
 ) -> Iterator[StoredToken]:
     """Yield the entries of one name that are in use and near their expiry.
 
-    The notice is the last third of a token's life, or of a rotation's overlap. It lasts
-    as long again after the expiry, when clients are refused and so leave no use.
+    The notice period is the last third of a token's life, or of a rotation's overlap.
+    It lasts as long again after the expiry, when clients are refused and so no use is
+    recorded.
     """
     uses_ms = [used_ms.get(one.entry.id, 0) for one in tokens]
     for place, token in enumerate(tokens):

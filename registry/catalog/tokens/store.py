@@ -1,7 +1,7 @@
 """The cluster's tokens by name, their tombstones and their last use. Pure; schema 13.
 
 A command replaces all entries of a name, if they are still those that its proposer has
-seen. So the rules for rights and rotations are no part of the log.
+seen. So the rules for permissions and rotations are not part of the log.
 """
 
 from collections import OrderedDict
@@ -18,22 +18,25 @@ from registry.catalog.tokens.entries import StoredToken, TokenEntry
 
 # The keys of ``marks``. The first two concern *unmarked* entries: certificates,
 # accounts and imported secrets, whose requests do not show that the cluster has them.
-# Unmarked entries may follow, so a replica must be current to refuse any client.
+# The first mark announces that unmarked entries may follow, so a replica must be up to
+# date before it refuses any client.
 UNMARKED_ANNOUNCED = "unmarked_announced"
 # Every member has applied that announcement. Only now may such entries be written.
 UNMARKED_ALLOWED = "unmarked_allowed"
 # The tokens come from a backup, and no administrator has reviewed them.
 RESTORED = "restored"
-# When that backup was saved; 0: the tokens come from a surviving replica.
+# When that backup was saved; 0 if the tokens come from a surviving replica.
 SAVED_MS = "saved_ms"
 # The time of the first recorded use, or of the first one after a restore. A token whose
 # last use is earlier may have been used again before that restore.
 COUNTED_SINCE_MS = "counted_since_ms"
-# Only in a backup without tokens: how many names it lacks.
+# Set only in a backup that was saved without tokens: how many token names were left
+# out.
 LEFT_OUT = "left_out"
 # The tags of two sections of a snapshot.
 HOLDERS_TAG, MARKS_TAG = "tokens", "token_marks"
-# Uses are kept for the cluster's entries, the file's, and as many former ones.
+# ``used_ms`` holds this many times the limit on tokens: for the cluster's entries, the
+# file's entries, and former entries.
 USES_PER_TOKEN = 3
 
 V = TypeVar("V")
@@ -51,18 +54,20 @@ NO_HOLDER = Holder((), 0)
 
 
 class StoredTokens(Store):
-    """Invariant: no two entries have the same identity."""
+    """The cluster's tokens. Invariant: no two entries have the same identity."""
 
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
         self.holders: dict[str, Holder] = {}
         self.by_identity: dict[str, StoredToken] = {}
         self.size_bytes = 0
-        # Tombstones without rights, by identity: of removed entries, and of those that
-        # had rights for keys and have none now. The oldest make room.
+        # Tombstones by identity, stored without permissions. ``removed`` has the
+        # removed entries, and ``lost_keys`` those that have lost their permissions for
+        # keys. At the limit, the oldest are dropped.
         self.removed: OrderedDict[str, TokenEntry] = OrderedDict()
         self.lost_keys: OrderedDict[str, TokenEntry] = OrderedDict()
-        # By ``TokenEntry.id``, also for the entries of the file.
+        # The time of each token's last use, by ``TokenEntry.id``. It also covers the
+        # entries of the tokens file.
         self.used_ms: OrderedDict[str, int] = OrderedDict()
         self.marks: dict[str, int] = {}
         # The entries that the present log entry has added, changed or removed.
@@ -127,7 +132,10 @@ class StoredTokens(Store):
         self.size_bytes += _size_bytes(holder.tokens)
 
     def note_use(self, _position: int, command: NoteTokenUse) -> Outcome:
-        """The last command wins, so a clock that was ahead leaves no lasting mark."""
+        """Record the time at which some tokens were used.
+
+        The last command wins, so a clock that was ahead leaves no lasting error.
+        """
         self.marks.setdefault(COUNTED_SINCE_MS, command.at_ms)
         most = USES_PER_TOKEN * self._limits.tokens
         for entry_id in command.ids:
@@ -143,7 +151,7 @@ class StoredTokens(Store):
         return Outcome(Code.OK)
 
     def begin_cluster_at(self, position: int, saved_ms: int) -> None:
-        """Ask for a review: tokens that were removed since the backup are back."""
+        """Mark the tokens for review, as a restore brings back removed tokens."""
         self.marks.pop(COUNTED_SINCE_MS, None)
         had_tokens = self.marks.pop(LEFT_OUT, 0) or self.holders or self.removed
         # If an earlier restore still awaits its review, its time stays.
