@@ -1,1 +1,1 @@
-"""Circuit breakers: when an instance is cut off, and how it returns."""
+"""Circuit breakers: when an instance is ejected, and how it returns."""

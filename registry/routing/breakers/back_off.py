@@ -1,7 +1,7 @@
 """How long a breaker stays open. Pure arithmetic.
 
-As with Envoy's ejection time, a breaker stays open longer each time, and each quiet
-span as long as the last opening takes one step back.
+As with Envoy's ejection time, a breaker stays open longer after each ejection. Each
+time it stays closed for as long as it was last open, one ejection is forgotten.
 """
 
 from collections.abc import Callable
@@ -10,7 +10,7 @@ from registry.catalog.policies.policy import BreakerSettings
 
 
 def ejections_left(ejections: int, open_ms: int, closed_s: float) -> int:
-    """Return the ejections less one for each ``open_ms`` that it was closed."""
+    """Return ``ejections``, less one for each ``open_ms`` spent closed."""
     if open_ms <= 0:
         return ejections
     return max(0, ejections - int(closed_s * 1_000 // open_ms))

@@ -43,12 +43,15 @@ from registry.selection.sliding_window import SlidingWindow
 
 # How late a replica may apply a round of permits, or report the last of its calls.
 LATE_S = 1.0
-# After so many rounds in a row without a trial call, the clients do not use picks.
-# After a first ejection one round is enough, as most faults are short.
+# After this many rounds in a row without a trial call, the breaker closes, as the
+# clients apparently do not use picks. After a first ejection one round is enough, as
+# most faults are short.
 UNUSED_ROUNDS = 3
-# For this time after that, the instance's first call counts like a trial call.
+# For this long after a breaker has closed untried, the instance's first call counts
+# like a trial call.
 PROBATION_S = 120.0
-# After an instance's first failure, the other replicas send its successes in this time.
+# After an instance's first failure, the other replicas report its successes within this
+# time.
 SUCCESSES_S = 0.3
 
 CLOSED, OPEN, HALF_OPEN = BreakerState.CLOSED, BreakerState.OPEN, BreakerState.HALF_OPEN
@@ -56,7 +59,7 @@ MONITOR = BreakerState.MONITOR
 
 # States that a breaker must leave when the policy's mode becomes this one.
 FORBIDDEN = {
-    BreakerMode.ENFORCE: (MONITOR,),  # In that state no failure counts.
+    BreakerMode.ENFORCE: (MONITOR,),  # In the state MONITOR no failure counts.
     BreakerMode.MONITOR: (OPEN, HALF_OPEN),
     BreakerMode.DISABLED: (OPEN, HALF_OPEN, MONITOR),
 }
@@ -101,7 +104,8 @@ class CircuitBreaker:
         self._settings = settings
         self._record = record
         self._restart(now_s)
-        # An earlier leadership may have heard calls of this epoch.
+        # The epoch at the start. An earlier leader may have received calls of this
+        # epoch that this object never saw.
         self._first_epoch = self.epoch
         # Rounds in a row without a trial call, before the present one.
         self._unused_rounds = 0
@@ -161,7 +165,9 @@ class CircuitBreaker:
         if is_untried and record and record.state is CLOSED and record.ejections:
             self._probation_ends_s = now_s + PROBATION_S
         if trial.failed and self.state is CLOSED and self._mode is BreakerMode.ENFORCE:
-            # It was cleared. With an empty window, it would pass for a sound peer.
+            # The failed trial was excused, as the peers do no better. Record the
+            # failure, or the empty window would make the instance look like a healthy
+            # peer.
             self._window.add("", ERROR, now_s)
         return True
 
@@ -174,7 +180,7 @@ class CircuitBreaker:
         self._settings = settings
 
     def hear(self, reporter: str, epoch: int, counts: Counts, now_s: float) -> bool:
-        """Count calls that were picked in ``epoch``. Return whether they matter."""
+        """Count calls that were picked in ``epoch``. Return False if ignored."""
         if epoch != self.epoch:
             return False
         if self.state is CLOSED and self._mode is not BreakerMode.DISABLED:
@@ -194,7 +200,11 @@ class CircuitBreaker:
         return False
 
     def _is_older(self, counts: Counts, now_s: float) -> bool:
-        """True for successes that a replica sends on hearing of a complete row."""
+        """True for successes that were reported late, after a streak of failures.
+
+        Other replicas send their earlier successes when they learn of the failures. The
+        streak must be long enough to open the breaker.
+        """
         window, settings = self._window, self._settings
         if fails(counts) or now_s > window.first_s + SUCCESSES_S:
             return False
@@ -211,11 +221,12 @@ class CircuitBreaker:
             self._check_passed_s = now_s
 
     def due_s(self) -> float | None:
-        """Return when ``next_step`` may have a step without further reports."""
+        """Return when ``next_step`` is next worth calling, if no reports arrive."""
         if self._is_forbidden or self._trial_result() is not None:
             return self._since_s
         if self.state is CLOSED:
-            return self._window.ends_s()  # Then this object may be dropped.
+            # Once the window is empty, this object may be dropped.
+            return self._window.ends_s()
         if self._check_passed_s is not None:
             return self._check_passed_s
         return self._end_s
@@ -231,8 +242,8 @@ class CircuitBreaker:
     ) -> Step | None:
         """Return the transition to propose now. ``random``: uniform in [0, 1).
 
-        ``needs_trial``: unused rounds lead to another round, and do not close it.
-        ``peers`` and ``lead``: see ``selection.outliers``.
+        With ``needs_trial``, rounds without a trial call lead to another round instead
+        of closing the breaker. For ``peers`` and ``lead``, see ``selection.outliers``.
         """
         if self.state is CLOSED:
             found = self._tripped(now_s, peers, lead)
@@ -334,7 +345,7 @@ class CircuitBreaker:
     ) -> tuple[Event, str] | None:
         if self._mode is BreakerMode.DISABLED:
             return None
-        # On probation, the row from before the ejection goes on.
+        # On probation, the streak of failures from before the ejection continues.
         is_failing = self._window.consecutive and now_s < self._probation_ends_s
         before = self._settings.consecutive_errors if is_failing else 0
         cause = reason_to_eject(

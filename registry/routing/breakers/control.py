@@ -1,12 +1,12 @@
 """How operators see breakers, force them open or closed, and reset them.
 
 The leader's outlier detection leaves a forced breaker alone until its time limit is
-over. Both name the epoch of the breaker that they saw, so the second of two changes is
-refused. An operator need not know: the order is repeated a few times on the changed
-breaker.
+over. The leader and the operator both name the breaker's epoch that they saw, so the
+second of two concurrent changes is refused. The operator does not notice: the order is
+retried a few times on the changed breaker.
 
 Instances are looked up in this replica's catalog. So the caller must first wait until
-it holds every write that was acknowledged before (``Discovery.reach``).
+that catalog holds every write that was acknowledged before (``Discovery.reach``).
 """
 
 from dataclasses import dataclass
@@ -56,7 +56,7 @@ _STATES = {
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """What to do, why, and for how long; 0 seconds: until it is reset."""
+    """An operator's order for a breaker. With 0 seconds it lasts until a reset."""
 
     action: Action
     reason: str = ""
@@ -71,7 +71,7 @@ class BreakerWanted:
     service: str = ""
     # None: all states except closed.
     state: BreakerState | None = None
-    # Also the closed ones that were open before.
+    # If True, also list the closed breakers that were open before.
     every: bool = False
     after: Key | None = None
     limit: int = 1_000
@@ -155,7 +155,7 @@ class BreakerControl:
     async def _page(self, wanted: BreakerWanted) -> list[Key]:
         """Return the keys of a page, and one more if another page follows."""
         page: list[Key] = []
-        # Each step sorts the page again, so it takes more keys than a page has.
+        # Each step sorts the page again, so a step takes more keys than a page has.
         size = wanted.limit + SLICE
         async for part in self._lane.slices(list(self._catalog.breakers), size):
             found = [key for key in part if self._is_wanted(key, wanted)]

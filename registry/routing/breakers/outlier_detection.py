@@ -47,29 +47,33 @@ from registry.routing.picks.permit_exchange import is_transfer
 from registry.selection.outliers import REPORTED_S, Lead, compares
 from registry.selection.sliding_window import SlidingWindow
 
-# Reports of this age still count for a new leader. It is about the time from the loss
-# of a leader until the duties of the next one have started.
+# Reports up to this age still count for a new leader. It is about the time from the
+# loss of a leader until the duties of the next leader have started.
 UNJUDGED_S = 1.0
-# Replicas take no permits until they have followed the new leader for ``LATE_S``.
+# A new leader waits this long before it hands out trial permits. Replicas accept no
+# permits until they have followed it for ``LATE_S``.
 FIRST_DEAL_S = LATE_S + 0.5
-# Beyond these, the oldest reports are dropped. Calls that keep failing are reported
-# again.
+# The most reports that are kept while this replica does not lead, and that wait unread
+# while it leads. Beyond that, the oldest are dropped; calls that keep failing are
+# reported again.
 MAX_UNJUDGED = 64
 MAX_UNREAD = 4_096
 
 # Proposals in flight, at most one for each instance.
 IN_FLIGHT = 256
-# Closed breakers to keep counts for, at 1 to 7 kB. Beyond it, the counts of the
-# instance that was reported longest ago are dropped.
+# The most closed breakers whose counts are kept, at 1 to 7 kB each. Beyond that, the
+# counts of the instance that was reported longest ago are dropped.
 MAX_CLOSED = 100_000
-# Services for which the leader remembers when a breaker last opened.
+# The most services for which the leader remembers when a breaker last opened.
 MAX_OPENED = 10_000
 
 # The pause after a proposal that failed or has an unknown outcome.
 RETRY_S = 1.0
-# The pause after a refusal because too many instances are cut off, which doubles.
+# The pause after a refusal because too many instances are ejected. It doubles with each
+# refusal.
 FIRST_WAIT_S, LONGEST_WAIT_S = 1.0, 8.0
-# After an elected leader is ejected, the next one has calls within this time.
+# After a service's elected leader is ejected, its successor gets calls within this
+# time.
 HAND_OVER_S = 60.0
 # The health check of an instance is brought forward at most this often.
 CHECK_EACH_S = 1.0
@@ -78,7 +82,7 @@ _log = structlog.stdlib.get_logger("registry.routing")
 
 
 class OutlierDetection(Listener):
-    """The leader's duty. On other replicas it only keeps the newest reports."""
+    """Runs outlier detection on the leader; other replicas keep recent reports."""
 
     def __init__(
         self,
@@ -108,7 +112,7 @@ class OutlierDetection(Listener):
             self._leadership.changed(keys)
 
     def restored(self) -> None:
-        """Only followers get snapshots, and each leadership reads the catalog again."""
+        """Do nothing: only followers get snapshots, and a new leader starts afresh."""
 
     def heard(self, position: int, command: Outcomes) -> None:
         if self._leadership is None:
@@ -174,7 +178,7 @@ class Judged:
     not_before_s: float = -math.inf
     # False after a refusal, until more calls are reported.
     has_updates: bool = True
-    # Refusals in a row because too many instances of the service are cut off.
+    # Refusals in a row because too many instances of the service are ejected.
     refusals: int = 0
 
     def resume(self) -> None:
@@ -192,9 +196,10 @@ class Judged:
 class JudgedInstances:
     """Instances with reported calls, or with a breaker that is not closed.
 
-    Invariant: ``_closed`` holds the closed ones, the one reported longest ago first,
-    and at most ``max_closed``. The others are never dropped for lack of room, as their
-    breakers would stay open for ever; there are no more of them than instances.
+    Invariant: ``_closed`` holds at most ``max_closed`` instances with a closed breaker,
+    least recently reported first. The other instances are never dropped for lack of
+    room, as their breakers would stay open for ever. The catalog's size bounds their
+    number.
     """
 
     def __init__(self, max_closed: int = MAX_CLOSED) -> None:
@@ -209,7 +214,7 @@ class JudgedInstances:
         return self._all.get(key)
 
     def put(self, judged: Judged) -> Key | None:
-        """Add an instance or note its news. Return an instance that made room."""
+        """Add an instance or mark it as recent. Return any key evicted for it."""
         key = judged.key
         self._all[key] = judged
         if judged.breaker.state is not BreakerState.CLOSED:
@@ -229,7 +234,7 @@ class JudgedInstances:
 
 
 class _Leadership:
-    """What is known while this replica leads.
+    """The state of outlier detection during one leadership of this replica.
 
     Invariant: an instance that needs a look is in ``_changed``, ``_ready``,
     ``_transitions`` or ``_due``.
@@ -258,7 +263,8 @@ class _Leadership:
         return len(self._instances)
 
     def changed(self, keys: Iterable[Key]) -> None:
-        # Otherwise there is nothing to follow: ``_add`` reads the catalog itself.
+        # Without judged instances or breaker records there is nothing to update:
+        # ``_add`` reads the catalog itself.
         if self._instances or self._catalog.breakers:
             self._changed.update(dict.fromkeys(keys))
             self._wake.set()
@@ -340,7 +346,10 @@ class _Leadership:
             self._ready[key] = None
 
     def _own(self, key: Key) -> Instance | None:
-        """A stand-in may have the address of an instance that has ended here."""
+        """Return the local instance at a key, or None for a failover's stand-in.
+
+        A stand-in may have the address of an instance that has ended here.
+        """
         instance = self._catalog.shown(key)
         return (
             None if instance is None or instance.registration.datacenter else instance
@@ -418,7 +427,8 @@ class _Leadership:
             return
         due_s, window = judged.breaker.due_s(), judged.breaker.window
         if window.consecutive and now_s < window.row_began_s + REPORTED_S:
-            # An elected leader is judged only then.
+            # A service's elected leader is judged only ``REPORTED_S`` after its streak
+            # of failures began.
             due_s = min(due_s or math.inf, window.row_began_s + REPORTED_S)
         if due_s is not None:
             self._due.put(key, due_s)
@@ -495,8 +505,8 @@ class _Leadership:
 
     async def _propose(self, judged: Judged) -> None:
         try:
-            # Decided only now: while it waited in the queue, calls may have passed, or
-            # the policy may have changed.
+            # Decide the step only now: while the instance waited in the queue, calls
+            # may have passed, or the policy may have changed.
             now_s = self._clock.now_s()
             needs_trial = self._needs_trial(judged, now_s)
             step = self._next_step(judged, now_s, needs_trial=needs_trial)
@@ -545,7 +555,7 @@ def _log_limit(command: SetBreaker, step: Step) -> None:
 
 
 def present(view: ClusterView) -> list[str]:
-    """Return the replicas that can use permits now, this one among them, in order."""
+    """Return the connected voters and this replica, which can use permits; sorted."""
     connected = {m.node_id for m in view.voters if m.connected}
     return sorted(connected | {view.node_id})
 

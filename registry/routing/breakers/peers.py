@@ -1,8 +1,9 @@
 """Finds the instances that the leader compares a suspect with.
 
 Replicas send nothing about an instance whose calls all pass. So an instance without
-reports counts as sound, if calls go there, or would after ejections. An instance is no
-peer while it is ejected, or so new that its failures may not have been reported yet.
+reports counts as a healthy peer if it gets calls, or would get them after ejections. An
+instance is not a peer while it is ejected, or so new that its failures may not have
+been reported yet.
 """
 
 from collections.abc import Callable
@@ -25,8 +26,8 @@ SAMPLE_KEPT_S = 1.0
 MAX_SAMPLES = 1_000
 # An instance that appears after the suspect's first failure is new for this time.
 NEW_S = 30.0
-# Stands in if all others are new, as in a deployment: they may be just as slow. They
-# still take over from an instance that fails.
+# The placeholder peer if all other instances are new, as in a deployment. They may be
+# just as slow as the suspect, but they still take over from an instance that fails.
 _UNTRIED = Peer(bad=(1.0, 1.0))
 
 # A peer with its weight in the split, and the time at which it appeared, if it is new.
@@ -34,7 +35,7 @@ _Found = tuple[Key, Peer, float, float]
 
 
 class PeerFinder:
-    """One for each leadership."""
+    """Finds the peers of suspected instances. Each leadership has its own finder."""
 
     def __init__(
         self,
@@ -50,7 +51,7 @@ class PeerFinder:
         self._found: dict[str, list[_Found]] = {}
 
     def reset(self) -> None:
-        """Read the windows again. Until then, a service's suspects share one look."""
+        """Drop the cached peers, which all suspects of a service share until then."""
         self._found.clear()
 
     def of(self, key: Key, now_s: float) -> list[Peer]:
@@ -94,7 +95,11 @@ class PeerFinder:
         return found
 
     def _new_s(self, one: Instance, now_s: float) -> float:
-        """Clocks that differ by seconds only shift the time in which it is new."""
+        """Return when an instance appeared, or -inf if it is no longer new.
+
+        A clock skew of seconds only shifts the period in which the instance counts as
+        new.
+        """
         since_ms = max(one.since_ms, one.breaker.since_ms if one.breaker else 0)
         age_s = (self._clock.wall_ms() - since_ms) / 1_000
         return now_s - age_s if abs(age_s) < NEW_S else -inf
@@ -119,7 +124,11 @@ def _weight(one: Registration, split: Split) -> float:
 
 
 def _can_get_calls(one: Registration, policy: Policy) -> bool:
-    """With a failover, an unused instance stands for those that would take over."""
+    """True if the policy can route calls to an instance.
+
+    With a failover this is always true: an unused instance then represents those that
+    would take over.
+    """
     if policy.failover or not policy.routes or policy.routes[-1].match:
         return True
     return any(is_in(one, s) for route in policy.routes for s in subsets_of(route))

@@ -50,7 +50,8 @@ class Step:
     open_ms: int
     # Trial calls to share out among all replicas.
     permits: int = 0
-    # How long this round of trial calls lasts, or the last one may still last.
+    # How long this round of trial calls lasts or, after a failed trial, how long the
+    # last round may still last.
     limit_ms: int = 0
 
 

@@ -17,9 +17,9 @@ from registry.names.addresses import canonical_host, split_host_port
 from registry.names.remote_names import is_remote
 from registry.ports import Clock
 
-# The addresses whose last registration is known.
+# The most addresses whose last ended registration is remembered.
 MAX_ENDED = 10_000
-# The tombstones of each list that are indexed at once, which takes some milliseconds.
+# How many tombstones of each list are indexed at once, which takes some milliseconds.
 MAX_AT_ONCE = 2_000
 
 # The address that was called, and the version there.
@@ -27,7 +27,7 @@ Called = tuple[Key, str]
 
 
 class Attribution:
-    """One for each replica."""
+    """Finds the registration that a reported call went to. One per replica."""
 
     def __init__(self, catalog: Catalog, clock: Clock) -> None:
         self._catalog = catalog
@@ -40,7 +40,7 @@ class Attribution:
         self._index = 0
 
     def of_id(self, service: str, service_id: str) -> Called | None:
-        """Return what was called by this id; None if the service has had no such id."""
+        """Return the address and version of an id; None if the service never had it."""
         if is_remote(service_id):
             return None
         present = self._catalog.instance(service_id)
@@ -50,9 +50,10 @@ class Attribution:
     def of_name(
         self, service: str, name: str, present: Instance | None, latency_ms: float
     ) -> Called | None:
-        """Return what was called by an id or an address, which ``present`` has now.
+        """Return the address and version that a call by id or address went to.
 
-        A call that began before the end of the former registration went to that one.
+        ``present`` is the instance that has this id or address now. A call that began
+        before the former registration ended went to the former registration.
         """
         if present is None:
             ended = self._ended_at(service, name)

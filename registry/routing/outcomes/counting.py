@@ -1,4 +1,4 @@
-"""What calls count as for breakers. ``selection.results`` says what they mean."""
+"""How calls count for breakers. ``selection.results`` says what they mean."""
 
 from enum import StrEnum
 
@@ -29,7 +29,7 @@ class CallOutcome(StrEnum):
 def counts_of(
     outcome: str, *, status: int, latency_ms: float, settings: BreakerSettings
 ) -> Counts:
-    """Return what one call counts as. ``status`` 0: there was none."""
+    """Return the counts of one call. ``status`` is 0 if there was no response."""
     meaning = meaning_of(outcome, status, latency_ms, settings)
     if meaning in ("ok", "client_error"):
         is_slow = settings.slow_rate_pct > 0 and latency_ms > settings.slow_ms
@@ -42,9 +42,9 @@ def counts_of(
 def aggregated(
     *, ok: int, errors: int, connect_errors: int, slow: int, settings: BreakerSettings
 ) -> Counts:
-    """Return what many calls count as. The order in which they ended is not known.
+    """Return the counts of many calls whose order is not known.
 
-    So their failures are only counted as a row if no call passed.
+    Their failures count as consecutive only if no call passed.
     """
     in_a_row = 0 if ok else errors + connect_errors
     return Counts(
@@ -68,7 +68,7 @@ def fails(counts: Counts) -> bool:
 
 
 def is_judged(settings: BreakerSettings, *, is_enabled: bool) -> bool:
-    """Return whether outcomes matter. ``is_enabled``: where the policy has no mode."""
+    """Return whether breakers are on. ``is_enabled`` applies if no mode is set."""
     if settings.mode is None:
         return is_enabled
     return settings.mode is not BreakerMode.DISABLED

@@ -6,7 +6,7 @@
 While all calls pass, nothing is written. One command is in flight at a time, the next
 one follows a quarter of a second later at the earliest, and without news no task wakes
 up. Outcomes are sent again only if the log has certainly not taken them: a failure that
-counts twice could cut off a good instance.
+counts twice could eject a good instance.
 """
 
 import asyncio
@@ -37,24 +37,24 @@ from registry.routing.outcomes.pending import PendingOutcomes
 from registry.routing.picks.leases import REMOTE_EPOCH, PickLease, PickLeases, epoch_of
 
 SEND_EACH_S = 0.25
-# How long to wait beyond the deadline. The consensus answers before that, and knows
-# more about the outcome.
+# How long to wait beyond a proposal's deadline. The consensus layer answers before
+# that, and knows more about the outcome than a timeout here would.
 GRACE_S = 0.5
 # The pause after a command that the log has not taken.
 RETRY_S = 1.0
 # Leases are ended together, at most this often.
 END_EACH_S = 0.05
-# Reports on our picks that came through other replicas, and wait. Further ones are
-# dropped, and their leases end by time.
+# The most waiting reports on our picks that came through other replicas. Further
+# reports are dropped, and their leases time out.
 MAX_ENDED = 100_000
 
 # The reporter of trial calls without a report.
 NO_REPORTER = ""
-# States of a breaker in which calls do not count, ...
+# The breaker states in which calls do not count.
 NOT_COUNTED = frozenset(
     (BreakerState.OPEN, BreakerState.FORCED_OPEN, BreakerState.DISABLED)
 )
-# ... and in which every call matters.
+# The breaker states in which every call is sent to the leader.
 ON_TRIAL = frozenset((BreakerState.HALF_OPEN, BreakerState.MONITOR))
 
 _log = structlog.stdlib.get_logger("registry.routing")
@@ -89,9 +89,9 @@ class OutcomeGatherer(Listener):
         self._ended_elsewhere: deque[tuple[str, PickReport]] = deque()
         # Instances that may be gone, or have another epoch.
         self._changed: set[Key] = set()
-        # Outcomes are due earlier than expected.
+        # Set when outcomes are due earlier than the sender expected.
         self._send_soon = asyncio.Event()
-        # There are notes for ``end_leases``, or a lease ends earlier than expected.
+        # Set when ``end_leases`` has work, or a lease ends earlier than expected.
         self._end_soon = asyncio.Event()
         leases.ends_earlier = self._end_soon.set
         # How long the last outcomes had waited until they were in the log.
@@ -99,8 +99,8 @@ class OutcomeGatherer(Listener):
         self._sent = 0
         self._lost = 0
         self._expired = 0
-        # Counts the successes that wait in ``Reports``. It is called before the counts
-        # are read or changed, so that they keep the order of their arrival.
+        # A hook that counts the successes buffered in ``Reports``. It is called before
+        # the counts are read or changed, so that calls count in their order of arrival.
         self.settle: Callable[[], None] = lambda: None
         # Called with the report on each trial call.
         self.trial_ended: Callable[[PickLease, Counts], None] = lambda *_: None
@@ -113,8 +113,8 @@ class OutcomeGatherer(Listener):
     def add(self, key: Key, epoch: int, reporter: str, counts: Counts) -> None:
         """Count calls that have just ended.
 
-        They are ignored if the breaker's ``epoch`` has changed since the pick, if the
-        instance is cut off, and if the breakers of its service are off.
+        The calls are ignored if the breaker's ``epoch`` has changed since the pick, if
+        the instance is ejected, or if the breakers of its service are off.
         """
         self.settle()
         instance = self._catalog.shown(key)
@@ -181,7 +181,7 @@ class OutcomeGatherer(Listener):
         return self._skips.is_skipped(key, epoch, self._clock.now_s())
 
     def restored(self) -> None:
-        """Pending calls and skips name their epoch, so outdated ones have no effect."""
+        """Do nothing: pending calls and skips of an outdated epoch have no effect."""
 
     def changed(self, keys: list[Key]) -> None:
         self.settle()
@@ -195,8 +195,8 @@ class OutcomeGatherer(Listener):
     def heard(self, position: int, command: Outcomes) -> None:
         """Take the reports on our own picks, and note where calls have failed.
 
-        The successes here are then sent as well, as the leader needs them for its
-        rates.
+        If calls failed on another replica, this replica sends its successes for the
+        same instance, as the leader needs them for its failure rates.
         """
         self.settle()
         if command.replica != self._node_id and self._pending.instances:

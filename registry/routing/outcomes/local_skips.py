@@ -1,9 +1,9 @@
 """Instances that this replica skips by itself until the cluster has decided.
 
 A decision of the leader takes time, as it goes through the log, and without a leader
-there is none. So a few failures to connect in a row, reported to this replica, are
-enough for its own picks. That ends with the first call that connects, with any decision
-of the leader (a newer epoch), and after ``open_ms``.
+there is no decision. So after a few connect errors in a row, reported to this replica,
+its own picks skip the instance. The skip ends with the first call that connects, with
+any decision of the leader (a newer epoch), or after ``open_ms``.
 """
 
 from collections import OrderedDict
@@ -12,7 +12,8 @@ from dataclasses import dataclass
 from registry.catalog.commands import Counts, Key
 from registry.catalog.policies.policy import BreakerMode, BreakerSettings
 
-# Instances with failures to connect. Beyond it, the oldest failure is dropped.
+# The most instances whose connect errors are tracked. Beyond that, the instance with
+# the oldest error is dropped.
 MAX_SKIPS = 10_000
 
 
@@ -22,7 +23,7 @@ class _Run:
 
     epoch: int
     count: int = 0
-    # Until when it is skipped; 0.0: not yet.
+    # Until when the instance is skipped; 0.0 if it has not been skipped yet.
     until_s: float = 0.0
 
 

@@ -9,7 +9,8 @@ Each instance has a window of buckets, with one tally for each reporter:
 
 While all calls pass, nothing is due: old buckets are dropped and the log gets no write.
 After a failure the whole window is sent, since the leader needs the successes for its
-rates. For the rest of the window successes are sent, too, but they wait for company.
+rates. For the rest of the window successes are sent too, but are batched for up to
+``SUCCESS_WAIT_S``.
 """
 
 import math
@@ -24,24 +25,26 @@ from registry.routing.outcomes.counting import Tally, calls, fails
 from registry.selection.results import OK
 
 MAX_INSTANCES = 100_000
-# In all windows together, some hundred bytes each.
+# The most tallies in all windows together. Each takes some hundred bytes.
 MAX_TALLIES = 400_000
-# Reports for the replicas that picked. Beyond it, the oldest is dropped.
+# The most reports that wait to be forwarded to the replicas that picked. Beyond that,
+# the oldest is dropped.
 MAX_PICKS = 10_000
-# In one window. All further reporters together are counted as OTHERS.
+# The most reporters in one window. All further reporters count together as OTHERS.
 MAX_REPORTERS = 8
 OTHERS = "others"
 
-# In one command:
+# The most items, and the most forwarded reports, in one command.
 ITEMS_AT_ONCE = 500
 PICKS_AT_ONCE = 500
-# About; an entry of the log has 256 KiB, for other commands as well.
+# The approximate size limit of one command. A log entry has 256 KiB, which other
+# commands share.
 BYTES_AT_ONCE = 64 * 1024
-# How long successes wait for others.
+# How long successes wait to be batched with others.
 SUCCESS_WAIT_S = 1.0
 
 _NEVER_S = -math.inf
-# Looking up a member of an enum takes long.
+# An alias for speed: looking up an enum member is slow.
 _COUNT = WindowType.COUNT
 _encoder = msgspec.msgpack.Encoder()
 
@@ -50,7 +53,8 @@ _encoder = msgspec.msgpack.Encoder()
 class Bucket:
     """A part of a window."""
 
-    # In a time window that of its time span, in a count window a running number.
+    # In a time window, the number of the bucket's time span. In a count window, a
+    # running number.
     number: int
     tallies: dict[str, Tally] = field(default_factory=dict)
     calls: int = 0
@@ -79,13 +83,13 @@ class PendingWindow:
         self._reporters: set[str] = set()
         # Tallies that end with failures in a row.
         self._failing: list[Tally] = []
-        # The last failure, and the calls since then.
+        # The time of the last failure, and the number of calls since then.
         self._failed_s = _NEVER_S
         self._since_failure = 0
 
     @property
     def tallies(self) -> int:
-        """The number of tallies: what the window costs."""
+        """The number of tallies, which measures the window's memory."""
         return sum([len(bucket.tallies) for bucket in self._buckets])
 
     @property
@@ -128,7 +132,7 @@ class PendingWindow:
         return added
 
     def add_success(self, reporter: str, now_s: float) -> bool:
-        """Count a success if that changes only two numbers; False: use ``add``."""
+        """Count a success on the fast path. Return False if ``add`` is needed."""
         if self._failed_s != _NEVER_S or not self._buckets:
             return False
         bucket = self._buckets[-1]
@@ -140,20 +144,21 @@ class PendingWindow:
         return True
 
     def _end_row(self) -> None:
-        # Failures in a row are counted over all reporters of an instance, so a success
-        # of any of them ends the row.
+        # Consecutive failures are counted over all reporters of an instance, so a
+        # success of any reporter ends the streak.
         for tally in self._failing:
             tally.trailing = tally.trailing_connect = 0
         self._failing.clear()
 
     def note_failure(self, now_s: float) -> None:
-        """Send successes, too, for the length of the window."""
+        """Note a failure, so that successes are sent too for the window's length."""
         self._failed_s, self._since_failure = now_s, 0
 
     def has_failed(self, now_s: float) -> bool:
         """Return whether a call failed within the window, sent already or not.
 
-        The first success after a failure is always sent, as it ends the leader's row.
+        The first success after a failure is always sent, as it ends the leader's count
+        of consecutive failures.
         """
         if self._failed_s == _NEVER_S:
             return False
@@ -202,8 +207,8 @@ class PendingWindow:
         """Put back what was taken out last, and has not been sent."""
         kept = self._buckets
         if taken and kept and kept[0].number <= taken[-1].number:
-            # Both hold the same part of the window. Without merging them, each attempt
-            # would add a bucket.
+            # The last returned bucket and the first kept bucket cover the same part of
+            # the window. Without merging them, each attempt would add a bucket.
             last, first = taken[-1], kept.pop(0)
             for reporter, tally in first.tallies.items():
                 last.tallies.setdefault(reporter, Tally()).add(tally)
@@ -255,7 +260,7 @@ class Batch:
 
 
 class PendingOutcomes:
-    """All that is pending on this replica. Owned by the event loop.
+    """All outcomes that this replica has not sent yet. Owned by the event loop.
 
     Invariant: each instance in ``_due`` has a window. While anything is due, or a
     report of a pick is waiting, ``due_s`` is finite.
@@ -302,7 +307,7 @@ class PendingOutcomes:
         is_on_trial: bool,
         now_s: float,
     ) -> None:
-        """Add calls of the breaker's epoch. ``is_on_trial``: each of them is sent."""
+        """Add calls of the breaker's epoch. With ``is_on_trial``, all are sent."""
         pending = self._windows.get(key)
         if pending is None or not pending.is_of(epoch, window):
             self.drop(key)

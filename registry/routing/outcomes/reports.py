@@ -9,16 +9,17 @@
 A report takes O(1) in memory and waits for nothing. The leader decides later, on the
 reports to all replicas, whether a breaker changes.
 
-For the traffic of a service (rate, errors, latency), a call counts at the replica that
-got its report, whatever has become of its instance, lease or breaker. So it does for
-its version and its instance, if ``attribution`` finds them. A call to another
-datacenter counts only as traffic, and for this replica's skips.
+For the traffic metrics of a service (rate, errors, latency), a call counts at the
+replica that got its report, whatever has become of its instance, lease or breaker. The
+call also counts for its version and its instance, if ``attribution`` finds them. A call
+to another datacenter counts only as traffic, and for this replica's skips.
 
-The most common report, one success of a named instance, has a short way. A replica
-wakes up for each with cold caches, so it answers at once and counts many in a row.
-Successes in a list take it, too, and are counted at its end.
-Whatever reads or changes the counts calls ``settle`` first. So a success counts before
-any later failure, with the time, the breaker and the policy of its arrival.
+The most common report, one success of a named instance, has a fast path. A replica
+wakes up for each such report with cold CPU caches, so it responds at once and counts
+many reports together later. Successes in a list of reports take the fast path too, and
+are counted at the end of the list. Whatever reads or changes the counts calls
+``settle`` first. So a success counts before any later failure, with the time, the
+breaker and the policy of its arrival.
 """
 
 import asyncio
@@ -64,31 +65,33 @@ from registry.wire.routing import ReportAnswer
 
 # Reports are ignored in these states. Trial calls of a half-open breaker do count.
 _OPEN = frozenset((BreakerState.OPEN, BreakerState.FORCED_OPEN))
-# Traffic is shown for this time. Of a report about a longer one, only a share counts.
+# Traffic metrics cover this time. A report about a longer time counts only in
+# proportion.
 TRAFFIC_WINDOW_MS = 60_000
-# Successes of the short way wait at most this long, and at most so many.
+# The fast path buffers successes for at most this long, and at most this many.
 SETTLE_S, MAX_WAITING = 0.05, 128
-# After so many instances, the short way forgets those that it has found.
+# The fast path clears its cache of instances after this many additions.
 MAX_TARGETS = 20_000
-# The instances whose latest routing keys are known.
+# The most instances whose latest routing keys are remembered.
 MAX_KEYED = 10_000
 
 # Takes a service, the numbers of calls and of errors, a sample of latencies in ms, and
 # ``server_errors``, ``given_up``, ``hung`` and ``timeouts`` as in ``CallCounts``.
 AddTraffic = Callable[[str, int, int, Sequence[float], int, int, int, int], None]
-# The time of its arrival, the instance as it was then, the reporter, where its
-# traffic goes, its latency in ms, and its status.
+# A buffered success: the time of its arrival, the instance as it was then, the
+# reporter, the function that counts its traffic, its latency in ms, and its status.
 _Success = tuple[float, Target, str, AddTraffic | None, float, int]
-# Looking up a member of an enum takes long.
+# Aliases for speed: looking up an enum member is slow.
 _SUCCESS, _CLOSED = CallOutcome.SUCCESS.value, BreakerState.CLOSED
 _ERROR = CallOutcome.ERROR.value
 
 
 @dataclass(frozen=True, slots=True)
 class Report:
-    """One call (``outcome``), or many (the counts).
+    """A client's report of one call (``outcome``), or of many (the counts).
 
-    One call is named by ``pick``, or by ``service`` and ``instance`` as many are.
+    A report of one call names a ``pick``, or ``service`` and ``instance``. A report of
+    many calls always names ``service`` and ``instance``.
     """
 
     pick: str = ""
@@ -100,22 +103,24 @@ class Report:
     status: int = 0
     latency_ms: float = 0.0
     retry: bool = False
-    # 0: the call had no key, or the counted calls had different ones.
+    # The hash of the routing key. It is 0 if the call had no routing key, or the
+    # counted calls had different ones.
     key_hash: int = 0
     ok: int = 0
     error: int = 0
     timeout: int = 0
     connect_error: int = 0
-    # How many of ``ok``.
+    # How many of the ``ok`` calls were slow.
     slow: int = 0
-    # How many of ``error`` were no 5xx answers.
+    # How many of the ``error`` calls failed without a 5xx response.
     unanswered: int = 0
     # Further calls, whose status the policy ignores. They count only as traffic.
     ignored: int = 0
-    # Further calls, which the caller gave up. Those that had hung fail for breakers.
+    # Further calls, which the caller gave up on. Breakers count the ``hung`` calls as
+    # failures.
     given_up: int = 0
     hung: int = 0
-    # How many of ``timeout`` had hung, too.
+    # How many of the ``timeout`` calls had also hung.
     hung_timeouts: int = 0
     # How many of ``error``, ``timeout`` and ``hung`` do not count for breakers.
     excused: int = 0
@@ -133,7 +138,7 @@ class Report:
 
     @property
     def server_errors(self) -> int:
-        """How many of the calls got a 5xx answer."""
+        """How many of the calls got a 5xx response."""
         if self.outcome:
             return int(self.status >= 500 and self.outcome in (_SUCCESS, _ERROR))
         is_made = self.instance != NO_INSTANCE
@@ -141,7 +146,7 @@ class Report:
 
     @property
     def timeouts(self) -> int:
-        """How many calls timed out, and were neither impatient nor long polls."""
+        """How many calls timed out, not counting very short timeouts or long polls."""
         count = self.timeout - self.excused + (self.outcome == CallOutcome.TIMEOUT)
         waited_s = max(self.sample_ms, default=self.latency_ms) / 1_000
         if waited_s >= 0.95 * LONG_POLL_S:
@@ -166,14 +171,17 @@ class Reports(Listener):
         self._counter = counter
         self._attribution = Attribution(context.catalog, context.clock)
         self._stand_ins = StandIns(context.catalog, context.clock)
-        # The last picks in the traffic. The leases know only those that they ended.
+        # The latest picks that were counted as traffic, so that none counts twice. The
+        # leases remember only the picks that they ended.
         self._in_traffic: OrderedDict[str, None] = OrderedDict()
-        # Hashes of a service and a client, which keep no names alive.
+        # The clients that have reported a success for a service. Only a hash of both is
+        # stored, so that no names stay in memory.
         self._with_successes: OrderedDict[int, None] = OrderedDict()
         self._now_s = context.clock.now_s
         self._waiting: list[_Success] = []
         self._timer: asyncio.TimerHandle | None = None
-        # By service, and by the name that a report gives the instance.
+        # The fast path's cache: by service, and by the name that a report gives the
+        # instance.
         self._targets: dict[str, dict[str, Target]] = {}
         self._targets_room = 0
         self._keys: Cache[Key, BadKeys] = Cache(MAX_KEYED, unit_bytes=0)
@@ -193,7 +201,7 @@ class Reports(Listener):
         reporter: str,
         add_traffic: AddTraffic | None = None,
     ) -> ReportAnswer:
-        """Take the reports of one client; breakers limit the weight of each."""
+        """Take the reports of one client. Breakers limit each reporter's weight."""
         answers: Counter[str] = Counter()
         ended: Counter[str] = Counter()
         others: frozenset[str] = frozenset()
@@ -218,7 +226,7 @@ class Reports(Listener):
                 if pick
                 else self._instance(report.service, report.instance, report)
             )
-            # First, as the lease of the pick is about to end.
+            # Count the traffic first, because the next step ends the pick's lease.
             if add_traffic is not None and not self._leases.was_ended(pick):
                 self._count_traffic(report, add_traffic, named)
             answer = (
@@ -244,7 +252,7 @@ class Reports(Listener):
         reporter: str,
         add_traffic: AddTraffic | None,
     ) -> bool:
-        """Accept one success of the instance ``name``; False: use ``report``."""
+        """Accept one success on the fast path. Return False if ``report`` is needed."""
         if not self._add_success(
             service, name, status, latency_ms, reporter, add_traffic
         ):
@@ -301,14 +309,14 @@ class Reports(Listener):
         self._targets = {}
 
     def settle(self) -> None:
-        """Count the successes that wait. It reads nothing but the catalog's index."""
+        """Count the buffered successes. Of the catalog, this reads only the index."""
         if not self._waiting:
             return
         if self._timer is not None:
             self._timer.cancel()
         waiting, self._waiting, self._timer = self._waiting, [], None
-        # A sample stands for all calls of its group, so those without a latency have
-        # a group of their own.
+        # A sample of latencies represents all calls of its group, so the calls without
+        # a latency get a group of their own.
         groups: dict[tuple[AddTraffic, str, bool], list[float]] = defaultdict(list)
         count = self._counter.add_success
         for at_s, target, reporter, add, latency_ms, status in waiting:
@@ -326,8 +334,8 @@ class Reports(Listener):
     def service_of(self, report: Report) -> str | None:
         """Return the service of a report.
 
-        It is empty if there is no such call, and None if only the replica that picked
-        knows the service: one of an older version.
+        The result is empty if there is no such call. It is None if a replica of an
+        older version made the pick, because then only that replica knows the service.
         """
         return self._leases.service_of(report.pick) if report.pick else report.service
 

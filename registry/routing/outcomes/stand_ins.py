@@ -14,20 +14,21 @@ from registry.catalog.views import Catalog
 from registry.model import Instance
 from registry.ports import Clock
 
-# A report arrives within this time of its call's end. The library collects for 5 s.
+# A report arrives within this time of its call's end. The client library batches
+# reports for 5 s.
 REPORTED_WITHIN_S = 15.0
-# The stand-ins that are remembered after their end.
+# The most stand-ins that are remembered after their end.
 MAX_FORMER = 20_000
 
 
 class StandIns(Listener):
-    """One for each replica."""
+    """The current and recently ended stand-ins by address. One per replica."""
 
     def __init__(self, catalog: Catalog, clock: Clock) -> None:
         self._catalog = catalog
         self._clock = clock
         self._present: dict[Key, Instance] = {}
-        # Each with the time of its end, oldest first.
+        # The ended stand-ins, each with the time of its end, oldest first.
         self._former: OrderedDict[Key, tuple[Instance, float]] = OrderedDict()
         self.restored()
 

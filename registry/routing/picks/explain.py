@@ -1,6 +1,6 @@
 """Why each instance of a service could be picked, or not: the answer to `explain=1`.
 
-It uses the pool that was picked from, so it agrees with the pick.
+The explanation uses the same pool as the pick, so the two agree.
 """
 
 from collections import Counter
@@ -22,12 +22,13 @@ from registry.selection.destinations import (
 from registry.selection.pools import address_of
 
 MAX_EXPLAINED = 1_000
-# A failed pick looks for reasons among so many instances of each failover.
+# A failed pick looks for reasons among this many instances of each failover service.
 MAX_SAMPLED = 50
 LEADER_STAYS = "calls for the leader stay in this datacenter"
 # The reasons that only a pick has.
 EXCLUDED, SKIPPED = "excluded", "skipped"
-# For people, the reasons that do not explain themselves behind a number of instances.
+# Readable texts for the reasons whose codes would be unclear after a count of
+# instances.
 IN_WORDS = {
     SUBSET: "outside the subset that a route of the policy asks for",
     FILTER: "without what the request asks for (tag, version, metadata)",

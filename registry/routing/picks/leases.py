@@ -20,9 +20,11 @@ from registry.model import Instance
 from registry.selection.retries import ExpectedRetries
 
 MAX_LEASES = 100_000
-# Ids of reported calls to remember, and as many expired leases.
+# How many ids of reported calls are remembered. The same limit applies to expired
+# leases.
 ENDED_KEPT = 10_000
-# Entries of ended leases that may stay in the heap, beside one for each lease.
+# How many entries of ended leases may stay in the heap, in addition to one for each
+# lease in flight.
 SLACK = 1_000
 # An instance of another datacenter has no breaker. With an epoch that no breaker has,
 # its calls never count for one of our instances at the same address.
@@ -38,8 +40,9 @@ def epoch_of(instance: Instance) -> int:
 class PickLease:
     """One call in flight."""
 
-    # ``{node_id}.{incarnation}:{service}.{number}``, where the service has ``,`` for
-    # ``.``. So every replica knows whether a client may report this call.
+    # The pick's id: ``{node_id}.{incarnation}:{service}.{number}``, with ``,`` in place
+    # of each ``.`` in the service's name. The id names the service so that every
+    # replica can check whether a client may report this call.
     pick: str
     key: Key
     service_id: str
@@ -49,7 +52,7 @@ class PickLease:
     is_permit: bool
     began_s: float
     ends_s: float
-    # The client has fetched this permit ahead, and may never make the call.
+    # True if the client has prefetched this permit, and may never make the call.
     is_ahead: bool = False
     # The picker sets these two, for the comparison of versions.
     is_retry: bool = False
@@ -109,7 +112,7 @@ class PickLeases:
         is_ahead: bool = False,
         user: str = "",
     ) -> PickLease:
-        """Count a call from now on. Raises Overloaded: nothing was begun."""
+        """Begin a lease. Raises Overloaded, without a lease, if there are too many."""
         if why := self._held.refusal(user, self._max_leases):
             raise Overloaded(
                 f"{self._max_leases} picked calls are under way through this replica"
@@ -145,15 +148,16 @@ class PickLeases:
     def service_of(self, pick: str) -> str | None:
         """Return the service of a call, which its id names; "" if this is no id.
 
-        None: an older version has picked, and only that replica knows the service. An
-        id with a wrong service does no harm, as its replica knows no such id.
+        Returns None if a replica of an older version made the pick, because then only
+        that replica knows the service. An id with a wrong service does no harm, as its
+        replica knows no such id.
         """
         issuer = self.issuer(pick)
         if issuer is None:
             return ""
         service = pick.rpartition(".")[0].rpartition(".")[2].partition(":")[2]
         if not service and issuer == self._node_id:
-            return ""  # The call ended with the former process.
+            return ""  # The lease ended when this replica restarted.
         return service.replace(",", ".") or None
 
     def was_ended(self, pick: str) -> bool:

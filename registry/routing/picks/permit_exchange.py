@@ -20,9 +20,9 @@ from registry.errors import RegistryError
 from registry.replication.context import DEADLINE_S, ReplicaContext
 from registry.replication.work_queue import wait_for_event
 
-# Beyond it, the oldest transfer is dropped.
+# The most transfers that wait to be sent. Beyond that, the oldest is dropped.
 MAX_WAITING = 1_000
-# In one command, which then has less than 64 KiB.
+# The most transfers in one command, which keeps it below 64 KiB.
 AT_ONCE = 50
 SEND_EACH_S = 0.05
 

@@ -45,7 +45,7 @@ from registry.selection.destinations import (
 from registry.selection.pools import ROUND_ROBIN, PickPool, ServicePools, address_of
 from registry.selection.results import key_hash_of
 
-# Policies that use the calls in flight. Their answers show the number.
+# The balancing policies that use the calls in flight. Their responses show that number.
 BY_LOAD = frozenset(("least_connections", "p2c", "adaptive"))
 # How often plain picks look for skipped instances.
 LOOK_EACH_S = 0.25
@@ -104,11 +104,11 @@ class Picker:
         return picked
 
     def plain(self, name: str) -> PickPool | None:
-        """Return the instances that take turns at plain picks; None if more must be
-        decided.
+        """Return the pool for plain round-robin picks; None if a full pick is needed.
 
-        That is while an instance gets trial calls, starts slowly or is skipped, while
-        all are cut off, and where routes or another policy decide.
+        A full pick is needed while an instance gets trial calls, is in slow start or is
+        skipped, while all instances are ejected, and if routes or another balancing
+        policy decide.
         """
         if name in self._permits:
             return None
@@ -135,9 +135,10 @@ class Picker:
         return Picked(name, index, ROUND_ROBIN, instance, weight, retry)
 
     def permit_ahead(self, name: str, instances: Collection[str]) -> PickLease | None:
-        """Lease a trial call to one of these instances, for a client that picks itself.
+        """Lease a trial call ahead, for a client that picks instances by itself.
 
-        Returns None if this replica has no permit now. Raises Overloaded.
+        The call goes to one of ``instances``. Returns None if this replica has no
+        permit now. Raises Overloaded.
         """
         if name not in self._permits:
             return None
@@ -184,7 +185,8 @@ class Picker:
         own.count()
         tried: dict[str, Destination] = {}
         for destination in destinations_after(first, own.callee, call, find, vacated):
-            if service.is_stale:  # Its present instances might have taken the call.
+            # The stale pool may lack an instance that could take the call.
+            if service.is_stale:
                 return self._choose(replace(wanted, is_fresh=True))
             service = services[destination.name]
             if choice := self._choose_at(service, destination, wanted, now_s):
@@ -207,7 +209,8 @@ class Picker:
         if policy in NEED_KEYS and not key:
             if name == wanted.name:
                 raise InvalidField(f"key is missing: {policy} needs it", field="key")
-            policy = ROUND_ROBIN  # The caller asked another service, without a key.
+            # The caller asked for another service, and so gave no routing key.
+            policy = ROUND_ROBIN
         share = at.split.draw(key, self._random)
         excluded = self._addresses(name, wanted.exclude) if wanted.exclude else _NONE
         if name in self._permits and at.rank is Rank.READY and not wanted.is_explained:

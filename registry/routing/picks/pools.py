@@ -15,14 +15,15 @@ MAX_POOLS = 20_000
 # The instances in all pools together. Beyond either limit, the pools of the service
 # that was picked from longest ago are dropped.
 MAX_CANDIDATES = 300_000
-# A service, a pool and a candidate each take about so much memory.
+# The approximate memory of a service, a pool and a candidate.
 SERVICE_BYTES, POOL_BYTES, CANDIDATE_BYTES = 2_500, 2_300, 200
 
 
 class Pools:
     """The pools of all services, each made when it is first needed.
 
-    Invariant: ``pools`` and ``candidates`` are their number and their size.
+    Invariant: ``pools`` is the number of pools, and ``candidates`` is the number of
+    instances in them.
     """
 
     evictable_up_to = Worth.FAILING
@@ -52,7 +53,7 @@ class Pools:
     ) -> ServicePools | None:
         """Return the pools of a service; None without instances and a failover.
 
-        Those of a large service may be stale for a moment, unless ``is_fresh``.
+        The pools of a large service may be stale for a moment, unless ``is_fresh``.
         """
         service = self._services.get(name)
         if service is not None:
@@ -94,7 +95,10 @@ class Pools:
         return list(self._services)
 
     def forget(self, name: str) -> None:
-        """A running service keeps its balancers if new ones would repeat a pick."""
+        """Drop the pools of a service.
+
+        A service with instances keeps its balancers if new ones would repeat a pick.
+        """
         if (service := self._services.get(name)) is not None:
             service.clear()
             if service.can_restart() or not self._catalog.counts(name)[0]:

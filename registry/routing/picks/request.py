@@ -10,7 +10,7 @@ from registry.discovery.reads import EVERY, InstanceFilter
 from registry.model import Instance
 from registry.routing.picks.leases import PickLease
 
-# Instances in one answer, the one to call among them.
+# The most instances in one response, including the instance to call.
 MAX_PICKED = 10
 
 
@@ -21,11 +21,11 @@ class PickRequest:
     name: str
     # Empty: the service's policy decides.
     policy: str = ""
-    # The user or session that is served: the same key is routed the same way.
+    # The routing key, such as a user or session: the same key is routed the same way.
     key: str = ""
     # The caller's zone.
     zone: str = ""
-    # Without a status: the pick itself judges that.
+    # Filters on the instances. They include no status, as the pick itself judges that.
     filters: InstanceFilter = EVERY
     # Attributes of the call, for the routes of the service's policy.
     attributes: Mapping[str, str] = field(default_factory=dict)
@@ -33,10 +33,11 @@ class PickRequest:
     exclude: frozenset[str] = frozenset()
     # How many instances to name: the one to call, and others in case it fails.
     count: int = 1
-    # How long the call counts as in flight without a report; 0: it does not count.
+    # How long the call counts as in flight without a report. With 0, it is not counted.
     lease_ms: int = 0
     is_explained: bool = False
-    # Every instance that was registered before must be a candidate.
+    # If True, no stale pool is used: every instance registered so far must be a
+    # candidate.
     is_fresh: bool = False
 
 
@@ -45,9 +46,9 @@ class Candidacy:
     """Whether one instance could have been picked."""
 
     instance: Instance
-    # Why not; empty if it could.
+    # Why the instance could not be picked; empty if it could.
     reason: str
-    # Its effective weight; 0 if it could not.
+    # The instance's effective weight; 0 if it could not be picked.
     weight: float = 0.0
 
 
@@ -61,9 +62,10 @@ class Picked(msgspec.Struct, frozen=True, gc=False):
     instance: Instance
     effective_weight: float
     retry: Retry
-    # Instances that are cut off were picked from too, as too few others are left.
+    # True if ejected instances were candidates too, as too few others are left.
     is_panic: bool = False
-    # Calls to it with a lease, this one included. None if the policy does not use them.
+    # The leased calls in flight to the instance, including this one. None if the pick
+    # has no lease and the balancing policy does not use this number.
     in_flight: int | None = None
     alternates: tuple[Instance, ...] = ()
     lease: PickLease | None = None

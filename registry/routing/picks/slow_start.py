@@ -27,7 +27,7 @@ class SlowStart(Listener):
     def __init__(self, context: ReplicaContext) -> None:
         self._context = context
         self._catalog = context.catalog
-        # By service, for those that are followed.
+        # The available instances of each service that has a slow start.
         self._available: dict[ServiceName, set[Key]] = {}
         self._since: dict[Key, float] = {}
         self._clean_at = CLEAN_EACH

@@ -18,11 +18,11 @@ in flight, and is never copied, so R3 holds wherever it goes:
 3. **A replica with callers and no idle permit asks the others.** Those that have had no
    caller for a quarter of the round give it theirs.
 
-A replica that was stopped, cut off or has just started may apply a transition late. Its
-permits would then overlap with the next round, or were already used before its restart,
-so it takes no part in that round. A replica that has kept up with the log for
-``LATE_S`` without a break cannot be later than ``LATE_S``, and the leader waits that
-long.
+A replica that was stopped, was partitioned or has just started may apply a transition
+late. Its permits would then overlap with the next round, or were already used before
+its restart, so it takes no part in that round. A replica that has kept up with the log
+for ``LATE_S`` without a break cannot be later than ``LATE_S``, and the leader waits
+that long.
 """
 
 import math
@@ -42,18 +42,19 @@ from registry.selection.pools import address_of
 
 # How often a replica asks the others for permits.
 ASK_EACH_S = 1.0
-# One pick looks at so many half-open instances, and the next pick at the next ones.
-# Otherwise a large version that was rolled back would slow down every pick.
+# One pick examines at most this many half-open instances, and the next pick continues
+# with the following ones. Otherwise a large version that was rolled back would slow
+# down every pick.
 MAX_PER_PICK = 10
 
 
 @dataclass(slots=True)
 class Deal:
-    """The part of this replica in one round of trial calls to one instance."""
+    """This replica's share of one round of trial calls to one instance."""
 
     key: Key
     epoch: int
-    # The idle permits.
+    # The number of idle permits.
     left: int
     # Until when a trial call may begin, and when all must have ended.
     until_s: float
@@ -91,7 +92,7 @@ class TrialPermits(Listener):
         self._deals.clear()
 
     def __contains__(self, name: str) -> bool:
-        """Return whether a pick of a service may be a trial call, or ask for one."""
+        """Return whether this replica takes part in a trial round of the service."""
         return name in self._deals
 
     def find(
@@ -181,7 +182,7 @@ class TrialPermits(Listener):
                 )
 
     def changed(self, keys: list[Key]) -> None:
-        """Take the permits that a transition deals, and drop those that are void."""
+        """Take the permits that a transition hands out, and drop outdated ones."""
         if not self._deals and not self._catalog.breakers:
             return  # The usual case. This runs for each registration.
         for key in keys:
@@ -194,7 +195,7 @@ class TrialPermits(Listener):
                 continue
             self._drop(key)
             # Later changes of the instance must not bring used permits back, so only
-            # the entry that is being applied can deal.
+            # the log entry that is being applied can hand out permits.
             is_dealt_now = breaker.epoch >> POSITION_BITS == self._catalog.index
             if is_dealt_now and self._steady_s() >= LATE_S:
                 own = (n for node_id, n in breaker.permits if node_id == self._node_id)

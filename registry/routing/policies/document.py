@@ -1,6 +1,6 @@
 """From a Policy to its JSON document. Pure.
 
-The reverse of `rules`, which reads the same policy from this document.
+This is the reverse of `rules`, which reads a policy from such a document.
 """
 
 from enum import StrEnum

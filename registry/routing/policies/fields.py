@@ -1,9 +1,8 @@
 """The lists and objects of a policy document. Pure.
 
-Other bodies are refused at their first mistake. The kinds in this file go on, so that
-an author can correct all mistakes at once: their context is the list of mistakes.
-Names and words may differ from ours in case, ``_`` and ``-``. Names from the document
-are cut in each message, so the cost is bounded by the size of the document.
+Other request bodies are refused at their first mistake. The kinds in this file keep
+checking, so that an author can correct all mistakes at once: their context is the list
+of mistakes.
 """
 
 from collections.abc import Callable, Iterable
@@ -82,7 +81,8 @@ def struct(
     defaults = {f.name: f.default for f in described}
     kinds = {field.name: field.kind for field in table}
     names = Names(kinds)
-    # For a field that was written one level too high.
+    # The names of nested fields, to suggest the right path for a field that was written
+    # one level too high.
     deeper = Names(
         [],
         also={
@@ -120,7 +120,8 @@ def struct(
         }
         if len(mistakes) > before:
             return None
-        # Without defaults, as msgspec leaves them out only if they are the same object.
+        # Do not pass values that equal their defaults: msgspec omits a default from the
+        # encoding only if it is the very same object.
         made = made_as(**{k: v for k, v in taken.items() if v != defaults[k]})
         mistakes += [f"{path}.{c}" if path else c for c in conflicts(made)]
         return made

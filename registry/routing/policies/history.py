@@ -20,7 +20,10 @@ _PHASES = {
 def history_of(
     catalog: Catalog, name: str, author: Callable[[str], str]
 ) -> PolicyChanges:
-    """Return the answer. ``author`` shows a token's name as the client may see it."""
+    """Return a service's policy history, newest first.
+
+    ``author`` turns a token's name into what the client may see.
+    """
     kept = catalog.policies.changes(name)
     changes = [
         ChangeOfPolicy(

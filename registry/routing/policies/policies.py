@@ -28,7 +28,7 @@ from registry.routing.policies.rules import read
 from registry.wire.versions import feature_is_off
 from registry.wording.enumerations import in_words
 
-# Expected by a change that replaces any policy.
+# The ``expected`` position of a change that replaces any policy.
 WHATEVER = -1
 # The position of the default policy.
 NONE = 0
@@ -41,7 +41,7 @@ class PolicyWritten:
     position: int
     index: int
     at_ms: int
-    # False: there was no policy to remove.
+    # False if there was no policy to remove.
     is_changed: bool = True
 
 
@@ -54,7 +54,10 @@ def parsed(document: object, name: ServiceName) -> Policy:
 
 
 class Policies:
-    """Writes raise a leaf of NotReplicated, or OutcomeUnknown."""
+    """Reads and writes policies.
+
+    Writes raise a subclass of NotReplicated, or OutcomeUnknown.
+    """
 
     def __init__(self, context: ReplicaContext) -> None:
         self._proposals = context.proposals
@@ -154,7 +157,10 @@ class Policies:
     async def note_applied(
         self, name: ServiceName, route: Route | None, expected: int, deadline_s: float
     ) -> int:
-        """Return the log index. Raises PolicyChanged, or UpgradePending."""
+        """Record the default route of an applied file, and return the log index.
+
+        Raises PolicyChanged, or UpgradePending.
+        """
         at_ms = self._clock.wall_ms()
         command = NoteApplied(name=name, route=route, expected=expected, at_ms=at_ms)
         proposed = await self._proposals.propose(command, deadline_s=deadline_s)
@@ -165,7 +171,8 @@ class Policies:
     def former(self, name: ServiceName, to: int, latest: int | None) -> PolicyChange:
         """Return the change at a position of a service's history.
 
-        Raises PolicyChanged if that is not kept, or ``latest`` is not the last one.
+        Raises PolicyChanged if that change is no longer kept, or if ``latest`` is not
+        the position of the last change.
         """
         kept = self._catalog.policies.changes(name)
         if kept and latest not in (None, kept[-1].position):

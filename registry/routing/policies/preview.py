@@ -1,4 +1,4 @@
-"""What a policy would do with the instances that are there. It writes nothing."""
+"""Previews what a policy would do with the current instances. Writes nothing."""
 
 from collections import Counter
 from collections.abc import Iterator
@@ -21,7 +21,7 @@ from registry.selection.destinations import Callee
 from registry.selection.shares import fractions_of, shares_of
 from registry.wire.policies import PolicyPreview, RoutePreview, VersionShare
 
-# The versions that one route shows. The largest shares are kept.
+# The most versions that one route shows. The largest shares are kept.
 MAX_VERSIONS = 100
 MAX_WARNINGS = 20
 
@@ -49,7 +49,7 @@ class Previewer:
         )
 
     async def preview(self, position: int | None = None) -> PolicyPreview:
-        """With the position of a former policy, this previews the undo to it."""
+        """Return the preview. For an undo, ``position`` names the former policy."""
         routes: list[RoutePreview] = []
         warnings: list[str] = []
         if self._ends_release:

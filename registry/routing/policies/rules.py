@@ -53,7 +53,7 @@ from registry.routing.policies.fields import (
 # The size of a policy as JSON, without defaults.
 MAX_POLICY_BYTES = 16 * 1024
 MAX_ROUTES, MAX_SHARES, MAX_MATCH, MAX_FAILOVER = 32, 16, 16, 3
-# The length of a list of statuses or errors.
+# The most items in a list of statuses or errors.
 MAX_WORDS = 64
 MAX_SUBSET_TAGS = MAX_SUBSET_METADATA = 16
 MAX_ATTRIBUTE_LENGTH = 256
@@ -61,7 +61,8 @@ MAX_ATTRIBUTE_LENGTH = 256
 RETRIED = ("connect_error", "reset", "timeout", "rejected")
 
 _HOUR_MS, _DAY_MS = 3_600_000, 86_400_000
-# A permit may be used in the first half, and its call takes the second half.
+# A trial permit may be used in the first half of ``half_open_timeout_ms``, and its call
+# takes the second half.
 _MIN_HALF_OPEN_MS = 2_000
 _MIN_BUCKET_MS = 100
 _SIZES = {WindowType.TIME: (1_000, _HOUR_MS), WindowType.COUNT: (1, 10_000)}
@@ -107,7 +108,8 @@ def _of_breaker(breaker: BreakerSettings) -> Iterator[str]:
     for ignored in breaker.ignore_statuses:
         for status in breaker.error_statuses:
             if ignored in (status, f"{status[0]}xx"):
-                # Ignored statuses take precedence, so it would never be an error.
+                # Ignored statuses take precedence, so this status would never count as
+                # an error.
                 rule = f"may not hold {ignored}, as error_statuses holds {status}"
                 yield f"ignore_statuses {rule}"
 

@@ -25,6 +25,7 @@ async def paced_taker(
 def within(name: str, found: Destination | None) -> Destination | None:
     """Return a destination only if it is this service, in any datacenter.
 
-    Another service's `v2` is not ours, and a token may lack the right to discover it.
+    Another service's `v2` is not our `v2`, and the token may lack the permission to
+    discover that service.
     """
     return found if found and plain_name(found.name) == plain_name(name) else None

@@ -7,9 +7,10 @@ from registry.catalog.policies.policy import DEFAULT, Policy, Route, Subset
 from registry.catalog.policies.policy_history import Release, ReleasePhase
 from registry.wording.enumerations import in_words, listed
 
-# The versions that one sentence names.
+# The most versions that one sentence names.
 MAX_NAMED = 10
-# They name no version, as a token may set a policy without the right to discover.
+# These texts name no version, as a token may set a policy without the permission to
+# discover the service.
 _ENDINGS = {
     ReleasePhase.RUNNING: "a running release: the canary loses its present share",
     ReleasePhase.PROMOTED: "a promotion: the retired versions can get calls again",
@@ -92,7 +93,10 @@ def _route_change(was: Route | None, now: Route | None, policy: Policy) -> str:
 
 
 def _with_reserve(route: Route) -> str:
-    """A share of 0 % gets calls only if the others have no instance."""
+    """Say where a route sends its calls, and which subsets are in reserve.
+
+    A share of 0 % is in reserve: it gets calls only if the others have no instance.
+    """
     reserve = [
         "any other instance"
         if one.subset == Subset()
