@@ -106,7 +106,7 @@ SETTINGS: tuple[Setting, ...] = (
         "health_check.timeout_seconds",
         "HEALTH_CHECK_TIMEOUT",
         seconds(min_s=0.05, max_s=300),
-        "time-out of one check",
+        "timeout of one check",
     ),
     Setting(
         "health_check.failure_threshold",
@@ -151,8 +151,8 @@ SETTINGS: tuple[Setting, ...] = (
         "health_check.keep_body_from",
         "HEALTH_CHECK_KEEP_BODY_FROM",
         networks(or_none=True),
-        "keep the start of a failed check's answer if it comes from these networks; it"
-        " is always kept if it comes from the machine that registered the check",
+        "keep the start of a failed check's response if it comes from these networks;"
+        " it is always kept if it comes from the machine that registered the check",
     ),
     Setting(
         "health_check.tls_verify",
@@ -295,7 +295,7 @@ SETTINGS: tuple[Setting, ...] = (
         "auth.tokens_file",
         "SERVICE_REGISTRY_TOKENS_FILE",
         parse_path,
-        "file or folder of tokens and their rights; without it the API is open",
+        "file or folder of tokens and their permissions; without it the API is open",
     ),
     Setting(
         "auth.open_metrics",

@@ -112,12 +112,12 @@ GROUPS: dict[str, dict[str, Row]] = {
     },
     "Callers": {
         "registry_dependencies": (GAUGE, "Known pairs of a caller and a service"),
-        "registry_lookups_dropped_total": (COUNTER, "Look-ups whose caller was not"
+        "registry_lookups_dropped_total": (COUNTER, "Lookups whose caller was not"
             " recorded, because of a limit"),
         "registry_version_calls_dropped_total": (COUNTER, "Reported calls that"
-            " versions' figures may lack, because of a limit or an election"),
+            " versions' traffic metrics may lack, because of a limit or an election"),
         "registry_instance_calls_dropped_total": (COUNTER, "Reported calls that"
-            " instances' figures may lack"),
+            " instances' traffic metrics may lack"),
     },
     "Syncs": {
         "registry_syncs": (GAUGE, "Syncs that are current, applied, stale, gone or"
@@ -172,7 +172,7 @@ GROUPS: dict[str, dict[str, Row]] = {
             "method route"),
         "registry_fast_answers_total": (COUNTER, "Requests answered on the fast path"),
         "registry_fast_duration_seconds": (HISTOGRAM, "Time to answer on the fast path;"
-            " cached answers are sampled", "method route"),
+            " cached responses are sampled", "method route"),
         "registry_refusals_total": (COUNTER, "Writes answered with an error", "code"),
         "registry_connections_refused_total": (COUNTER, "Connections refused because"
             " too many were open"),
@@ -192,9 +192,9 @@ GROUPS: dict[str, dict[str, Row]] = {
             " did not read"),
     },
     "Other protocols": {
-        "registry_consul_queries": (GAUGE, "Consul queries whose answers are kept"
+        "registry_consul_queries": (GAUGE, "Consul queries whose responses are kept"
             " current"),
-        "registry_consul_query_bytes": (GAUGE, "Memory for answers to Consul queries"),
+        "registry_consul_query_bytes": (GAUGE, "Memory for Consul query responses"),
         "registry_host_names": (GAUGE, "Host names that this replica resolves for DNS"
             " and xDS"),
         "registry_host_names_unresolved": (GAUGE, "Host names that do not resolve"),
@@ -203,7 +203,7 @@ GROUPS: dict[str, dict[str, Row]] = {
     },
     "DNS, where it is served": {
         "registry_dns_questions_total": (COUNTER, "DNS queries answered", "rcode"),
-        "registry_dns_truncated_total": (COUNTER, "Truncated DNS answers"),
+        "registry_dns_truncated_total": (COUNTER, "Truncated DNS responses"),
         "registry_dns_malformed_total": (COUNTER,
             "Packets that were dropped, or got FORMERR"),
         "registry_dns_connections": (GAUGE, "Open TCP connections for DNS"),
@@ -252,8 +252,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_raft_commit_index": (GAUGE, "Last committed index"),
         "registry_raft_last_index": (GAUGE, "Last index in the log"),
         "registry_raft_peer_up": (GAUGE, "1 if this replica reaches the peer", "peer"),
-        "registry_tokens_differ": (GAUGE, "1 if the peer has other tokens or rights",
-            "peer"),
+        "registry_tokens_differ": (GAUGE, "1 if the peer has other tokens or"
+            " permissions", "peer"),
         "registry_raft_peer_lag": (GAUGE, "Entries that the peer has not applied yet",
             "peer"),
         "registry_raft_elections_won_total": (COUNTER, "Elections won by this replica"),
@@ -298,7 +298,7 @@ GROUPS: dict[str, dict[str, Row]] = {
             " Raft log"),
         "registry_raft_syncs_total": (COUNTER, "Fsyncs of the Raft log"),
         "registry_raft_slow_syncs_total": (COUNTER, "Fsyncs that took longer than an"
-            " election time-out"),
+            " election timeout"),
         "registry_raft_last_sync_seconds": (GAUGE, "Time of the last fsync, or of the"
             " running one if longer"),
         "registry_raft_disk_free_bytes": (GAUGE, "Free space for the data folder;"
@@ -355,7 +355,7 @@ GROUPS: dict[str, dict[str, Row]] = {
             " the first 1,000 are counted together", "service policy"),
         "registry_route_no_instance_total": (COUNTER, "Picks that found no instance",
             "reason"),
-        "registry_route_panic_picks_total": (COUNTER, "Picks of a cut-off instance,"
+        "registry_route_panic_picks_total": (COUNTER, "Picks of an ejected instance,"
             " because no other was left"),
         "registry_inflight": (GAUGE, "Tracked picks that are not reported yet"),
         "registry_picks_expired_total": (COUNTER, "Tracked picks that were not reported"
@@ -369,8 +369,8 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_breaker_watched": (GAUGE, "Instances whose reported calls this leader"
             " evaluates"),
         "registry_breaker_limit_refusals_total": (COUNTER, "Breakers kept closed"
-            " because too many instances were already cut off"),
-        "registry_panic": (GAUGE, "Services whose healthy instances are all cut off,"
+            " because too many instances were already ejected"),
+        "registry_panic": (GAUGE, "Services whose healthy instances are all ejected,"
             " and still called"),
         "registry_outcomes_heard_total": (COUNTER, "Reported calls that counted towards"
             " a breaker"),
@@ -418,7 +418,7 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_tasks": (GAUGE, "Tasks in the event loop"),
         "registry_memory_limit_bytes": (GAUGE, "Memory that this replica may use"),
         "registry_memory_held_bytes": (GAUGE, "Estimated memory of the caches, and of"
-            " the figures", "kind"),
+            " the traffic metrics", "kind"),
         "registry_memory_evictions_total": (COUNTER, "Entries dropped for lack of"
             " memory", "kind"),
         "process_start_time_seconds": (GAUGE, "Start time of the process since unix"

@@ -201,7 +201,7 @@ export function forceOpen(one) {
   const name = one.service_name, at = address(one);
   askFirst({
     name,
-    title: `Cut off ${at}?`,
+    title: `Eject ${at}?`,
     look: (policy) => withoutInstances(name, new Set([at]), policy),
     more: html`
       <p class="dim">Calls in progress are not interrupted. If the instance deregisters and registers again, its circuit breaker closes.
@@ -210,7 +210,7 @@ export function forceOpen(one) {
     label: "Force open",
     run: async (fields) => {
       await setBreaker(one, "force-open", fields);
-      return `${at} is cut off.`;
+      return `${at} is ejected.`;
     },
   });
 }
@@ -221,13 +221,13 @@ function opened(one) {
   if (!now) return [{ key: "gone", isBad: true, text: `${at} is no longer registered.` }];
   if (now.status !== "healthy") return [{ key: now.status, text: `This instance is ${now.status}, so it receives no calls either way.` }];
   if (now.listed) return [{ key: "listed", text: "This instance already receives calls and will continue to." }];
-  return [{ key: "back", isBad: true, text: `This instance receives calls again immediately. Why it was cut off: ${causeText(now.breaker_cause)}.` }];
+  return [{ key: "back", isBad: true, text: `This instance receives calls again immediately. Why it was ejected: ${causeText(now.breaker_cause)}.` }];
 }
 
 export function forceClosed(one) {
   const at = address(one);
   askFirst({
-    title: `Never cut off ${at}?`,
+    title: `Never eject ${at}?`,
     look: () => opened(one),
     more: html`
       <p class="dim">This forces the circuit breaker closed: the instance stays listed while it is healthy, however many calls to it fail.</p>

@@ -93,7 +93,7 @@ async function once(path, { method = "GET", body, headers } = {}) {
   try {
     answer = await request(path, options);
   } catch (error) {
-    const why = error.name === "TimeoutError" ? "this replica did not answer in time" : "this replica cannot be reached";
+    const why = error.name === "TimeoutError" ? "this replica did not respond in time" : "this replica cannot be reached";
     throw new Refused(0, { detail: method === "GET" ? why : `${why}; the change may or may not have been made` });
   }
   if (!answer.ok) throw await refusal(answer);

@@ -150,7 +150,7 @@ function Freshness() {
     told.push(`No live connection to this replica${picture.trouble ? ` (${picture.trouble})` : ""}; reconnecting.${when}`);
   }
   if (tooMany) told.push(`${plural(tooMany, "instance")} are registered, more than this page can hold. To see one service, open /?service=NAME.`);
-  if (catalog.query === null) told.push(html`Your token may not see any service: it lacks the right <code>discover</code>.`);
+  if (catalog.query === null) told.push(html`Your token may not see any service: it lacks the permission <code>discover</code>.`);
   if (picture.doubt) told.push(`${picture.doubt}.`);
   return html`<ul id="freshness" role="status">${told.map((text) => html`<li>${text}</li>`)}</ul>`;
 }

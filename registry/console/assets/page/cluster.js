@@ -19,7 +19,7 @@ export const cluster = {
         const { body } = await ask("cluster");
         Object.assign(cluster, { state: { findings: [], ...body }, heardAt: Date.now(), trouble: "" });
       } catch (error) {
-        cluster.trouble = `This replica does not answer (${error.message}).`;
+        cluster.trouble = `This replica does not respond (${error.message}).`;
       }
       for (const listener of listeners) listener({});
       await new Promise((done) => setTimeout(done, ASK_EACH_MS));

@@ -42,7 +42,7 @@ export function withoutInstances(name, removed, policy) {
   }
   if (rest.isPanic) {
     return [{ key: "panic", isBad: true, affects: [name],
-      text: `All other instances are cut off because calls to them fail. Callers of ${name} will be sent to ${they(rest.listed.length, "one of them", "of them")} anyway${unless}.${failover}` }];
+      text: `All other instances are ejected because calls to them fail. Callers of ${name} will be sent to ${they(rest.listed.length, "one of them", "of them")} anyway${unless}.${failover}` }];
   }
   const facts = [{ key: rest.listed.length === 1 ? "one" : "others", isBad: false, affects: [name], text: rest.listed.length === 1
     ? `Only one healthy instance of ${name} will be left: ${address(rest.listed[0])} will take all calls.`

@@ -26,7 +26,7 @@ const TOLD = ["none_left", "none_healthy", "gone", "expired", "draining", "break
 const exactly = (seconds) => seconds < 100 ? `${Number(seconds.toFixed(2))} s` : duration(seconds);
 
 const planText = ({ interval_seconds: interval, timeout_seconds: timeout, failures, successes }) =>
-  `every ${exactly(interval)}, time-out ${exactly(timeout)}. Unhealthy after ${plural(failures, "failure")}, healthy again after ${plural(successes, "pass", "passes")}.`;
+  `every ${exactly(interval)}, timeout ${exactly(timeout)}. Unhealthy after ${plural(failures, "failure")}, healthy again after ${plural(successes, "pass", "passes")}.`;
 
 function checkText(check) {
   const { kind, path: at, expected_status: status } = check;
@@ -94,11 +94,11 @@ function Facts({ told }) {
 }
 
 const BREAKERS = {
-  open: "Open: the instance is cut off because calls to it fail.",
+  open: "Open: the instance is ejected because calls to it fail.",
   half_open: "Half open: the instance receives a few trial calls. If they succeed, the breaker closes.",
-  forced_open: "Forced open: an operator has cut the instance off.",
-  disabled: "Forced closed: the instance is never cut off, however many calls to it fail.",
-  monitor: "Monitor only: calls to the instance fail, but the service's policy does not cut it off.",
+  forced_open: "Forced open: an operator has ejected the instance.",
+  disabled: "Forced closed: the instance is never ejected, however many calls to it fail.",
+  monitor: "Monitor only: calls to the instance fail, but the service's policy does not eject it.",
 };
 
 function Breaker({ one, found }) {
@@ -111,7 +111,7 @@ function Breaker({ one, found }) {
         ["Why", !hasBreakerCause(one) && causeText(one.breaker_cause)],
         ["Since", !hasBreakerCause(one) && found?.since && html`<${Since} time=${found.since} /> ago`],
         ["Ends", found && (found.until ? html`<${Until} time=${found.until} />` : one.breaker !== "half_open" && "when reset manually")],
-        ["Cut off", found?.ejections > 1 && `${plural(found.ejections, "time")} in a row`],
+        ["Ejected", found?.ejections > 1 && `${plural(found.ejections, "time")} in a row`],
       ]} />`}
       <${Buttons} id="breaker" of=${[
         one.breaker !== "forced_open" && { label: "Force open …", act: () => forceOpen(one), why },

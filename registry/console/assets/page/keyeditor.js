@@ -80,7 +80,7 @@ export function KeyEditor({ name: given, opened = ABSENT, close }) {
       ${
         isOutdated &&
         html`<div class="conflict" role="alert">
-          <p><b>${isUnsure ? "An answer was lost, so your change may have been saved." : why}</b> The registry now has:</p>
+          <p><b>${isUnsure ? "A response was lost, so your change may have been saved." : why}</b> The registry now has:</p>
           <${Value} name=${name} pair=${current} />
           ${!isNew && html`<button type="button" onClick=${() => setBase(current)}>Continue with my text</button>`}</div>`
       }

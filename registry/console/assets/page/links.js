@@ -31,7 +31,7 @@ class Links {
 
   // Why the copy must not be shown as current; empty if it may be.
   get trouble() {
-    return this.failure?.message ?? (this.question?.isOverdue ? "waiting for a new answer from this replica" : "");
+    return this.failure?.message ?? (this.question?.isOverdue ? "waiting for a response from this replica" : "");
   }
 
   // The datacenters to which a service may fail over. They need not have an instance of it.

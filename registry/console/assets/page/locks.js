@@ -111,7 +111,7 @@ export function Locks({ query }) {
       <input type="search" name="search" aria-label="Search locks" placeholder="Name, holder or token …" autocomplete="off"
         autocapitalize="none" spellcheck="false" maxlength=${MAX_SEARCH} value=${search}
         onInput=${(event) => replace(["locks"], { search: event.target.value })} />
-      ${!may("discover") && html`<small class="dim">You see only the locks in your token's right lock, and the elections of its services.</small>`}
+      ${!may("discover") && html`<small class="dim">You see only the locks in your token's lock permission, and the elections of its services.</small>`}
     </div>
     <section class="card" id="locks" aria-label="Locks">
       <${Trouble} answer=${answer} />

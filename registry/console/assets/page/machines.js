@@ -80,7 +80,7 @@ const COLUMNS = [
   { id: "instances", title: "Instances", width: "6rem", isCount: true, sortKey: (row) => row.total,
     draw: (row) => row.total > 0 && html`<${Fraction} part=${row.listed} whole=${row.total} sentence=${`${row.listed} of ${row.total} listed`} />` },
   { ...countColumn("unhealthy", "Unhealthy"), id: "failing", width: "5.5rem" }, // the id is in shared links
-  countColumn("cutOff", "Cut off"),
+  countColumn("cutOff", "Ejected"),
   countColumn("lost", "Lost"),
   listColumn("zone", "Zone", "minmax(7rem, .3fr)", (row) => row.zones, 1),
   listColumn("services", "Services", "minmax(0, 1.3fr)", (row) => row.services),
@@ -109,7 +109,7 @@ export function Machines({ query }) {
       <span />
     </div>
     ${(refused || isOverdue) && html`
-      <p class="refused" role="alert">The machines cannot be read now: ${refused?.message ?? "the answer is late"}.
+      <p class="refused" role="alert">The machines cannot be read now: ${refused?.message ?? "the response is late"}.
         ${body && html` This list is <${Since} time=${new Date(heardAt).toISOString()} /> old.`}</p>`}
     <${FailureSummary} failures=${failures} />
     <div class="filters" role="search">

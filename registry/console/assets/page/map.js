@@ -182,7 +182,7 @@ function Links({ title, nodes, limit = MAX_LINKS }) {
 const Loading = () => html`<p role="status">Loading …</p>`;
 
 function Status({ body, refused, isOverdue }) {
-  if (isOverdue) refused ??= { message: "waiting for a new answer from this replica" };
+  if (isOverdue) refused ??= { message: "waiting for a response from this replica" };
   if (refused) return html`<p class="refused" role="status">${body ? "This map may be out of date" : "Who calls whom is not known"}: ${whyUnknown(refused)}.</p>`;
   return !body && html`<${Loading} />`;
 }

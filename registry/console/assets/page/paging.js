@@ -22,7 +22,7 @@ export function useSettled(text) {
 export function Trouble({ answer: { body, refused, isOverdue, heardAt } }) {
   if (!refused && !isOverdue) return body ? null : html`<p class="dim" role="status">Loading …</p>`;
   const why =
-    refused?.status === 404 ? "this replica runs an older version" : (refused?.message ?? "the answer is late");
+    refused?.status === 404 ? "this replica runs an older version" : (refused?.message ?? "the response is late");
   return html`
     <p class="refused" role="alert">This list cannot be read now: ${why}.
       ${body && html` It is <${Since} time=${new Date(heardAt).toISOString()} /> old.`}</p>`;

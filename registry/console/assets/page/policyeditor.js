@@ -12,12 +12,12 @@ const written = (document) => JSON.stringify(document, null, 2);
 const BALANCING = [["", "the registry's default"], ["round_robin", "round robin"], ["weighted", "weighted"], ["least_connections", "least connections"],
   ["p2c", "power of two choices"], ["adaptive", "adaptive"], ["consistent_hash", "consistent hash"]];
 const ZONES = [["prefer", "prefer the caller's zone"], ["require", "only the caller's zone"], ["ignore", "any zone"]];
-const MODES = [["", "the registry's default"], ["enforce", "cut off instances whose calls fail"], ["monitor", "only mark such instances"], ["disabled", "off"]];
+const MODES = [["", "the registry's default"], ["enforce", "eject instances whose calls fail"], ["monitor", "only mark such instances"], ["disabled", "off"]];
 const NUMBERS = [
-  ["breaker.consecutive_errors", "Cut off after failures in a row", "0 turns this rule off."],
-  ["breaker.failure_rate_pct", "Cut off at a failure rate of (%)"],
-  ["breaker.open_ms", "Cut off for at least (ms)"],
-  ["breaker.max_ejection_pct", "Cut off at most (% of the instances)"],
+  ["breaker.consecutive_errors", "Eject after failures in a row", "0 turns this rule off."],
+  ["breaker.failure_rate_pct", "Eject at a failure rate of (%)"],
+  ["breaker.open_ms", "Eject for at least (ms)"],
+  ["breaker.max_ejection_pct", "Eject at most (% of the instances)"],
 ];
 
 // A replica that has just started sends no ETag yet.

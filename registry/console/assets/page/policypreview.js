@@ -36,7 +36,7 @@ export function PolicyPreview({ name, policy }) {
   if (refused?.status === 400) return null;
   if (refused) {
     const why =
-      { 0: "this replica does not answer", 404: "this replica runs an older version" }[refused.status] ??
+      { 0: "this replica does not respond", 404: "this replica runs an older version" }[refused.status] ??
       refused.message;
     return html`<p class="refused">The real shares of the versions are not known: ${why}.</p>`;
   }

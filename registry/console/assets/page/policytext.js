@@ -92,8 +92,8 @@ function* routeTexts(routes) {
 }
 
 function breakerText({ mode, consecutive_errors: errors, consecutive_connect_errors: refused, failure_rate_pct: rate, min_calls: least, slow_ms: slow, slow_rate_pct: slowRate, window }) {
-  if (mode === "disabled") return "No instance is cut off, however many calls to it fail.";
-  if (mode === "monitor") return "No instance is cut off. The registry only shows which ones it would cut off.";
+  if (mode === "disabled") return "No instance is ejected, however many calls to it fail.";
+  if (mode === "monitor") return "No instance is ejected. The registry only shows which ones it would eject.";
   const within = window.type === "time" ? `within ${seconds(window.size)}` : `of the last ${window.size}`;
   const reasons = [
     errors > 0 && `${plural(errors, "call")} in a row ${errors === 1 ? "fails" : "fail"}`,
@@ -101,7 +101,7 @@ function breakerText({ mode, consecutive_errors: errors, consecutive_connect_err
     `${rate} % of at least ${plural(least, "call")} ${within} fail`,
     slowRate > 0 && `${slowRate} % take more than ${seconds(slow)}`,
   ].filter(Boolean);
-  return `An instance is cut off if ${reasons.slice(0, -1).join(", ")}${reasons.length > 1 ? " or " : ""}${reasons.at(-1)}.`;
+  return `An instance is ejected if ${reasons.slice(0, -1).join(", ")}${reasons.length > 1 ? " or " : ""}${reasons.at(-1)}.`;
 }
 
 function sentences({ balancing, breaker, routes, failover, retry, timeout_ms: timeout, explicit = [] }) {
@@ -109,8 +109,8 @@ function sentences({ balancing, breaker, routes, failover, retry, timeout_ms: ti
   if (balancing.slow_start_ms) told.push(`A new instance gets its full share of the calls after ${seconds(balancing.slow_start_ms)}.`);
   told.push(breakerText(breaker));
   if (breaker.mode !== "disabled" && breaker.mode !== "monitor") {
-    if (breaker.compare === false) told.push("It is cut off even if the other instances do no better.");
-    told.push(`An instance that is cut off is tried again after ${seconds(breaker.open_ms)}. At most ${breaker.max_ejection_pct} % of the healthy instances are cut off at a time.`);
+    if (breaker.compare === false) told.push("It is ejected even if the other instances do no better.");
+    told.push(`An instance that is ejected is tried again after ${seconds(breaker.open_ms)}. At most ${breaker.max_ejection_pct} % of the healthy instances are ejected at a time.`);
   }
   if (failover.length) told.push(`If no instance is left, calls go to ${failover.join(", then to ")}.`);
   told.push(retry.attempts > 1 ? `Clients are advised to try a call up to ${retry.attempts} times.` : "Clients are advised not to retry failed calls.");

@@ -65,7 +65,7 @@ export function Replica({ id }) {
     ${!findings.length && !trouble && (isOwn || member.degraded) && html`<p>This replica has no known problems.</p>`}
     <section class="card" aria-label="State">
       <h2>${isOwn ? "State" : `As ${state.node_id} sees it`}</h2>
-      ${trouble && html`<p class="refused">This is the state at ${clock(heardAt)}; ${state.node_id} has not answered since. Try another replica: <${OtherPages} but=${state.node_id} /></p>`}
+      ${trouble && html`<p class="refused">This is the state at ${clock(heardAt)}; ${state.node_id} has not responded since. Try another replica: <${OtherPages} but=${state.node_id} /></p>`}
       <dl class="known">${facts(cluster, member).map(([name, value]) => html`<dt>${name}</dt><dd>${value || html`<span class="dim">unknown</span>`}</dd>`)}</dl>
     </section>
     ${isOwn && html`<${Traffic} />`}

@@ -24,7 +24,7 @@ export function OtherPages({ but }) {
 function verdict() {
   const { state, trouble, heardAt } = cluster;
   if (!state) return trouble ? ["warn", "The state of the cluster is unknown", trouble] : ["calm", "Loading …", ""];
-  if (trouble) return ["warn", "The current state of the cluster is unknown", html`This replica has not answered since ${clock(heardAt)}. Try another replica: <${OtherPages} but=${state.node_id} />`];
+  if (trouble) return ["warn", "The current state of the cluster is unknown", html`This replica has not responded since ${clock(heardAt)}. Try another replica: <${OtherPages} but=${state.node_id} />`];
   const { members, leader, degraded, findings } = state;
   const inContact = members.filter((one) => cluster.judge(one)[1] !== "unreachable").length;
   const replicas = `${inContact} of ${plural(members.length, "replica")} ${inContact === 1 ? "is" : "are"} reachable`;

@@ -182,7 +182,7 @@ export function Services({ query }) {
     ${gap && html`<p class="banner" id="gap">${gap}</p>`}
     ${["down", "degraded"].map((health) => html`<${Unmatched} health=${health} names=${unmatched.filter((row) => row.health === health).map((row) => row.name)} />`)}
     ${shown.length > 0 && html`
-      <p class="find-note dim" id="figures">${calls.gap || "The figures cover the calls reported in the last minute."}
+      <p class="find-note dim" id="figures">${calls.gap || "The traffic metrics cover the calls reported in the last minute."}
         ${!isNarrow && FIGURES.some(({ id }) => id === sortedBy) && " Rows keep their order while you point at them."}</p>`}
     <${Table} label="Services" columns=${columns} rows=${shown} linkOf=${(row) => link(["services", row.name], kept)}
       sort=${sort} sorted=${(next) => replace(["services"], { ...kept, level, sort: next })} />

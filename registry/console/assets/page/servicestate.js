@@ -28,7 +28,7 @@ export function useServiceState(name, changes) {
   const trouble =
     troubleOf(answer) ||
     catalog.lag ||
-    (answer.body && answer.isOverdue ? "waiting for a new answer from this replica" : "");
+    (answer.body && answer.isOverdue ? "waiting for a response from this replica" : "");
   return { state: trouble ? null : answer.body, trouble, last: answer.body, heardAt: answer.heardAt };
 }
 

@@ -16,7 +16,7 @@ export const isTroubled = (health) => health === "down" || health === "degraded"
 
 // Why the last request for states gave no current answer; empty if it did.
 export function troubleOf({ refused, headers }) {
-  if (refused) return refused.status === 404 ? "a replica of an older version has answered" : refused.message;
+  if (refused) return refused.status === 404 ? "a replica of an older version has responded" : refused.message;
   return headers?.has("X-Registry-Stale") ? "this replica has lost contact with the leader" : "";
 }
 
@@ -49,7 +49,7 @@ class States {
 
   // Why the copy must not be shown as current; empty if it may be, or if the first answer is awaited.
   get trouble() {
-    return this.failure || (this.counts && this.question.isOverdue ? "waiting for a new answer from this replica" : "");
+    return this.failure || (this.counts && this.question.isOverdue ? "waiting for a response from this replica" : "");
   }
 
   get isCurrent() {

@@ -14,7 +14,7 @@ import { ago, localTime, Mark, some } from "./words.js";
 const LISTS = ["register", "discover", "report", "policy", "lock", "link", "read_keys", "write_keys"];
 const FLAGS = ["backup", "admin"];
 const RIGHTS = [...LISTS, ...FLAGS, "per_second"];
-const TITLES = ["Token", "Rights", "Source", "Expires", "Last use, to the hour"];
+const TITLES = ["Token", "Permissions", "Source", "Expires", "Last use, to the hour"];
 
 // A key may hold commas and blanks, so each has a line of its own.
 const isOfKeys = (right) => right.endsWith("_keys");
@@ -58,7 +58,7 @@ const create = (write) => ({
   label: "Create",
   run: (typed) => {
     if (![...LISTS, ...FLAGS].some((right) => typed[right]?.trim()))
-      throw new Error("the token needs a right, such as register or discover");
+      throw new Error("the token needs a permission, such as register or discover");
     return write(`Created ${typed.name}.`, "POST", "tokens", edited({}, typed));
   },
 });
@@ -99,7 +99,7 @@ const Result = ({ message, secret, unconfirmed, without_tokens: open, files, als
   <section class="card" id="token-result" role="status">
     <p><b>${message}</b> ${secret && "Copy its secret now: it is shown only once."}</p>
     ${secret && html`<${Copyable} text=${secret} what="the secret" />`}
-    ${unconfirmed.length > 0 && html`<p class="refused">Not confirmed by ${some(unconfirmed)}: former secrets and rights may still work there.</p>`}
+    ${unconfirmed.length > 0 && html`<p class="refused">Not confirmed by ${some(unconfirmed)}: former secrets and permissions may still work there.</p>`}
     ${open.length > 0 && html`<p class="refused">Tokens are off at ${some(open)}: every client gets in there.</p>`}
     ${Object.entries(files).map(([member, names]) => html`<p class="refused">The tokens file of ${member} still admits ${some(names)}: remove the entry there.</p>`)}
     ${others && html`<p class="refused">The cluster still admits its accounts as ${some(others)}.</p>`}
@@ -154,7 +154,7 @@ export function Tokens({ query }) {
     </div>
     <section class="card" id="tokens" aria-label="Tokens">
       <${Trouble} answer=${answer} />
-      ${unanswered.length > 0 && html`<p class="refused">This list lacks the tokens file of ${some(unanswered)}, which did not answer.</p>`}
+      ${unanswered.length > 0 && html`<p class="refused">This list lacks the tokens file of ${some(unanswered)}, which did not respond.</p>`}
       <table>
         <thead><tr>${TITLES.map((title) => html`<th scope="col">${title}</th>`)}<td></td></tr></thead>
         <tbody>${tokens.map((token) => html`<${Row} token=${token} since=${since} button=${button} />`)}</tbody>

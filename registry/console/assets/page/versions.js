@@ -19,7 +19,7 @@ const MAX_INSTANCES = 5_000; // the registry's limit
 const FIRST_ROWS = 6;
 
 const whyOutdated = (answer) =>
-  troubleOf(answer) || catalog.lag || (answer.isOverdue ? "this replica answers late" : "");
+  troubleOf(answer) || catalog.lag || (answer.isOverdue ? "this replica responds late" : "");
 
 // Returns { traffic, trouble }. traffic is null until a replica has answered; one of an older version never does.
 // trouble says why it is out of date. changes: see useAnswer().
@@ -37,7 +37,7 @@ export function useAllTraffic() {
   const body = trouble ? null : answer.body;
   const byName = useMemo(() => new Map(body?.services.map((one) => [one.service_name, one])), [body]);
   if (trouble) return { byName, gap: `Calls, errors and p95 are unknown: ${trouble}.` };
-  return { byName, gap: body?.left_out ? `The figures of ${plural(body.left_out, "service")} are left out.` : "" };
+  return { byName, gap: body?.left_out ? `Traffic metrics omit ${plural(body.left_out, "service")}.` : "" };
 }
 
 // Returns a function: instance -> its calls of the last minute, if there are any and the answer is current.
@@ -128,7 +128,7 @@ export function Versions({ told: { traffic, trouble }, styleOf }) {
   return html`
     <section class="card versions" aria-label="Versions">
       <h2>Versions</h2>
-      ${trouble && html`<p class="refused">${capitalized(trouble)}, so these figures may be out of date.</p>`}
+      ${trouble && html`<p class="refused">${capitalized(trouble)}, so these traffic metrics may be out of date.</p>`}
       <table>
         <thead><tr>${titles.map((title) => html`<th scope="col">${title}</th>`)}</tr></thead>
         <tbody>

@@ -122,7 +122,7 @@ async def test_callers_get_failing_instances_once_the_last_good_one_is_drained()
         await _open(harness, page)
         await page.click("button", "Drain …")
         await page.until_shows(
-            "All other instances are cut off because calls", within=FACTS
+            "All other instances are ejected because calls", within=FACTS
         )
         await page.click("dialog button.main")
         await page.until_shows("10.0.0.1:80 is drained.")
@@ -158,7 +158,7 @@ async def test_breaker_is_forced_open_with_a_limit_and_reset() -> None:
         await page.write("bad build", into="dialog input[name=reason]")
         await page.click("dialog button.main")
 
-        await page.until_shows("an operator has cut the instance off.")
+        await page.until_shows("an operator has ejected the instance.")
         (breaker,) = (await harness.get("/breakers?service=shop")).json["breakers"]
         assert breaker["state"] == "forced_open"
         assert breaker["limit_ms"] == 3_600_000

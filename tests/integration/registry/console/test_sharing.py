@@ -24,7 +24,7 @@ async def test_an_instance_behind_another_shows_its_own_state_and_body() -> None
 
         await page.until_shows(MARKUP)
         await page.until_shows("because another instance there is healthy")
-        await page.until_shows("Every 0.5 s, time-out 30 s. Unhealthy after 10")
+        await page.until_shows("Every 0.5 s, timeout 30 s. Unhealthy after 10")
         await page.until_shows("healthy again after 4 passes")
         await page.until_shows("pg-replica 10.0.0.5:5432 healthy")
         mark = "document.querySelector('.title .mark').textContent"

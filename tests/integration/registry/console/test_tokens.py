@@ -34,7 +34,7 @@ async def test_the_life_of_a_token() -> None:
         await page.click("main button", "Create")
         await page.write("useless", into="dialog [name=name]")
         await page.click("dialog button", "Create")
-        await page.until_shows("needs a right")
+        await page.until_shows("needs a permission")
         await page.click("dialog button", "Cancel")
         await page.until_gone("dialog")
 
