@@ -2,7 +2,7 @@
 
 Each command is a msgpack map with its ``type`` and the ``schema`` that it needs. An
 older version would not see a new field, so a command that uses one must need a newer
-schema: see ``BRINGS`` and ``needing``. The exception is a field that the handler
+schema: see ``SchemaOf`` and ``needing``. The exception is a field that the handler
 ignores until its schema is agreed. Wall times are for people. They only decide
 how many instances count as lost; see ``setbacks``.
 """
@@ -17,6 +17,7 @@ import msgspec
 
 from registry.catalog.policies.policy import Policy, Route, newer_fields
 from registry.catalog.policies.policy_history import Release
+from registry.catalog.rules import BRINGS, SchemaOf
 from registry.catalog.tokens.entries import StoredToken
 from registry.model import (
     BreakerState,
@@ -28,70 +29,6 @@ from registry.model import (
 )
 from registry.names.remote_names import is_remote
 
-# What each schema brings. Operators read it before they finalize an upgrade.
-BRINGS = {
-    2: "checks chosen by each service, exclusive addresses, status with a heartbeat",
-    3: "breakers that all replicas share, policies of services",
-    4: "log lines about the catalog that survive the death of the leader",
-    5: "deregistering with tokens that are limited to some services",
-    6: "one instance for all spellings of an address, such as fd00::a and [FD00::A]",
-    7: "several checks for an instance, warnings, maintenance: Consul's API needs them",
-    8: "checks of another port, or that cannot be made, keep an instance alive",
-    9: "an instance for each id of Consul and Eureka, machines, `checks` in our API,"
-    " bodies of failed checks, two services at an exclusive address",
-    10: "`registry sync`: copies of pods, containers and files",
-    11: "services that are down, and who calls whom",
-    12: "no token takes over a name, or erases a tombstone, of another token's service;"
-    " copies end with their lease when a sync's token loses their service;"
-    " a name stays with its Kubernetes namespace;"
-    " a sync that cannot read one namespace is stale;"
-    " a check fails whatever its note says; an incomplete snapshot is refused;"
-    " `registry expect`, lost instances, services that keep crashing, no outage by a"
-    " maintenance or by one look-up; copies that die with their sync leave the lists;"
-    " `registry canary`, the calls of each version, the history of policies;"
-    " Consul's keys, sessions and transactions; locks and elections;"
-    " links to other datacenters",
-    13: "Consul's sessions can end with their machine;"
-    " a service is `crashing` however many of its instances keep failing;"
-    " a failover also replaces cut-off instances, and avoids vacated addresses;"
-    " callers that a failover does not serve make a service down;"
-    " a lead ends when its id registers at another address;"
-    " `registry canary --unlist`; seven replicas; `registry apply` and `dump`;"
-    " tokens in the cluster, and the last use of each token",
-    14: "policies with `timeout_ms`, `explicit`, `breaker.compare` or the strategy"
-    " `adaptive`; given-up calls count in the traffic and the state of a service;"
-    " `registry apply` knows whether a file's shares of versions have changed;"
-    " records of the past end early when memory is short;"
-    " a reserve for light users at each shared limit",
-}
-# The schemas that commands and stored records need. What the catalog does once a schema
-# is agreed stands in ``rules``.
-OWN_CHECKS = 2
-BREAKERS_AND_POLICIES = 3
-SHIPPED_EVENTS = 4
-LIMITED_DEREGISTER = 5
-ADDRESSES_BY_VALUE = 6
-NAMED_CHECKS = 7
-LENIENT_CHECKS = 8
-SEPARATE_INSTANCES = 9
-SYNCS = 10
-OUTAGES = 11
-GUARDED_NAMES = 12
-SYNC_RIGHTS = 12
-SYNC_PARTS = 12
-SERVICE_STATES = 12
-RELEASES = 12
-KEYS = 12
-ELECTIONS = 12
-LINKS = 12
-FLAPS = 13
-VACATED_ADDRESSES = 13
-SEVEN_REPLICAS = 13
-TOKENS = 13
-GUARDED_EXPECTATIONS = 13
-SICK_INSTANCES = 14
-APPLIED_ROUTES = 14
-TRIMMING = 14
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
 
@@ -210,7 +147,7 @@ class SetStatus(Command, frozen=True, gc=False, tag="set_status", kw_only=True):
 class ReportCheck(Command, frozen=True, gc=False, tag="report_check", kw_only=True):
     """The service reports the result of a named check. That is a proof of life, too."""
 
-    schema: int = NAMED_CHECKS
+    schema: int = SchemaOf.named_checks
     service_id: ServiceId
     # The registration must still belong to this service, for which the permission was
     # checked. Empty means any service.
@@ -236,7 +173,7 @@ class ExpireChecks(Command, frozen=True, gc=False, tag="expire_checks", kw_only=
     ends its registration. An item is refused if its check has a newer result.
     """
 
-    schema: int = NAMED_CHECKS
+    schema: int = SchemaOf.named_checks
     items: tuple[CheckExpiry, ...]
     at_ms: int
 
@@ -246,7 +183,7 @@ class SetMaintenance(
 ):
     """Begin or end a maintenance: a drain that ends with its registration."""
 
-    schema: int = NAMED_CHECKS
+    schema: int = SchemaOf.named_checks
     service_id: ServiceId
     # The service that the registration must belong to, as in ``ReportCheck``.
     name: ServiceName = ServiceName("")
@@ -270,7 +207,7 @@ class Expiry(msgspec.Struct, frozen=True, gc=False, array_like=True):
 class Expire(Command, frozen=True, gc=False, tag="expire", kw_only=True):
     """Expire the leases that the leader saw run out, except those renewed since."""
 
-    schema: int = OWN_CHECKS
+    schema: int = SchemaOf.own_checks
     items: tuple[Expiry, ...]
     at_ms: int
 
@@ -288,7 +225,7 @@ class Suspicion(msgspec.Struct, frozen=True, gc=False, array_like=True):
 class Suspect(Command, frozen=True, gc=False, tag="suspect", kw_only=True):
     """The leader asks every other replica for its opinion. Changes nothing."""
 
-    schema: int = OWN_CHECKS
+    schema: int = SchemaOf.own_checks
     items: tuple[Suspicion, ...]
     # The replica that asks.
     replica: str
@@ -309,7 +246,7 @@ class ProbeOpinion(msgspec.Struct, frozen=True, gc=False, array_like=True):
 class Opinion(Command, frozen=True, gc=False, tag="opinion", kw_only=True):
     """A replica's answer to a Suspect. Changes nothing."""
 
-    schema: int = OWN_CHECKS
+    schema: int = SchemaOf.own_checks
     items: tuple[ProbeOpinion, ...]
     # The replica that answers.
     replica: str
@@ -324,7 +261,7 @@ class Opinion(Command, frozen=True, gc=False, tag="opinion", kw_only=True):
 class Drain(Command, frozen=True, gc=False, tag="drain", kw_only=True):
     """Take instances out of the list, keep them known. Each has its own outcome."""
 
-    schema: int = OWN_CHECKS
+    schema: int = SchemaOf.own_checks
     keys: tuple[Key, ...]
     reason: str
     at_ms: int
@@ -337,7 +274,7 @@ class Drain(Command, frozen=True, gc=False, tag="drain", kw_only=True):
 class Undrain(Command, frozen=True, gc=False, tag="undrain", kw_only=True):
     """End drains. Each has its own outcome."""
 
-    schema: int = OWN_CHECKS
+    schema: int = SchemaOf.own_checks
     keys: tuple[Key, ...]
     cause: str
     at_ms: int
@@ -353,7 +290,7 @@ class Forget(Command, frozen=True, gc=False, tag="forget", kw_only=True):
     position: a limited number at a time. Since schema 11 also callers and outages.
     """
 
-    schema: int = OWN_CHECKS
+    schema: int = SchemaOf.own_checks
     before: int
     at_ms: int
 
@@ -366,7 +303,7 @@ class Past(StrEnum):
     HISTORY = "history"
     CLAIMS = "claims"
     VACATED = "vacated"
-    OUTAGES = "outages"
+    SchemaOf.outages = "outages"
     SETBACKS = "setbacks"
     CALLERS = "callers"
     POLICIES = "policies"
@@ -375,7 +312,7 @@ class Past(StrEnum):
 class Trim(Command, frozen=True, gc=False, tag="trim", kw_only=True):
     """Remove some of the oldest records of one kind, as memory is short."""
 
-    schema: int = TRIMMING
+    schema: int = SchemaOf.trimming
     records: Past
     # The number of records that stay in any case. This makes a repeated command
     # harmless.
@@ -422,7 +359,7 @@ class PickReport(msgspec.Struct, frozen=True, gc=False, array_like=True):
 class Outcomes(Command, frozen=True, gc=False, tag="outcomes", kw_only=True):
     """The call outcomes that one replica saw. Input for breakers; changes nothing."""
 
-    schema: int = BREAKERS_AND_POLICIES
+    schema: int = SchemaOf.breakers_and_policies
     replica: str
     items: tuple[Heard, ...] = ()
     picks: tuple[PickReport, ...] = ()
@@ -437,7 +374,7 @@ class SetBreaker(Command, frozen=True, gc=False, tag="set_breaker", kw_only=True
     policy's ``max_ejection_pct`` or ``min_healthy`` would be broken.
     """
 
-    schema: int = BREAKERS_AND_POLICIES
+    schema: int = SchemaOf.breakers_and_policies
     key: Key
     generation: int
     epoch: int
@@ -453,7 +390,7 @@ class SetBreaker(Command, frozen=True, gc=False, tag="set_breaker", kw_only=True
 class SetPolicy(Command, frozen=True, gc=False, tag="set_policy", kw_only=True):
     """Give a service a policy, or take it away. The service need not exist."""
 
-    schema: int = BREAKERS_AND_POLICIES
+    schema: int = SchemaOf.breakers_and_policies
     name: ServiceName
     # None: back to the defaults.
     policy: Policy | None
@@ -476,7 +413,7 @@ class NoteApplied(Command, frozen=True, gc=False, tag="note_applied", kw_only=Tr
     The routing of calls does not change.
     """
 
-    schema: int = APPLIED_ROUTES
+    schema: int = SchemaOf.applied_routes
     name: ServiceName
     # None: the file has no route without a match.
     route: Route | None
@@ -491,7 +428,7 @@ class Shipped(Command, frozen=True, gc=False, tag="shipped", kw_only=True):
     The first one, with 0, begins log shipping: from then on the catalog keeps events.
     """
 
-    schema: int = SHIPPED_EVENTS
+    schema: int = SchemaOf.shipped_events
     upto: int
     at_ms: int
 
@@ -502,7 +439,7 @@ class Respell(Command, frozen=True, gc=False, tag="respell", kw_only=True):
     Instances that meet there become one. Each key has its own outcome.
     """
 
-    schema: int = ADDRESSES_BY_VALUE
+    schema: int = SchemaOf.addresses_by_value
     keys: tuple[Key, ...]
     at_ms: int
 
@@ -523,7 +460,7 @@ class Separate(Command, frozen=True, gc=False, tag="separate", kw_only=True):
     only it keeps the status.
     """
 
-    schema: int = SEPARATE_INSTANCES
+    schema: int = SchemaOf.separate_instances
     items: tuple[Separation, ...]
     at_ms: int
 
@@ -589,7 +526,7 @@ class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
 class ReportSync(Command, frozen=True, gc=False, tag="report_sync", kw_only=True):
     """Store a sync's report. A report from another process begins a new term."""
 
-    schema: int = SYNCS
+    schema: int = SchemaOf.syncs
     name: str
     report: SyncReport
     # The position of the report that this command must replace; 0 if there is none.
@@ -602,7 +539,7 @@ class ReportSync(Command, frozen=True, gc=False, tag="report_sync", kw_only=True
 class EndCopies(Command, frozen=True, gc=False, tag="end_copies", kw_only=True):
     """End copies that the source of their sync no longer has."""
 
-    schema: int = SYNCS
+    schema: int = SchemaOf.syncs
     name: str
     fence: Fence
     service_ids: tuple[ServiceId, ...]
@@ -615,7 +552,7 @@ class EndCopies(Command, frozen=True, gc=False, tag="end_copies", kw_only=True):
 class EndSync(Command, frozen=True, gc=False, tag="end_sync", kw_only=True):
     """End a sync and some of its copies; the proposer repeats it for the others."""
 
-    schema: int = SYNCS
+    schema: int = SchemaOf.syncs
     name: str
     # The position of the sync's last report. A newer report voids the command.
     expected: int
@@ -630,7 +567,7 @@ class EndSync(Command, frozen=True, gc=False, tag="end_sync", kw_only=True):
 class ReserveNames(Command, frozen=True, gc=False, tag="reserve_names", kw_only=True):
     """Reserve names of services for parts of a sync's source, unless they are taken."""
 
-    schema: int = SYNC_PARTS
+    schema: int = SchemaOf.sync_parts
     name: str
     fence: Fence
     # Each service with its owner, such as a namespace.
@@ -641,7 +578,7 @@ class ReserveNames(Command, frozen=True, gc=False, tag="reserve_names", kw_only=
 class ReleaseName(Command, frozen=True, gc=False, tag="release_name", kw_only=True):
     """End a reservation of a sync, or give the name to another owner."""
 
-    schema: int = SYNC_PARTS
+    schema: int = SchemaOf.sync_parts
     name: str
     # Empty: end all reservations of the sync.
     service: ServiceName
@@ -670,7 +607,7 @@ class Dependency(
 class NoteCallers(Command, frozen=True, gc=False, tag="note_callers", kw_only=True):
     """The lookups that one replica has answered; see ``callers``."""
 
-    schema: int = OUTAGES
+    schema: int = SchemaOf.outages
     replica: str
     # The position of the replica's pulse; 0: it has none.
     expected: int
@@ -687,7 +624,7 @@ class NoteCallers(Command, frozen=True, gc=False, tag="note_callers", kw_only=Tr
 class Dismiss(Command, frozen=True, gc=False, tag="dismiss", kw_only=True):
     """An operator accepts that a service lists nothing, or has lost instances."""
 
-    schema: int = OUTAGES
+    schema: int = SchemaOf.outages
     name: ServiceName
     # The position at which the outage began; 0 for an unknown name. Since schema 12, a
     # service that lists an instance can be dismissed too. Then this is the position of
@@ -699,7 +636,7 @@ class Dismiss(Command, frozen=True, gc=False, tag="dismiss", kw_only=True):
 class NoteLooks(Command, frozen=True, gc=False, tag="note_looks", kw_only=True):
     """Single lookups that found no instance. One alone does not count as a miss."""
 
-    schema: int = SERVICE_STATES
+    schema: int = SchemaOf.service_states
     # Each service with the index at which it was asked for.
     looks: tuple[tuple[ServiceName, int], ...]
     at_ms: int
@@ -708,7 +645,7 @@ class NoteLooks(Command, frozen=True, gc=False, tag="note_looks", kw_only=True):
 class Expect(Command, frozen=True, gc=False, tag="expect", kw_only=True):
     """An operator says how many instances a service should list."""
 
-    schema: int = SERVICE_STATES
+    schema: int = SchemaOf.service_states
     name: ServiceName
     # 0 allows the service to be empty. None removes the declaration.
     instances: int | None
@@ -726,7 +663,7 @@ class Lapse(Command, frozen=True, gc=False, tag="lapse", kw_only=True):
     See ``expiring``.
     """
 
-    schema: int = SERVICE_STATES
+    schema: int = SchemaOf.service_states
     term_seconds: int
     before: int
     at_ms: int
@@ -756,7 +693,7 @@ class CallCounts(msgspec.Struct, gc=False, array_like=True):
 class NoteTraffic(Command, frozen=True, gc=False, tag="note_traffic", kw_only=True):
     """The calls that were reported to one replica. For people; it changes nothing."""
 
-    schema: int = OUTAGES
+    schema: int = SchemaOf.outages
     items: tuple[CallCounts, ...]
     at_ms: int
 
@@ -832,7 +769,7 @@ class InstanceCounts(msgspec.Struct, gc=False, array_like=True):
 class NoteVersions(Command, frozen=True, gc=False, tag="note_versions", kw_only=True):
     """The calls that were reported to one replica, by version. It changes nothing."""
 
-    schema: int = RELEASES
+    schema: int = SchemaOf.releases
     versions: tuple[ServiceCounts, ...]
     instances: tuple[InstanceCounts, ...]
     at_ms: int
@@ -841,7 +778,7 @@ class NoteVersions(Command, frozen=True, gc=False, tag="note_versions", kw_only=
 class SetToken(Command, frozen=True, gc=False, tag="set_token", kw_only=True):
     """Replace all stored tokens of a name. An empty ``tokens`` removes the name."""
 
-    schema: int = TOKENS
+    schema: int = SchemaOf.tokens
     name: str
     # The position at which the name's tokens were last set; 0 if it has none.
     expected: int
@@ -852,7 +789,7 @@ class SetToken(Command, frozen=True, gc=False, tag="set_token", kw_only=True):
 class NoteTokenUse(Command, frozen=True, gc=False, tag="note_token_use", kw_only=True):
     """A replica has accepted these tokens, from the cluster or from its own file."""
 
-    schema: int = TOKENS
+    schema: int = SchemaOf.tokens
     ids: tuple[str, ...]
     at_ms: int
 
@@ -860,7 +797,7 @@ class NoteTokenUse(Command, frozen=True, gc=False, tag="note_token_use", kw_only
 class MarkTokens(Command, frozen=True, gc=False, tag="mark_tokens", kw_only=True):
     """Set or clear one of the marks that ``tokens.store`` lists."""
 
-    schema: int = TOKENS
+    schema: int = SchemaOf.tokens
     mark: str
     is_set: bool = True
     at_ms: int
@@ -969,35 +906,35 @@ def needing(command: Register | Command) -> int:
     """Return the schema that a command needs, by the fields that it uses."""
     if type(command) is Register:
         if command.copy is not None:
-            return LINKS if command.datacenter else SYNCS
+            return SchemaOf.links if command.datacenter else SchemaOf.syncs
         if command.is_machine:
-            return SEPARATE_INSTANCES
+            return SchemaOf.separate_instances
         if command.check is not None and command.check.is_lenient:
-            return LENIENT_CHECKS
+            return SchemaOf.lenient_checks
         if command.checks or command.annotations or command.expected != -1:
-            return NAMED_CHECKS
+            return SchemaOf.named_checks
         is_plain = command.initial_status is _HEALTHY and command.check is None
-        return 1 if is_plain and not command.exclusive else OWN_CHECKS
+        return 1 if is_plain and not command.exclusive else SchemaOf.own_checks
     if type(command) is Renew:
-        return OWN_CHECKS if command.by_check else 1
+        return SchemaOf.own_checks if command.by_check else 1
     if type(command) is SetStatus:
         if command.findings:
-            return NAMED_CHECKS
-        return OWN_CHECKS if command.by_check or command.by_service else 1
+            return SchemaOf.named_checks
+        return SchemaOf.own_checks if command.by_check or command.by_service else 1
     if type(command) is Deregister:
-        return LIMITED_DEREGISTER if command.name else 1
+        return SchemaOf.limited_deregister if command.name else 1
     if type(command) is ReportSync:
         report = command.report
         if is_remote(command.name):
-            return LINKS
+            return SchemaOf.links
         if report.unrenewed or report.rights or command.expected == SAME_CLIENT:
-            return SYNC_RIGHTS
+            return SchemaOf.sync_rights
         if command.report.is_partial:
-            return SYNC_PARTS
+            return SchemaOf.sync_parts
     elif type(command) is EndSync and command.only_unrenewed:
-        return SYNC_RIGHTS
+        return SchemaOf.sync_rights
     elif type(command) is Expect and command.was is not msgspec.UNSET:
-        return GUARDED_EXPECTATIONS
+        return SchemaOf.guarded_expectations
     elif type(command) is SetPolicy and command.policy and newer_fields(command.policy):
-        return SICK_INSTANCES
+        return SchemaOf.newer_policy_fields
     return command.schema

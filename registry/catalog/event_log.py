@@ -17,9 +17,10 @@ from typing import ClassVar
 
 import msgspec
 
-from registry.catalog.commands import SHIPPED_EVENTS, Shipped
+from registry.catalog.commands import Shipped
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import When
+from registry.catalog.rules import SchemaOf
 from registry.catalog.store import Section, Store
 from registry.model import Registration, ServiceName, Transition
 from registry.names.remote_names import is_remote
@@ -153,7 +154,7 @@ class EventLog(Store):
     def sections(self) -> Iterator[Section]:
         kept = self.entries
         yield Section(
-            "notices", CatalogEvent, SHIPPED_EVENTS, lambda: kept, kept.append
+            "notices", CatalogEvent, SchemaOf.shipped_events, lambda: kept, kept.append
         )
 
     def discard(self, count: int) -> bool:

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from enum import IntEnum
 from typing import Any, Generic, Protocol, TypeVar
 
-from registry.catalog.commands import SERVICE_STATES
+from registry.catalog.rules import SchemaOf
 from registry.catalog.store import Section
 from registry.model import ServiceName
 
@@ -93,7 +93,9 @@ class ExpiringMap(Generic[Record]):
             self.drop(taken[-1][0])
         return taken
 
-    def section(self, tag: str, item: Any, schema: int = SERVICE_STATES) -> Section:
+    def section(
+        self, tag: str, item: Any, schema: int = SchemaOf.service_states
+    ) -> Section:
         """Return the section of a snapshot that holds this map."""
         return Section(tag, item, schema, lambda: [*self.items()], self.put)
 

@@ -22,7 +22,6 @@ from registry.catalog import event_log
 from registry.catalog.causes import cause_texts
 from registry.catalog.causes.cause_kinds import SAID, CauseKind, kind_of
 from registry.catalog.commands import (
-    OWN_CHECKS,
     UNUSED_ID,
     CheckExpiry,
     Deregister,
@@ -67,6 +66,7 @@ from registry.catalog.records import (
     instance_key,
     key_of,
 )
+from registry.catalog.rules import SchemaOf
 from registry.catalog.state import State
 from registry.catalog.syncs import sync_handlers
 from registry.model import (
@@ -194,7 +194,7 @@ def _registration_of(state: State, position: int, command: Register) -> Registra
     if not rules.check_bodies:
         command = replace(command, origin="")
     # The version that wrote schema 1 did not keep it, nor did its snapshots (I1).
-    keeps_status = command.schema >= OWN_CHECKS
+    keeps_status = command.schema >= SchemaOf.own_checks
     return Registration(
         *shared_description(command),
         service_id=command.service_id,
@@ -674,7 +674,7 @@ def expire(state: State, position: int, command: Expire) -> Outcome:
     """End each lease that was not renewed since the leader saw it."""
     when = When(position, command.at_ms)
     # Schema 1 removed registrations with a check, too, and must still do so (I1).
-    keeps_checked = command.schema >= OWN_CHECKS
+    keeps_checked = command.schema >= SchemaOf.own_checks
     codes = [
         _expire(state, item, when, keeps_checked=keeps_checked)
         for item in command.items

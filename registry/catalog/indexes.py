@@ -8,8 +8,9 @@ from bisect import bisect_left, insort
 from collections.abc import Collection, Iterable, Iterator
 from itertools import islice
 
-from registry.catalog.commands import BREAKERS_AND_POLICIES, Key
+from registry.catalog.commands import Key
 from registry.catalog.records import Service
+from registry.catalog.rules import SchemaOf
 from registry.catalog.store import Section, Store, free
 from registry.model import (
     CUT_OFF,
@@ -323,7 +324,9 @@ class BreakerRecords(Store):
 
     def sections(self) -> Iterator[Section]:
         item = tuple[Key, Breaker]
-        yield Section("breakers", item, BREAKERS_AND_POLICIES, self.items, self.put)
+        yield Section(
+            "breakers", item, SchemaOf.breakers_and_policies, self.items, self.put
+        )
 
     def discard(self, count: int) -> bool:
         return free(count, self._records)

@@ -1,131 +1,234 @@
-"""The rules that depend on the agreed schema, each under its name. Pure.
+"""The table of features that need a schema. Pure.
 
 Replicas of two versions apply one log, and old logs are replayed. So a new rule begins
 at the entry that agrees on its schema, and the former rule stays for earlier entries.
-Code asks for a rule by its name, and never compares the agreed schema with a number.
+Code asks for a feature by its name, and never compares the agreed schema with a number:
+
+    SchemaOf.keys       12, the schema that a command or a record needs
+    rules_of(11).keys   False
 """
 
 from functools import lru_cache
-from typing import Final
+from typing import Any, overload
 
 
-class SchemaRules:
-    """Which rules hold once ``schema`` is agreed."""
+class _Gate:
+    """A feature that decides what a replica proposes, stores or answers."""
+
+    def __init__(self, schema: int, brings: str = "") -> None:
+        """Operators read ``brings`` before they finalize an upgrade."""
+        self.schema, self.brings = schema, brings
+
+    @overload
+    def __get__(self, rules: None, owner: type) -> int: ...
+    @overload
+    def __get__(self, rules: "SchemaRules", owner: type) -> bool: ...
+    def __get__(self, rules: Any, owner: type) -> int:
+        return self.schema  # ``SchemaRules`` has attributes of its own.
+
+
+class _Rule(_Gate):
+    """A feature that the state machines read. Replay needs both cases for ever."""
+
+
+class SchemaOf:
+    """The features, in the order of their sentences in ``BRINGS``."""
+
+    own_checks = _Gate(
+        2, "checks chosen by each service, exclusive addresses, status with a heartbeat"
+    )
+    breakers_and_policies = _Gate(
+        3, "breakers that all replicas share, policies of services"
+    )
+    shipped_events = _Gate(
+        4, "log lines about the catalog that survive the death of the leader"
+    )
+    limited_deregister = _Gate(
+        5, "deregistering with tokens that are limited to some services"
+    )
+
+    # All spellings of an address are one instance, under its canonical text.
+    addresses_by_value = _Rule(
+        6, "one instance for all spellings of an address, such as fd00::a and [FD00::A]"
+    )
+    # Snapshots are in a form that the command line of 0.1.0 refuses. That version
+    # does not confirm backups.
+    snapshots_outgrow_first_release = _Gate(6)
+    # A lenient check is no longer stored as an ordinary check.
+    no_strict_stand_in = _Gate(6)
+
+    named_checks = _Gate(
+        7,
+        "several checks for an instance, warnings, maintenance: Consul's API needs"
+        " them",
+    )
+
+    # A lenient check is stored as a lenient check.
+    lenient_checks = _Gate(
+        8, "checks of another port, or that cannot be made, keep an instance alive"
+    )
+
+    # A registration can be an instance of its own, also at a shared address.
+    separate_instances = _Rule(
+        9,
+        "an instance for each id of Consul and Eureka, machines, `checks` in our API,"
+        " bodies of failed checks, two services at an exclusive address",
+    )
+    # Machines have records, and a registration can name its machine.
+    machines = _Rule(9)
+    # Two live services can both stay at an exclusive address: a heartbeat revives a
+    # replaced registration, and a registration can choose to share.
+    address_sharing = _Rule(9)
+    # Our own API takes `checks`, and reports of them with a heartbeat.
+    native_named_checks = _Gate(9)
+    # The response bodies of failing checks are kept.
+    check_bodies = _Rule(9)
+    # A Register can demand an unused id, which does not even have a tombstone.
+    unused_ids = _Rule(9)
+    # A former leader's verdict is stale if it contradicts newer results.
+    refuses_late_verdicts = _Rule(9)
+    # An instance that fails its check keeps that cause when its lease ends.
+    failure_outlasts_expiry = _Rule(9)
+    # After a drain or a maintenance, `since` is the time of the return.
+    since_follows_return = _Rule(9)
+    # Consul's reads merge all spellings of a name, and their index also follows
+    # machines and the removal of a spelling.
+    consul_merged_reads = _Gate(9)
+    # A Spring instance is stored under Eureka's id, and not under that of 0.2.0.
+    eureka_original_ids = _Gate(9)
+
+    syncs = _Gate(10, "`registry sync`: copies of pods, containers and files")
+
+    # Outages, callers and their traffic are recorded.
+    outages = _Rule(11, "services that are down, and who calls whom")
+    # The end of a registration can say that its program has crashed.
+    crashes = _Rule(11)
+
+    # No token takes over a name or a tombstone of another token's service.
+    guarded_names = _Rule(
+        12,
+        "no token takes over a name, or erases a tombstone, of another token's service",
+    )
+    # The copies of a sync have a lease only within the permissions of its token.
+    sync_rights = _Gate(
+        12, "copies end with their lease when a sync's token loses their service"
+    )
+    # A sync can reserve names for parts of its source, and be stale in part.
+    sync_parts = _Gate(
+        12,
+        "a name stays with its Kubernetes namespace; a sync that cannot read one"
+        " namespace is stale",
+    )
+    # A reported failure counts even if its note reads "no report yet".
+    any_note_fails = _Rule(12, "a check fails whatever its note says")
+    # A snapshot has the agreed schema, and its header counts every section.
+    counted_snapshots = _Rule(12, "an incomplete snapshot is refused")
+    # Losses, relapses and expectations are recorded. Neither the end of a drained
+    # instance nor a single empty lookup begins an outage.
+    service_states = _Rule(
+        12,
+        "`registry expect`, lost instances, services that keep crashing, no outage by"
+        " a maintenance or by one look-up",
+    )
+    # The leader unlists a silent sync's copies whose ports no longer answer. An
+    # older leader would never list them again.
+    port_probes = _Gate(12, "copies that die with their sync leave the lists")
+    releases = _Gate(
+        12, "`registry canary`, the calls of each version, the history of policies"
+    )
+    # Keys and sessions can be written, so a read of them must be current.
+    keys = _Gate(12, "Consul's keys, sessions and transactions")
+    elections = _Gate(12, "locks and elections")
+    # Links keep copies of other datacenters' services.
+    links = _Gate(12, "links to other datacenters")
+    # A copy waits while its instance has registered itself, and then returns.
+    waiting_copies = _Rule(12)
+    # The record of a sync tells whether it has expired without an undrained copy.
+    empty_syncs = _Rule(12)
+    # The last policies are kept, with their authors and releases.
+    policy_history = _Rule(12)
+    # Replicas write the calls of each version and instance.
+    version_traffic = _Gate(12)
+    # Routes of xDS can name a cluster by its subsets. An older replica would not
+    # know such a name.
+    stable_cluster_names = _Gate(12)
+
+    # A machine that leaves, or is removed, ends its sessions without a TTL.
+    sessions_end_with_machine = _Rule(
+        13, "Consul's sessions can end with their machine"
+    )
+    # The failures of each address are counted, and not only a service's last 16.
+    failures_by_address = _Rule(
+        13, "a service is `crashing` however many of its instances keep failing"
+    )
+    # The addresses of lost or drained instances are kept, and failovers avoid them.
+    vacated_addresses = _Rule(
+        13, "a failover also replaces cut-off instances, and avoids vacated addresses"
+    )
+    # Empty lookups count during a failover. For a service that has never run here,
+    # they also count after its failover.
+    misses_in_failover = _Rule(
+        13, "callers that a failover does not serve make a service down"
+    )
+    # A lead ends when its registration moves to another address.
+    lead_stays_at_address = _Rule(
+        13, "a lead ends when its id registers at another address"
+    )
+    # A rollback can take its version off the lists.
+    unlisting = _Rule(13, "`registry canary --unlist`")
+    seven_replicas = _Gate(13, "seven replicas")
+    # The change of an expectation can name the number that it replaces.
+    guarded_expectations = _Gate(13, "`registry apply` and `dump`")
+    # The cluster can store tokens, and their last use.
+    tokens = _Gate(13, "tokens in the cluster, and the last use of each token")
+    # A name claim that can block or unblock stand-ins raises their service's index.
+    index_follows_bars = _Rule(13)
+    # A link's failover also begins when all healthy instances are ejected.
+    panic_fails_over = _Rule(13)
+    # Every replica tells links which instances are held back.
+    exports_held_back = _Gate(13)
+    # A release has ``old_instances``. An older replica would drop that field.
+    release_counts_instances = _Gate(13)
+    # A round's counts may have only given-up or rejected calls, and so no
+    # ``versions``. An older replica would fail on that.
+    rounds_without_calls = _Gate(13)
+
+    # A policy can have the ``newer_fields``. An older replica would drop them.
+    newer_policy_fields = _Gate(
+        14,
+        "policies with `timeout_ms`, `explicit`, `breaker.compare` or the strategy"
+        " `adaptive`",
+    )
+    # Given-up calls count in the traffic and the state of a service.
+    given_up_calls = _Gate(
+        14, "given-up calls count in the traffic and the state of a service"
+    )
+    # The default route that `registry apply` has last accepted is recorded.
+    applied_routes = _Gate(
+        14, "`registry apply` knows whether a file's shares of versions have changed"
+    )
+    trimming = _Gate(14, "records of the past end early when memory is short")
+    # A command that ``uses_reserve``, and a revival, may exceed a limit on counts.
+    reserves = _Rule(14, "a reserve for light users at each shared limit")
+    # Every replica tells links the scheme and protocol that checks imply.
+    exports_schemes = _Gate(14)
+
+
+_FEATURES = {n: one for n, one in vars(SchemaOf).items() if isinstance(one, _Gate)}
+_TOLD = [one for one in _FEATURES.values() if one.brings]
+BRINGS = {
+    schema: "; ".join(one.brings for one in _TOLD if one.schema == schema)
+    for schema in sorted({one.schema for one in _TOLD})
+}
+
+
+class SchemaRules(SchemaOf):
+    """Which features are on once ``schema`` is agreed."""
 
     def __init__(self, schema: int) -> None:
-        self.schema: Final = schema
-
-        # All spellings of an address are one instance, under its canonical text.
-        self.addresses_by_value: Final = schema >= 6
-        # Snapshots are in a form that the command line of 0.1.0 refuses. That version
-        # does not confirm backups.
-        self.snapshots_outgrow_first_release: Final = schema >= 6
-        # A lenient check is no longer stored as an ordinary check.
-        self.no_strict_stand_in: Final = schema >= 6
-        # A lenient check is stored as a lenient check.
-        self.lenient_checks: Final = schema >= 8
-
-        # A registration can be an instance of its own, also at a shared address.
-        self.separate_instances: Final = schema >= 9
-        # Machines have records, and a registration can name its machine.
-        self.machines: Final = schema >= 9
-        # Two live services can both stay at an exclusive address: a heartbeat revives a
-        # replaced registration, and a registration can choose to share.
-        self.address_sharing: Final = schema >= 9
-        # Our own API takes `checks`, and reports of them with a heartbeat.
-        self.native_named_checks: Final = schema >= 9
-        # The response bodies of failing checks are kept.
-        self.check_bodies: Final = schema >= 9
-        # A Register can demand an unused id, which does not even have a tombstone.
-        self.unused_ids: Final = schema >= 9
-        # A former leader's verdict is stale if it contradicts newer results.
-        self.refuses_late_verdicts: Final = schema >= 9
-        # An instance that fails its check keeps that cause when its lease ends.
-        self.failure_outlasts_expiry: Final = schema >= 9
-        # After a drain or a maintenance, `since` is the time of the return.
-        self.since_follows_return: Final = schema >= 9
-        # Consul's reads merge all spellings of a name, and their index also follows
-        # machines and the removal of a spelling.
-        self.consul_merged_reads: Final = schema >= 9
-        # A Spring instance is stored under Eureka's id, and not under that of 0.2.0.
-        self.eureka_original_ids: Final = schema >= 9
-
-        # Outages, callers and their traffic are recorded.
-        self.outages: Final = schema >= 11
-        # The end of a registration can say that its program has crashed.
-        self.crashes: Final = schema >= 11
-
-        # No token takes over a name or a tombstone of another token's service.
-        self.guarded_names: Final = schema >= 12
-        # The copies of a sync have a lease only within the permissions of its token.
-        self.sync_rights: Final = schema >= 12
-        # A sync can reserve names for parts of its source, and be stale in part.
-        self.sync_parts: Final = schema >= 12
-        # A copy waits while its instance has registered itself, and then returns.
-        self.waiting_copies: Final = schema >= 12
-        # The record of a sync tells whether it has expired without an undrained copy.
-        self.empty_syncs: Final = schema >= 12
-        # A reported failure counts even if its note reads "no report yet".
-        self.any_note_fails: Final = schema >= 12
-        # A snapshot has the agreed schema, and its header counts every section.
-        self.counted_snapshots: Final = schema >= 12
-        # Losses, relapses and expectations are recorded. Neither the end of a drained
-        # instance nor a single empty lookup begins an outage.
-        self.service_states: Final = schema >= 12
-        # The leader unlists a silent sync's copies whose ports no longer answer. An
-        # older leader would never list them again.
-        self.port_probes: Final = schema >= 12
-        # The last policies are kept, with their authors and releases.
-        self.policy_history: Final = schema >= 12
-        # Replicas write the calls of each version and instance.
-        self.version_traffic: Final = schema >= 12
-        # Routes of xDS can name a cluster by its subsets. An older replica would not
-        # know such a name.
-        self.stable_cluster_names: Final = schema >= 12
-        # Keys and sessions can be written, so a read of them must be current.
-        self.keys: Final = schema >= 12
-        # Links keep copies of other datacenters' services.
-        self.links: Final = schema >= 12
-
-        # A machine that leaves, or is removed, ends its sessions without a TTL.
-        self.sessions_end_with_machine: Final = schema >= 13
-        # A name claim that can block or unblock stand-ins raises their service's index.
-        self.index_follows_bars: Final = schema >= 13
-        # The failures of each address are counted, and not only a service's last 16.
-        self.failures_by_address: Final = schema >= 13
-        # A lead ends when its registration moves to another address.
-        self.lead_stays_at_address: Final = schema >= 13
-        # A link's failover also begins when all healthy instances are ejected.
-        self.panic_fails_over: Final = schema >= 13
-        # The addresses of lost or drained instances are kept, and failovers avoid them.
-        self.vacated_addresses: Final = schema >= 13
-        # Every replica tells links which instances are held back.
-        self.exports_held_back: Final = schema >= 13
-        # Empty lookups count during a failover. For a service that has never run here,
-        # they also count after its failover.
-        self.misses_in_failover: Final = schema >= 13
-        # A release has ``old_instances``. An older replica would drop that field.
-        self.release_counts_instances: Final = schema >= 13
-        # A round's counts may have only given-up or rejected calls, and so no
-        # ``versions``. An older replica would fail on that.
-        self.rounds_without_calls: Final = schema >= 13
-        # A rollback can take its version off the lists.
-        self.unlisting: Final = schema >= 13
-        # The cluster can store tokens, and their last use.
-        self.tokens: Final = schema >= 13
-        # The change of an expectation can name the number that it replaces.
-        self.guarded_expectations: Final = schema >= 13
-
-        # Given-up calls count in the traffic and the state of a service.
-        self.given_up_calls: Final = schema >= 14
-        # A policy can have the ``newer_fields``. An older replica would drop them.
-        self.newer_policy_fields: Final = schema >= 14
-        # Every replica tells links the scheme and protocol that checks imply.
-        self.exports_schemes: Final = schema >= 14
-        # The default route that `registry apply` has last accepted is recorded.
-        self.applied_routes: Final = schema >= 14
-        # A command that ``uses_reserve``, and a revival, may exceed a limit on counts.
-        self.reserves: Final = schema >= 14
+        self.schema = schema
+        for name, feature in _FEATURES.items():
+            setattr(self, name, schema >= feature.schema)
 
 
 rules_of = lru_cache(maxsize=64)(SchemaRules)

@@ -20,10 +20,11 @@ from functools import partial
 from math import inf
 from typing import TypeVar
 
-from registry.catalog.commands import NAMED_CHECKS, InstanceKey, Renew, ReportCheck
+from registry.catalog.commands import InstanceKey, Renew, ReportCheck
 from registry.catalog.machine import Listener
 from registry.catalog.outcomes import Code
 from registry.catalog.records import Lease, instance_key
+from registry.catalog.rules import SchemaOf
 from registry.errors import InternalRefusal, OutcomeUnknown, Overloaded, RegistryError
 from registry.leases.batch_delay import (
     AT_ONCE,
@@ -326,7 +327,7 @@ class HeartbeatBatcher(Listener):
         applied = await self._context.proposals.propose_all(
             gathering.reports,
             tuple,
-            schema=NAMED_CHECKS,
+            schema=SchemaOf.named_checks,
             deadline_s=gathering.deadline_s,
             alone=False,
         )

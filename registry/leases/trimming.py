@@ -9,7 +9,8 @@ from contextlib import suppress
 from math import ceil
 
 from registry.catalog import past
-from registry.catalog.commands import TRIMMING, Trim
+from registry.catalog.commands import Trim
+from registry.catalog.rules import SchemaOf
 from registry.errors import RegistryError
 from registry.quotas import memory_model
 from registry.replication.context import ReplicaContext
@@ -29,7 +30,7 @@ async def trim_past(context: ReplicaContext) -> None:
 
 def _next_trim(context: ReplicaContext) -> Trim | None:
     catalog, keys, locks = context.catalog, context.keys.store, context.locks.store
-    if catalog.rules.schema < TRIMMING:
+    if catalog.rules.schema < SchemaOf.trimming:
         return None
     used_bytes = memory_model.state_bytes(catalog, keys, locks)
     room = memory_model.room_for_past_bytes(context.quotas.quota_bytes, used_bytes)

@@ -37,7 +37,8 @@ from cluster.transport.settings import (
 )
 from cluster.transport.tcp import TcpLinks
 from cluster.transport.verdicts import EXPIRED
-from registry.catalog.commands import SCHEMA, SEVEN_REPLICAS
+from registry.catalog.commands import SCHEMA
+from registry.catalog.rules import SchemaOf
 from registry.config.settings import ClusterSettings, Config
 from registry.names.addresses import canonical_host, is_loopback
 from registry.node import memory
@@ -161,7 +162,7 @@ class Replication:
                 limits=memory.log_limits(self.memory_bytes),
                 address=str(cluster.peers.get(cluster.node_id, "")),
                 may_be_large=may_be_large,
-                max_members_schema=SEVEN_REPLICAS,
+                max_members_schema=SchemaOf.seven_replicas,
                 peer_addresses={peer: str(at) for peer, at in cluster.peers.items()},
             ),
             self.machine,

@@ -9,9 +9,10 @@ from itertools import chain
 
 from cluster.offline import RESTORED_BEYOND
 from cluster.state_machine import POSITIONS_PER_INDEX, UnknownCommand
-from registry.catalog.commands import KEYS, UnknownCommandError
+from registry.catalog.commands import UnknownCommandError
 from registry.catalog.limits import LIMITS, Limits
 from registry.catalog.machine import CatalogMachine
+from registry.catalog.rules import SchemaOf
 from registry.catalog.snapshots import snapshot as catalog_snapshot
 from registry.keys.state import snapshot as keys_snapshot
 from registry.keys.state.commands import TYPE_OFFSET, TYPE_PREFIX
@@ -24,7 +25,9 @@ from registry.locks.state.machine import LocksMachine, check_elections
 
 def may_be_large(command: bytes, agreed_schema: int) -> bool:
     """True for the commands of keys, once no member can be a version without them."""
-    return agreed_schema >= KEYS and command.startswith(TYPE_PREFIX, TYPE_OFFSET)
+    return agreed_schema >= SchemaOf.keys and command.startswith(
+        TYPE_PREFIX, TYPE_OFFSET
+    )
 
 
 class ReplicatedCatalog(CatalogMachine):

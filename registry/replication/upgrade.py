@@ -1,7 +1,7 @@
 """The state of a rolling upgrade."""
 
 from cluster.upgrade import NONE_YET
-from registry.catalog.commands import BRINGS
+from registry.catalog.rules import BRINGS
 from registry.ports import ClusterView
 from registry.wire.cluster import Upgrade
 

@@ -7,8 +7,9 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from registry.catalog import commands
-from registry.catalog.commands import KEYS, AnyCommand
+from registry.catalog.commands import AnyCommand
 from registry.catalog.policies.policy_history import Release, ReleasePhase
+from registry.catalog.rules import SchemaOf
 from registry.model import HELD_BACK_MARK
 from registry.replication.state_machine import ReplicatedCatalog
 from tests.formats.every_command import EveryCommand
@@ -33,7 +34,7 @@ class MixedCommands(WithLocks, WithLinks, VariedCommands):
 
     def draw(self, schema: int) -> Any:
         """Return the next command."""
-        if schema < KEYS:
+        if schema < SchemaOf.keys:
             command = self._before_keys.draw(schema)
             self._at_ms = command.at_ms
             return command

@@ -7,7 +7,7 @@ from cluster.ledger import Batch, encode_batch
 from cluster.raft import appends, wire
 from cluster.raft.transport import MAX_UNSYNCED_BYTES
 from cluster.transport.settings import NODE_ID_BYTES, LinkLimits
-from registry.catalog.commands import KEYS
+from registry.catalog.rules import SchemaOf
 from registry.keys.state.commands import Operation, Transact, Verb
 from registry.keys.state.limits import MAX_KEY_BYTES, MAX_OPERATIONS, MAX_VALUE_BYTES
 from registry.protocols.consul.keys import options, transactions
@@ -36,17 +36,19 @@ def test_the_largest_writes_of_the_api_fit_into_a_command() -> None:
     )
 
     assert max(map(len, commands)) <= LIMITS.large_command_bytes
-    assert all(may_be_large(command, KEYS) for command in commands)
+    assert all(may_be_large(command, SchemaOf.keys) for command in commands)
 
 
 def test_nothing_else_may_be_large_and_nothing_before_the_upgrade() -> None:
-    assert not may_be_large(_command(1, 0), KEYS - 1)
-    assert not may_be_large(encode({"type": "register"}), KEYS)
+    assert not may_be_large(_command(1, 0), SchemaOf.keys - 1)
+    assert not may_be_large(encode({"type": "register"}), SchemaOf.keys)
 
 
 def test_the_largest_entry_fits_the_wire_and_the_links() -> None:
     command, number = bytes(LIMITS.large_command_bytes), 2**64 - 1
-    batch = Batch(KEYS, "n" * NODE_ID_BYTES, bytes(8), number, [command], KEYS)
+    batch = Batch(
+        SchemaOf.keys, "n" * NODE_ID_BYTES, bytes(8), number, [command], SchemaOf.keys
+    )
     links = LinkLimits()
 
     assert len(encode_batch(batch)) < wire.MAX_COMMAND_BYTES

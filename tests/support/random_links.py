@@ -10,6 +10,7 @@ from registry.catalog import commands
 from registry.catalog.commands import AnyCommand, Fence, needing
 from registry.catalog.indexes import STANDS_FOR
 from registry.catalog.machine import CatalogMachine
+from registry.catalog.rules import SchemaOf
 from registry.model import BreakerState, Check, Copy, Status
 from tests.support.random_commands import HOSTS, LIMITS, MACHINES, RandomCommands
 
@@ -47,7 +48,7 @@ def remote_copy(
         is_separate=True,
         shares_address=True,
         copy=Copy(link, link[1:], "digest", trouble),
-        schema=commands.LINKS,
+        schema=SchemaOf.links,
         service_id=service_id,
         at_ms=0,
         ttl_seconds=0.0,

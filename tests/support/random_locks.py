@@ -5,7 +5,7 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from registry.catalog.commands import ELECTIONS
+from registry.catalog.rules import SchemaOf
 from registry.keys.state.records import Terms, Tie
 from registry.locks.state import commands
 from registry.locks.state.machine import EVERY_LOCK
@@ -26,7 +26,7 @@ class WithLocks(RandomCommands):
 
     def draw(self, schema: int) -> Any:
         """Return the next command."""
-        if schema < ELECTIONS or not self._chance(SHARE):
+        if schema < SchemaOf.elections or not self._chance(SHARE):
             return super().draw(schema)
         store, pick = self._locks.store, self._pick
         name = pick([*store.sessions, *store.delays, "job"])

@@ -3,7 +3,6 @@
 from types import SimpleNamespace
 
 from registry.catalog.commands import (
-    OUTAGES,
     SCHEMA,
     Dependency,
     Deregister,
@@ -16,6 +15,7 @@ from registry.catalog.commands import (
 )
 from registry.catalog.expiring import Retention
 from registry.catalog.policies.policy import Policy, Route, Share, Subset
+from registry.catalog.rules import SchemaOf
 from registry.model import BreakerState, Status
 from registry.service_states.verdict import verdict_of
 from registry.traffic.failing_calls import FailingCalls
@@ -162,7 +162,7 @@ class Story(CatalogDriver):
         list(self.machine.restore(iter(self.snapshot())))
 
     def _old(self):
-        self.machine.agreed(OUTAGES)
+        self.machine.agreed(SchemaOf.outages)
 
     def _finalize(self):
         self.machine.agreed(SCHEMA)

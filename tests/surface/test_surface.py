@@ -15,7 +15,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK, ReservedPorts
 from bench.launchers.replica import TOP, environment
-from registry.catalog.commands import OUTAGES
+from registry.catalog.rules import SchemaOf
 from tests.support.api.consul import running_consul
 from tests.support.api.key_tokens import FABIO
 from tests.support.api.tokens import bearer
@@ -126,7 +126,7 @@ def test_a_token_without_rights_for_keys_gets_the_same_answers_as_no_token(
 async def test_every_client_gets_those_answers_before_the_finalize(
     replica: Replica,
 ) -> None:
-    async with running_consul(schema=OUTAGES) as api:
+    async with running_consul(schema=SchemaOf.outages) as api:
         unfinalized = await asyncio.to_thread(names_without_keys, api.url)
 
     assert unfinalized == names_without_keys(replica.guarded_url)

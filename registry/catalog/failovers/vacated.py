@@ -14,9 +14,10 @@ keyed by id, and end after a day even if the outage goes on.
 from collections import OrderedDict
 from collections.abc import Callable, Iterator
 
-from registry.catalog.commands import VACATED_ADDRESSES, Key
+from registry.catalog.commands import Key
 from registry.catalog.groups import Groups
 from registry.catalog.interning import intern
+from registry.catalog.rules import SchemaOf
 from registry.catalog.store import Section, Store, free
 from registry.model import ServiceName
 
@@ -103,7 +104,7 @@ class VacatedAddresses(Store):
 
     def sections(self) -> Iterator[Section]:
         item, items = tuple[Key, _Record], self.entries.items
-        yield Section("vacated", item, VACATED_ADDRESSES, items, self._load)
+        yield Section("vacated", item, SchemaOf.vacated_addresses, items, self._load)
 
     def discard(self, count: int) -> bool:
         derived = self._by_service, self.services_at, self._frozen

@@ -3,7 +3,8 @@
 from collections import OrderedDict
 from collections.abc import Iterator
 
-from registry.catalog.commands import OWN_CHECKS, Key
+from registry.catalog.commands import Key
+from registry.catalog.rules import SchemaOf
 from registry.catalog.store import Section, Store, free, of_map
 from registry.model import Drain, ServiceId
 
@@ -27,7 +28,7 @@ class Drains(Store):
         return list(self.entries.items())
 
     def sections(self) -> Iterator[Section]:
-        yield of_map("drains", tuple[Key, Drain], OWN_CHECKS, self.entries)
+        yield of_map("drains", tuple[Key, Drain], SchemaOf.own_checks, self.entries)
 
     def discard(self, count: int) -> bool:
         return free(count, self.entries, self.maintenance)

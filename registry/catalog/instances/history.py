@@ -14,10 +14,11 @@ from heapq import merge, nlargest
 from itertools import islice
 from operator import itemgetter
 
-from registry.catalog.commands import LINKS, OWN_CHECKS, Key
+from registry.catalog.commands import Key
 from registry.catalog.interning import intern, share_transition
 from registry.catalog.limits import Limits
 from registry.catalog.records import Lease, When
+from registry.catalog.rules import SchemaOf
 from registry.catalog.store import Section, Store, free
 from registry.model import MARK, ServiceId, ServiceName, Transition
 from registry.names.remote_names import is_among, is_remote
@@ -187,8 +188,12 @@ class Histories(Store):
 
     def sections(self) -> Iterator[Section]:
         item, load = tuple[ServiceName, Transition], self._load
-        yield Section("history", item, OWN_CHECKS, self.own.entries.values, load)
-        yield Section("remote_history", item, LINKS, self.remote.entries.values, load)
+        yield Section(
+            "history", item, SchemaOf.own_checks, self.own.entries.values, load
+        )
+        yield Section(
+            "remote_history", item, SchemaOf.links, self.remote.entries.values, load
+        )
 
     def discard(self, count: int) -> bool:
         return self.own.discard(count) & self.remote.discard(count)

@@ -31,10 +31,10 @@ from typing import TypeVar
 
 import msgspec
 
-from registry.catalog.commands import GUARDED_NAMES
 from registry.catalog.groups import Groups
 from registry.catalog.interning import intern
 from registry.catalog.limits import Limits
+from registry.catalog.rules import SchemaOf
 from registry.catalog.store import Section, Store, free
 from registry.model import (
     NO_SERVICE,
@@ -273,7 +273,7 @@ class NameClaims(Store):
         self._contested.update(_readings(*claim))
 
     def sections(self) -> Iterator[Section]:
-        item, schema = tuple[Claim, int], GUARDED_NAMES
+        item, schema = tuple[Claim, int], SchemaOf.guarded_names
         yield Section("left_claims", item, schema, self.left.items, self._load_left)
         yield Section("later_claims", item, schema, self.since.items, self._note_later)
 

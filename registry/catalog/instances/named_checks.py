@@ -17,8 +17,9 @@ from msgspec.structs import asdict, astuple, replace
 
 from registry.catalog.causes import cause_texts
 from registry.catalog.causes.cause_kinds import CauseKind, kind_of
-from registry.catalog.commands import NAMED_CHECKS, SEPARATE_INSTANCES, SetStatus
+from registry.catalog.commands import SetStatus
 from registry.catalog.records import Lease, Slot, When
+from registry.catalog.rules import SchemaOf
 from registry.catalog.store import Section, Store, free, of_map
 from registry.model import (
     CheckFinding,
@@ -331,9 +332,11 @@ class CheckResults(Store):
 
     def sections(self) -> Iterator[Section]:
         item = tuple[ServiceId, tuple[MarkedResult, ...]]
-        yield Section("results", item, NAMED_CHECKS, self.entries.items, self._load)
+        yield Section(
+            "results", item, SchemaOf.named_checks, self.entries.items, self._load
+        )
         yield of_map(
-            "bodies", tuple[ServiceId, Bodies], SEPARATE_INSTANCES, self.bodies
+            "bodies", tuple[ServiceId, Bodies], SchemaOf.separate_instances, self.bodies
         )
 
     def discard(self, count: int) -> bool:

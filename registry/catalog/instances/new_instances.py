@@ -16,7 +16,7 @@ import msgspec
 
 from registry.catalog import outcomes
 from registry.catalog.causes.cause_texts import REGISTERED
-from registry.catalog.commands import OWN_CHECKS, SCHEMA, UNUSED_ID, Key
+from registry.catalog.commands import SCHEMA, UNUSED_ID, Key
 from registry.catalog.instances.named_checks import shown_status
 from registry.catalog.interning import (
     decoded_metadata,
@@ -30,6 +30,7 @@ from registry.catalog.limits import MAX_OUTPUT_LENGTH
 from registry.catalog.outages import following
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.records import POSITION_BITS, Lease, SeparateSlot, Slot, When
+from registry.catalog.rules import SchemaOf
 from registry.catalog.state import State
 from registry.model import (
     MARK,
@@ -174,7 +175,7 @@ def register_new(
             generation=position,
             registered_at_ms=at_ms,
             ttl_seconds=ttl_s and shared_seconds(ttl_s),
-            initial_status=healthy if sent.schema < OWN_CHECKS else status,
+            initial_status=healthy if sent.schema < SchemaOf.own_checks else status,
         )
         if sent.annotations or not claims.join(name, sent.tags):
             rights = sent.rights if guards_names else None

@@ -15,18 +15,12 @@ from msgspec.structs import replace
 
 from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.catalog.causes.cause_texts import EXPIRED
-from registry.catalog.commands import (
-    LENIENT_CHECKS,
-    NAMED_CHECKS,
-    OWN_CHECKS,
-    SEPARATE_INSTANCES,
-    SYNCS,
-)
 from registry.catalog.indexes import STANDS_FOR, Substitutes, stands_for
 from registry.catalog.instances.footprint import Footprint
 from registry.catalog.interning import intern, share
 from registry.catalog.limits import Limits
 from registry.catalog.records import POSITION_BITS, Lease, When
+from registry.catalog.rules import SchemaOf
 from registry.catalog.store import Section, Store, free, getter
 from registry.model import Drain, Registration, ServiceId, Status
 from registry.names.addresses import canonical_host
@@ -68,18 +62,18 @@ def schema_of_registration(item: Lease | Gone) -> int:
     """Return the lowest schema whose snapshots can hold this registration."""
     registration = item.registration
     if registration.copy is not None:
-        return SYNCS
+        return SchemaOf.syncs
     if (
         registration.is_separate
         or registration.shares_address
         or registration.machine
         or registration.origin
     ):
-        return SEPARATE_INSTANCES
+        return SchemaOf.separate_instances
     if registration.has_lenient_check:
-        return LENIENT_CHECKS
+        return SchemaOf.lenient_checks
     is_plain = not registration.annotations and not registration.checks
-    return OWN_CHECKS if is_plain else NAMED_CHECKS
+    return SchemaOf.own_checks if is_plain else SchemaOf.named_checks
 
 
 def _reviving_checks(gone: Gone) -> list[str]:
@@ -247,7 +241,9 @@ class Tombstones(Store):
 
     def sections(self) -> Iterator[Section]:
         for tag, kept in (("gone", self.gone), ("ended", self.ended)):
-            section = Section(tag, Gone, OWN_CHECKS, kept.entries.values, kept.load)
+            section = Section(
+                tag, Gone, SchemaOf.own_checks, kept.entries.values, kept.load
+            )
             yield replace(section, schema_of=schema_of_registration)
 
     def discard(self, count: int) -> bool:

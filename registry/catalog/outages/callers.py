@@ -18,10 +18,11 @@ from functools import lru_cache
 import msgspec
 from msgspec.structs import replace
 
-from registry.catalog.commands import OUTAGES, Dependency, DependencyKey
+from registry.catalog.commands import Dependency, DependencyKey
 from registry.catalog.groups import Groups
 from registry.catalog.interning import shared_dependency
 from registry.catalog.limits import Limits
+from registry.catalog.rules import SchemaOf
 from registry.catalog.store import Section, Store, free, of_map
 
 # Used in place of a service's name when the client fetches all services.
@@ -147,10 +148,10 @@ class Callers(Store):
         self.drop(next(iter(self.entries)))
 
     def sections(self) -> Iterator[Section]:
-        pulses = of_map("pulses", tuple[str, Pulse], OUTAGES, self.pulses)
+        pulses = of_map("pulses", tuple[str, Pulse], SchemaOf.outages, self.pulses)
         yield replace(pulses, is_sorted=True)
         yield Section(
-            "dependencies", Dependency, OUTAGES, self.entries.values, self.put
+            "dependencies", Dependency, SchemaOf.outages, self.entries.values, self.put
         )
 
     def discard(self, count: int) -> bool:

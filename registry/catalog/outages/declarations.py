@@ -10,10 +10,10 @@ from itertools import islice
 
 import msgspec
 
-from registry.catalog.commands import SERVICE_STATES
 from registry.catalog.expiring import ExpiringMap, Retention
 from registry.catalog.limits import MAX_EXPECTED, MAX_LABEL_LENGTH
 from registry.catalog.records import Service
+from registry.catalog.rules import SchemaOf
 from registry.catalog.store import Section, Store, free, of_map
 from registry.model import Instance, MetadataValue, ServiceName
 
@@ -83,7 +83,7 @@ class Expectations(Store):
     def sections(self) -> Iterator[Section]:
         item = tuple[ServiceName, Expectation]
         yield self.left.section("left_expectations", item)
-        yield of_map("expectations", item, SERVICE_STATES, self.by_operator)
+        yield of_map("expectations", item, SchemaOf.service_states, self.by_operator)
 
     def discard(self, count: int) -> bool:
         return free(count, self.left, self.by_operator)

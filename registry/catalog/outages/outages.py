@@ -28,12 +28,12 @@ from registry.catalog.causes.cause_kinds import (
     CauseKind,
     kind_of,
 )
-from registry.catalog.commands import OUTAGES, SERVICE_STATES
 from registry.catalog.groups import Groups
 from registry.catalog.instances.elections import Election
 from registry.catalog.outages.declarations import NO_CONTACT, Contact
 from registry.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.catalog.records import Service, When
+from registry.catalog.rules import SchemaOf
 from registry.catalog.store import Section, Store, free, of_map
 from registry.model import Instance, ServiceName, Status, Transition
 from registry.names.addresses import host_port
@@ -213,8 +213,10 @@ class Outages(Store):
 
     def sections(self) -> Iterator[Section]:
         item, contact = tuple[ServiceName, Outage], tuple[ServiceName, Contact]
-        yield Section("outages", item, OUTAGES, lambda: [*self.items()], self.put)
-        yield of_map("contacts", contact, SERVICE_STATES, self.contacts)
+        yield Section(
+            "outages", item, SchemaOf.outages, lambda: [*self.items()], self.put
+        )
+        yield of_map("contacts", contact, SchemaOf.service_states, self.contacts)
 
     def discard(self, count: int) -> bool:
         return free(count, self)

@@ -17,13 +17,13 @@ import msgspec
 from msgspec.structs import replace
 
 from registry.catalog.causes.cause_kinds import EXPIRIES, LOSSES, CauseKind, kind_of
-from registry.catalog.commands import FLAPS, Key
+from registry.catalog.commands import Key
 from registry.catalog.expiring import ExpiringMap, Retention
 from registry.catalog.instances.history import History
 from registry.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.catalog.outages.outages import Outage, fails
 from registry.catalog.records import Lease, Service, When
-from registry.catalog.rules import SchemaRules
+from registry.catalog.rules import SchemaOf, SchemaRules
 from registry.catalog.store import Section, Store, free
 from registry.model import Instance, Registration, ServiceName, Status, Transition
 from registry.names.addresses import host_port
@@ -424,7 +424,9 @@ class Setbacks(Store):
         yield self.crashes.section("crashes", tuple[ServiceName, Crashes])
         yield self.relapses.section("relapses", tuple[ServiceName, Relapses])
         yield self.looks.section("looks", tuple[ServiceName, Looks])
-        yield self.flaps.section("flaps", tuple[ServiceName, Flap], FLAPS)
+        yield self.flaps.section(
+            "flaps", tuple[ServiceName, Flap], SchemaOf.failures_by_address
+        )
 
     def discard(self, count: int) -> bool:
         return free(count, *self.maps)

@@ -3,12 +3,7 @@
 from collections.abc import Iterable, Iterator
 from typing import ClassVar
 
-from registry.catalog.commands import (
-    APPLIED_ROUTES,
-    BREAKERS_AND_POLICIES,
-    RELEASES,
-    NoteApplied,
-)
+from registry.catalog.commands import NoteApplied
 from registry.catalog.limits import Limits
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.policies.policy import DEFAULT, Policy, Route
@@ -18,6 +13,7 @@ from registry.catalog.policies.policy_history import (
     route_size,
 )
 from registry.catalog.records import PolicyRecord
+from registry.catalog.rules import SchemaOf
 from registry.catalog.store import Section, Store, free, getter
 from registry.model import ServiceName
 
@@ -100,13 +96,15 @@ class Policies(Store):
 
     def sections(self) -> Iterator[Section]:
         record = tuple[ServiceName, PolicyRecord]
-        schema = BREAKERS_AND_POLICIES
+        schema = SchemaOf.breakers_and_policies
         yield Section("policies", record, schema, self.entries.items, self.put)
         item, past = tuple[ServiceName, tuple[PolicyChange, ...]], self.history
-        yield Section("policy_history", item, RELEASES, past.entries.items, past.put)
+        yield Section(
+            "policy_history", item, SchemaOf.releases, past.entries.items, past.put
+        )
         route, applied = tuple[ServiceName, Route | None], self.applied.items
         yield Section(
-            "applied_routes", route, APPLIED_ROUTES, applied, self._add_applied
+            "applied_routes", route, SchemaOf.applied_routes, applied, self._add_applied
         )
 
     def discard(self, count: int) -> bool:

@@ -7,13 +7,13 @@ Each store declares its own sections. Their order is a stored format: first thos
 from collections.abc import Iterator
 from functools import partial
 
-from registry.catalog.commands import ELECTIONS, LINKS, NAMED_CHECKS, OWN_CHECKS
 from registry.catalog.failovers import failing_over
 from registry.catalog.failovers.failovers import StoredFailover
 from registry.catalog.instances.elections import Election
 from registry.catalog.instances.tombstones import schema_of_registration
 from registry.catalog.interning import intern, share_lease
 from registry.catalog.records import Lease, SeparateSlot, Slot, is_machine, key_of
+from registry.catalog.rules import SchemaOf
 from registry.catalog.state import State
 from registry.catalog.store import Section
 from registry.model import Drain, ServiceId, ServiceName
@@ -117,7 +117,7 @@ def _spanning(state: State) -> Iterator[Section]:
     yield Section(
         "services",
         tuple[ServiceName, int],
-        OWN_CHECKS,
+        SchemaOf.own_checks,
         items=lambda: [(name, one.index) for name, one in state.services.items()],
         load=state.open_service,
         is_sorted=True,
@@ -125,7 +125,7 @@ def _spanning(state: State) -> Iterator[Section]:
     yield Section(
         "elections",
         tuple[ServiceName, Election],
-        ELECTIONS,
+        SchemaOf.elections,
         items=lambda: (state.elections.entries | state.outages.elections).items(),
         load=partial(_load_election, state),
     )
@@ -133,7 +133,7 @@ def _spanning(state: State) -> Iterator[Section]:
     yield Section(
         "maintenances",
         tuple[ServiceId, Drain],
-        NAMED_CHECKS,
+        SchemaOf.named_checks,
         items=lambda: [
             *maintenance.items(),
             *state.tombstones.gone.maintenance.items(),
@@ -143,17 +143,17 @@ def _spanning(state: State) -> Iterator[Section]:
     yield Section(
         "leases",
         Lease,
-        OWN_CHECKS,
+        SchemaOf.own_checks,
         items=state.leases.values,
         load=partial(_load_lease, state),
         schema_of=schema_of_registration,
     )
     slots = partial(_slots_of, state)
-    yield Section("slots", Slot, OWN_CHECKS, slots, partial(_load_slot, state))
+    yield Section("slots", Slot, SchemaOf.own_checks, slots, partial(_load_slot, state))
     yield Section(
         "failovers",
         tuple[ServiceName, StoredFailover],
-        LINKS,
+        SchemaOf.links,
         items=lambda: [(name, one.stored()) for name, one in failovers.items()],
         load=partial(failing_over.load, state),
     )

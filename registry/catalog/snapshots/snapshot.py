@@ -23,15 +23,10 @@ from typing import Any
 import msgspec
 from msgspec.structs import asdict, replace
 
-from registry.catalog.commands import (
-    OWN_CHECKS,
-    SCHEMA,
-    SEPARATE_INSTANCES,
-    SHIPPED_EVENTS,
-)
+from registry.catalog.commands import SCHEMA
 from registry.catalog.event_log import NEVER_SHIPPED
 from registry.catalog.limits import LIMITS, Limits
-from registry.catalog.rules import rules_of
+from registry.catalog.rules import SchemaOf, rules_of
 from registry.catalog.snapshots.sections import connect_sections, sections_of
 from registry.catalog.state import State
 from registry.catalog.store import Section
@@ -141,8 +136,12 @@ def _schema_beside_items(state: State) -> int:
     if state.rules.counted_snapshots:
         return state.rules.schema
     if state.tombstones.gone.maintenance:
-        return SEPARATE_INSTANCES
-    return OWN_CHECKS if state.events.shipped == NEVER_SHIPPED else SHIPPED_EVENTS
+        return SchemaOf.separate_instances
+    return (
+        SchemaOf.own_checks
+        if state.events.shipped == NEVER_SHIPPED
+        else SchemaOf.shipped_events
+    )
 
 
 def _chunks(header: Header, counts: dict[str, int], copies: _Copies) -> Iterator[bytes]:

@@ -3,11 +3,12 @@
 from collections.abc import Iterator
 
 from registry.catalog.causes.cause_kinds import EXPIRIES, kind_of, status_if_listed
-from registry.catalog.commands import SYNC_RIGHTS, Key
+from registry.catalog.commands import Key
 from registry.catalog.instances.instances import Instances
 from registry.catalog.instances.name_claims import NameClaims
 from registry.catalog.interning import share_lease
 from registry.catalog.records import Lease, When, instance_key, key_of
+from registry.catalog.rules import SchemaOf
 from registry.catalog.store import Section, Store, free
 from registry.catalog.syncs.syncs import Syncs
 from registry.model import (
@@ -109,7 +110,7 @@ class Copies(Store):
 
     def sections(self) -> Iterator[Section]:
         leases = self.waiting.values
-        yield Section("waiting_copies", Lease, SYNC_RIGHTS, leases, self._load)
+        yield Section("waiting_copies", Lease, SchemaOf.sync_rights, leases, self._load)
 
     def discard(self, count: int) -> bool:
         return free(count, self.waiting)

@@ -14,8 +14,9 @@ from collections.abc import Iterator, Mapping
 from itertools import islice
 from typing import ClassVar
 
-from registry.catalog.commands import SYNC_PARTS, ReleaseName, ReserveNames
+from registry.catalog.commands import ReleaseName, ReserveNames
 from registry.catalog.outcomes import Code, Outcome
+from registry.catalog.rules import SchemaOf
 from registry.catalog.store import Section, Store, free
 from registry.catalog.syncs.syncs import Syncs, checksum_of
 from registry.model import ServiceName
@@ -125,7 +126,7 @@ class Reservations(Store):
 
     def sections(self) -> Iterator[Section]:
         item = tuple[str, ServiceName, str, str]
-        yield Section("reservations", item, SYNC_PARTS, self.items, self.put)
+        yield Section("reservations", item, SchemaOf.sync_parts, self.items, self.put)
 
     def discard(self, count: int) -> bool:
         return free(count, self._clients, self.owners, self._shares)

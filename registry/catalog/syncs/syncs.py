@@ -24,8 +24,9 @@ from collections.abc import Collection, Iterable, Iterator
 import msgspec
 from msgspec.structs import replace
 
-from registry.catalog.commands import SYNCS, Fence, Key, SyncReport
+from registry.catalog.commands import Fence, Key, SyncReport
 from registry.catalog.records import key_of
+from registry.catalog.rules import SchemaOf
 from registry.catalog.store import Section, Store, free, of_map
 from registry.model import Registration, ServiceId, ServiceName
 
@@ -197,7 +198,7 @@ class Syncs(CopyIndex, Store):
         self.records[name] = replace(self.records[name], step=fence[1])
 
     def sections(self) -> Iterator[Section]:
-        yield of_map("syncs", tuple[str, SyncRecord], SYNCS, self.records)
+        yield of_map("syncs", tuple[str, SyncRecord], SchemaOf.syncs, self.records)
 
     def discard(self, count: int) -> bool:
         return free(count, self.at, self.records, self.waiting.at)

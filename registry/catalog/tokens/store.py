@@ -10,9 +10,10 @@ from typing import Any, ClassVar, TypeVar
 
 import msgspec
 
-from registry.catalog.commands import TOKENS, MarkTokens, NoteTokenUse, SetToken
+from registry.catalog.commands import MarkTokens, NoteTokenUse, SetToken
 from registry.catalog.limits import Limits
 from registry.catalog.outcomes import Code, Outcome
+from registry.catalog.rules import SchemaOf
 from registry.catalog.store import Section, Store, free, of_map
 from registry.catalog.tokens.entries import StoredToken, TokenEntry
 
@@ -160,11 +161,13 @@ class StoredTokens(Store):
 
     def sections(self) -> Iterator[Section]:
         holders, tombstone = self.holders.items, tuple[str, TokenEntry]
-        yield Section(HOLDERS_TAG, tuple[str, Holder], TOKENS, holders, self._add)
-        yield of_map("tokens_removed", tombstone, TOKENS, self.removed)
-        yield of_map("tokens_lost_keys", tombstone, TOKENS, self.lost_keys)
-        yield of_map("tokens_used", tuple[str, int], TOKENS, self.used_ms)
-        yield of_map(MARKS_TAG, tuple[str, int], TOKENS, self.marks)
+        yield Section(
+            HOLDERS_TAG, tuple[str, Holder], SchemaOf.tokens, holders, self._add
+        )
+        yield of_map("tokens_removed", tombstone, SchemaOf.tokens, self.removed)
+        yield of_map("tokens_lost_keys", tombstone, SchemaOf.tokens, self.lost_keys)
+        yield of_map("tokens_used", tuple[str, int], SchemaOf.tokens, self.used_ms)
+        yield of_map(MARKS_TAG, tuple[str, int], SchemaOf.tokens, self.marks)
 
     def discard(self, count: int) -> bool:
         others = self.removed, self.lost_keys, self.used_ms, self.marks

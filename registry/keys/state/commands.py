@@ -9,7 +9,8 @@ from typing import get_args
 
 import msgspec
 
-from registry.catalog.commands import KEYS, Command, decoder_of
+from registry.catalog.commands import Command, decoder_of
+from registry.catalog.rules import SchemaOf
 from registry.keys.state.records import Terms
 
 # A command begins with the header of its map, the text "type", and the header of that
@@ -62,7 +63,7 @@ class Operation(msgspec.Struct, frozen=True, gc=False, array_like=True):
 class KeyCommand(Command, frozen=True, gc=False, kw_only=True):
     """The base of these commands."""
 
-    schema: int = KEYS
+    schema: int = SchemaOf.keys
 
 
 class Transact(KeyCommand, frozen=True, gc=False, tag="keys.transact", kw_only=True):

@@ -28,15 +28,8 @@ from bench.launchers.releases import LAST_RELEASE, RELEASES, SCHEMAS
 from bench.launchers.replica import COMMAND, TOP, ReplicaProcess, environment
 from bench.launchers.waiting import wait_for, wait_until
 from cluster.upgrade import NONE_YET
-from registry.catalog.commands import (
-    KEYS,
-    LENIENT_CHECKS,
-    NAMED_CHECKS,
-    OUTAGES,
-    SCHEMA,
-    SEPARATE_INSTANCES,
-    TOKENS,
-)
+from registry.catalog.commands import SCHEMA
+from registry.catalog.rules import SchemaOf
 from tests.formats.features_of_0_4 import LINK, remote_copy
 from tests.formats.features_of_0_5 import secret
 from tests.formats.logins import (
@@ -98,8 +91,10 @@ def test_upgrade_from_a_released_version_loses_nothing(
     old_schema, login = SCHEMAS[release], new_login(tmp_path)
     with process_cluster(tmp_path, with_key=True, start=False) as cluster:
         team = None
-        if old_schema >= OUTAGES:
-            demand_tokens(cluster, tmp_path, login, with_keys=old_schema >= KEYS)
+        if old_schema >= SchemaOf.outages:
+            demand_tokens(
+                cluster, tmp_path, login, with_keys=old_schema >= SchemaOf.keys
+            )
             kind = TEAMS[max(schema for schema in TEAMS if schema <= old_schema)]
             team = kind([replica.url for replica in cluster], login.token)
         for replica in cluster:
@@ -110,11 +105,11 @@ def test_upgrade_from_a_released_version_loses_nothing(
         others = OtherProtocols(urls)
 
         def write_as_others(url: str) -> None:
-            if old_schema >= NAMED_CHECKS:
+            if old_schema >= SchemaOf.named_checks:
                 others.add_instances(url)
                 crowds.register_again(url)
                 crowds.wait_as_released(url)
-            if old_schema == KEYS:
+            if old_schema == SchemaOf.keys:
                 open_session_of_node(url)
 
         def write_as_team(url: str) -> None:
@@ -130,7 +125,7 @@ def test_upgrade_from_a_released_version_loses_nothing(
             )
 
         with others, team or nullcontext():
-            if old_schema >= NAMED_CHECKS:
+            if old_schema >= SchemaOf.named_checks:
                 others.add_instances(urls[0])
                 crowds.add_instances(urls[0])
                 crowds.note_the_answers(urls[0], old_schema)
@@ -150,37 +145,39 @@ def test_upgrade_from_a_released_version_loses_nothing(
                 assert agreed_schema(cluster) == old_schema
                 # Until then it is read as the release did.
                 odd = stored_check_of_another_port(urls[0])
-                if old_schema < LENIENT_CHECKS:
+                if old_schema < SchemaOf.lenient_checks:
                     assert odd == (
-                        {"kind": "tcp"} if old_schema < NAMED_CHECKS else None
+                        {"kind": "tcp"} if old_schema < SchemaOf.named_checks else None
                     )
                 else:
                     assert odd["lenient"]
-                for url in urls if old_schema >= NAMED_CHECKS else ():
+                for url in urls if old_schema >= SchemaOf.named_checks else ():
                     crowds.wait_as_released(url)
                 report = {"kind": "files", "holder": "vm/1", "ttl_seconds": 0}
                 sync = partial(ask, urls[0], "/syncs/vms", method="PUT", body=report)
-                if old_schema < OUTAGES:
+                if old_schema < SchemaOf.outages:
                     assert sync()["code"] == "upgrade_pending"
                     assert ask(urls[0], "/outages")["code"] == "upgrade_pending"
                 set_key = partial(ask, urls[1], "/v1/kv/a", method="PUT", body=1)
-                if old_schema < KEYS:
+                if old_schema < SchemaOf.keys:
                     assert set_key().status == 400
                     assert ask(urls[2], "/v1/kv/a").status == 404
                 finalize(cluster)
-                if team and old_schema < KEYS:  # None of its tokens has `backup`.
+                if (
+                    team and old_schema < SchemaOf.keys
+                ):  # None of its tokens has `backup`.
                     assert b"backup = true" in set_key().body
                 else:
                     assert set_key().body == b"true"
                     assert ask(urls[2], "/v1/kv/a?raw").body == b"1"
-                if old_schema == KEYS:
+                if old_schema == SchemaOf.keys:
                     only_new_sessions_end_with_their_node(urls)
                 assert sync()["term"] > 0
                 assert ask(urls[0], "/outages").status == 200
                 assert stored_check_of_another_port(urls[0])["lenient"]
                 assert agreed_schema(cluster) == SCHEMA
                 others.add_instances(urls[0])
-                if old_schema < NAMED_CHECKS:
+                if old_schema < SchemaOf.named_checks:
                     crowds.add_instances(urls[0])
                 wait_until(lambda: time.monotonic() > first_ttl_ends_s, "a whole TTL")
                 load.wait_acknowledged(WRITES)
@@ -655,7 +652,11 @@ class TeamWithTokens(TeamWithKeys):
 
 
 # By the schema that each needs.
-TEAMS = {OUTAGES: Team, KEYS: TeamWithKeys, TOKENS: TeamWithTokens}
+TEAMS = {
+    SchemaOf.outages: Team,
+    SchemaOf.keys: TeamWithKeys,
+    SchemaOf.tokens: TeamWithTokens,
+}
 
 
 def add_instance(url: str, name: str, number: int, host: str, **fields: object) -> None:
@@ -697,7 +698,7 @@ class Crowds:
 
     def note_the_answers(self, url: str, schema: int) -> None:
         """Ask the release, when its checks have run."""
-        if schema >= SEPARATE_INSTANCES:
+        if schema >= SchemaOf.separate_instances:
             self.wait_split(url)
         else:
             failed = [("pg-replica", "unhealthy", 2)]

@@ -13,7 +13,6 @@ import msgspec
 
 from registry.catalog import outcomes
 from registry.catalog.commands import (
-    TRIMMING,
     AnyCommand,
     Deregister,
     Drain,
@@ -34,6 +33,7 @@ from registry.catalog.commands import (
 from registry.catalog.instances.new_instances import is_register
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code, Outcome
+from registry.catalog.rules import SchemaOf
 from registry.model import Check, ServiceId, ServiceName, Status
 from tests.programs.simulation.clients import Answered, Ask, Caller
 from tests.programs.simulation.judge import place
@@ -264,7 +264,7 @@ class CatalogWorkload:
 
     async def _trim(self, node: SimNode) -> None:
         """End records early. The judge expects that a heartbeat revives the gone."""
-        if node.serving and catalog_of(node).catalog.rules.schema >= TRIMMING:
+        if node.serving and catalog_of(node).catalog.rules.schema >= SchemaOf.trimming:
             kind = self._caller.random.choice([k for k in Past if k is not Past.GONE])
             command = Trim(records=kind, keep=2, at_ms=next(self._times_ms))
             await self._propose(node, command)

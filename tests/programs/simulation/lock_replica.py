@@ -10,8 +10,9 @@ from typing import Any
 from cluster import offline
 from cluster.ledger import Ledger
 from cluster.state_machine import POSITIONS_PER_INDEX
-from registry.catalog.commands import KEYS, SCHEMA
+from registry.catalog.commands import SCHEMA
 from registry.catalog.machine import CatalogMachine
+from registry.catalog.rules import SchemaOf
 from registry.keys.barriers import SharedBarriers
 from registry.keys.state.commands import TYPE_OFFSET
 from registry.locks.requests import Locks
@@ -73,7 +74,9 @@ class Backup:
     @classmethod
     def from_before_locks(cls) -> "Backup":
         """Return what the cluster saved when it was empty, and not upgraded yet."""
-        return cls("old schema", list(ReplicatedCatalog().snapshot()), KEYS - 1)
+        return cls(
+            "old schema", list(ReplicatedCatalog().snapshot()), SchemaOf.keys - 1
+        )
 
     def restore(
         self,

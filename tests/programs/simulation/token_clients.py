@@ -17,7 +17,7 @@ from random import Random
 from typing import TypeVar
 
 from cluster.errors import ClusterError
-from registry.catalog.commands import TOKENS
+from registry.catalog.rules import SchemaOf
 from registry.catalog.tokens.store import UNMARKED_ANNOUNCED
 from registry.errors import RegistryError, TokensNotReady, UpgradePending
 from registry.http.access.entries import CLUSTER_PREFIX
@@ -50,7 +50,7 @@ def draw_for_tokens(
     drawn = draw(profile, random, nodes=nodes, seconds=seconds)
     if drawn.upgrades:
         faults = {**drawn.faults, "roll_back": 1.0, "finalize": 20.0}
-        drawn = replace(drawn, old_schema=TOKENS - 1, faults=faults)
+        drawn = replace(drawn, old_schema=SchemaOf.tokens - 1, faults=faults)
     return replace(
         drawn, clients=2, client_gap_s=0.5, upgraded_within=0.3, majority=Majority.STAYS
     )

@@ -5,7 +5,8 @@ it, so that any workload can be run in a cluster that is being upgraded.
 """
 
 from cluster.state_machine import UnknownCommand
-from registry.catalog.commands import SCHEMA, SEPARATE_INSTANCES, SYNC_RIGHTS
+from registry.catalog.commands import SCHEMA
+from registry.catalog.rules import SchemaOf
 
 # The schema of a cluster that has none yet, and of all where there are no upgrades.
 FIRST = 1
@@ -13,8 +14,8 @@ FIRST = 1
 OLD, NEW = 5, SCHEMA
 # Some workloads begin just before a schema that changes their rules instead: that of
 # the rights of syncs, or that of separate instances, which splits what is stored.
-BEFORE_SYNC_RIGHTS = SYNC_RIGHTS - 1
-BEFORE_SEPARATION = SEPARATE_INSTANCES - 1
+BEFORE_SYNC_RIGHTS = SchemaOf.sync_rights - 1
+BEFORE_SEPARATION = SchemaOf.separate_instances - 1
 
 # What an old version says when it stops for a newer schema.
 UPGRADE_FIRST = "upgrade this replica"

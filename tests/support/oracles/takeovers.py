@@ -5,7 +5,8 @@ The judge compares all registrations with each other, and knows no index of the 
 
 from fnmatch import fnmatchcase
 
-from registry.catalog.commands import GUARDED_NAMES, AnyCommand, Register
+from registry.catalog.commands import AnyCommand, Register
+from registry.catalog.rules import SchemaOf
 from registry.catalog.state import State
 from registry.model import Registration
 
@@ -40,7 +41,7 @@ class Takeovers:
         if lease is None or lease.registration.generation != position:
             return []
         new = lease.registration
-        if state.rules.schema < GUARDED_NAMES:
+        if state.rules.schema < SchemaOf.guarded_names:
             return ["a bar before its schema"] if new.bars else []
         own = [r for r in self._before if r.name == new.name]
         gained = reached_by(new).difference(*map(reached_by, own))

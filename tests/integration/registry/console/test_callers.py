@@ -3,7 +3,7 @@
 import pytest
 
 from bench.launchers.browser import browsing
-from registry.catalog.commands import OUTAGES
+from registry.catalog.rules import SchemaOf
 from tests.support.api.harness import Harness, running
 from tests.support.api.noted_callers import note_callers, note_traffic
 
@@ -149,7 +149,7 @@ async def test_a_service_and_its_dialogs_name_the_callers() -> None:
 
 
 async def test_during_an_upgrade_callers_are_unknown_and_a_drain_works() -> None:
-    async with running(schema=OUTAGES - 1) as harness, browsing() as page:
+    async with running(schema=SchemaOf.outages - 1) as harness, browsing() as page:
         await harness.add("shop", port=80, service_id="shop")
         for address in ("map", "services/shop"):
             await page.open(f"{harness.url}/#/{address}")

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from bench.launchers.browser import browsing
-from registry.catalog.commands import RELEASES
+from registry.catalog.rules import SchemaOf
 from tests.support.api.harness import Harness, running
 from tests.support.api.noted_rounds import Called, note_round
 from tests.support.api.tokens import TOKENS, by, gate_of
@@ -140,7 +140,7 @@ async def test_a_token_without_the_right_cannot_release():
 
 
 async def test_before_the_upgrade_is_finalized_the_page_has_none_of_this():
-    async with running(schema=RELEASES - 1) as harness, browsing() as page:
+    async with running(schema=SchemaOf.releases - 1) as harness, browsing() as page:
         for number in (1, 2):
             await harness.add("shop", number, version=f"v{number}")
         await page.open(f"{harness.url}/#{SHOP}")

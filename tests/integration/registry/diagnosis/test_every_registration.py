@@ -5,7 +5,8 @@ from typing import Any
 import orjson
 import pytest
 
-from registry.catalog.commands import SCHEMA, SEPARATE_INSTANCES
+from registry.catalog.commands import SCHEMA
+from registry.catalog.rules import SchemaOf
 from registry.registration.registrar import Settings
 from tests.support.api.crowds import DB, SLOW, fail, read, run, separate, serving
 from tests.support.api.harness import Harness
@@ -61,7 +62,7 @@ async def test_why_names_the_older_registrations_of_a_shared_instance() -> None:
     assert "separate" not in page["registrations"][0]
 
 
-@pytest.mark.parametrize("schema", [SEPARATE_INSTANCES - 1, SCHEMA])
+@pytest.mark.parametrize("schema", [SchemaOf.separate_instances - 1, SCHEMA])
 @pytest.mark.parametrize("consul_id", ["app", "my app"])
 async def test_consuls_id_finds_all_machines_that_use_it(
     consul_id: str, schema: int
@@ -251,7 +252,7 @@ async def test_advice_says_why_no_body_is_kept(check_id: str) -> None:
     assert "it answered: full" in with_body
 
 
-@pytest.mark.parametrize("schema", [SEPARATE_INSTANCES - 1, SCHEMA])
+@pytest.mark.parametrize("schema", [SchemaOf.separate_instances - 1, SCHEMA])
 async def test_advice_promises_a_revival_only_if_a_heartbeat_revives(
     schema: int,
 ) -> None:

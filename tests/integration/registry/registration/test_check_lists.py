@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 from aiohttp import ClientSession, UnixConnector
 
-from registry.catalog.commands import SEPARATE_INSTANCES
+from registry.catalog.rules import SchemaOf
 from registry.model import FROM_ELSEWHERE, NamedCheck, Registration, Status
 from registry.registration.registrar import Settings
 from tests.support.api.harness import LOOPBACK, Answer, Harness, running
@@ -153,7 +153,7 @@ async def test_field_of_another_kind_is_named_in_a_warning(plain: bool) -> None:
 
 @on_both_paths
 async def test_new_fields_wait_for_the_finalize(plain: bool) -> None:
-    async with running(plain=plain, schema=SEPARATE_INSTANCES - 1) as api:
+    async with running(plain=plain, schema=SchemaOf.separate_instances - 1) as api:
         wrong = [{"kind": "tcp", "failures": -1}]
         for fields in (
             {"checks": [REPORTED]},

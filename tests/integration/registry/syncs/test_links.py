@@ -7,7 +7,7 @@ import orjson
 import pytest
 
 from registry.catalog import limits
-from registry.catalog.commands import LINKS
+from registry.catalog.rules import SchemaOf
 from registry.http.access.grants import Right
 from registry.protocols.native.messages import export
 from registry.syncs.export import ExportPages, Scope
@@ -79,7 +79,7 @@ async def test_another_sync_is_told_that_the_fields_of_links_do_not_count():
 
 
 async def test_links_wait_for_the_upgrade():
-    async with running(schema=LINKS - 1) as api:
+    async with running(schema=SchemaOf.links - 1) as api:
         answer = await api.request("PUT", "/syncs/@west", body=REPORT)
         assert answer.code == "upgrade_pending"
 

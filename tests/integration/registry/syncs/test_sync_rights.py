@@ -2,8 +2,9 @@
 
 import pytest
 
-from registry.catalog.commands import SCHEMA, SYNC_RIGHTS, EndSync
+from registry.catalog.commands import SCHEMA, EndSync
 from registry.catalog.outcomes import Code
+from registry.catalog.rules import SchemaOf
 from registry.client import Refused
 from registry.copying.sync.source_listing import SourceListing
 from tests.support.api.syncs import permit, pod, registry
@@ -11,7 +12,7 @@ from tests.support.api.tokens import by, gate_of
 
 pytestmark = pytest.mark.usefixtures("token_kind")
 
-BEFORE_AND_AFTER = pytest.mark.parametrize("schema", [SYNC_RIGHTS - 1, SCHEMA])
+BEFORE_AND_AFTER = pytest.mark.parametrize("schema", [SchemaOf.sync_rights - 1, SCHEMA])
 SHOP, CAFE = pod(1, service_id="db"), pod(2, name="cafe")
 
 
@@ -62,7 +63,9 @@ async def test_a_sync_cannot_change_a_copy_after_losing_its_right(schema, now):
         assert "may no longer register shop" in east.reconciler.problems()[0]
         (finding,) = (await shown(bed))[0]["findings"]
         assert "may no longer register shop" in finding["text"]
-        assert ("upgrade finalize" in finding["text"]) == (schema < SYNC_RIGHTS)
+        assert ("upgrade finalize" in finding["text"]) == (
+            schema < SchemaOf.sync_rights
+        )
 
 
 async def test_only_the_lost_copies_end_with_the_last_lease_that_covered_them():

@@ -5,7 +5,8 @@ from contextlib import suppress
 
 import pytest
 
-from registry.catalog.commands import OUTAGES, SCHEMA, SYNC_RIGHTS, EndSync, SetStatus
+from registry.catalog.commands import SCHEMA, EndSync, SetStatus
+from registry.catalog.rules import SchemaOf
 from registry.client import Refused
 from registry.copying.sync.following import Follower
 from registry.copying.sync.source_listing import SourceListing, Wanted
@@ -30,7 +31,9 @@ async def test_copies_follow_their_source_and_say_where_they_come_from():
         assert "came from pod prod/web-3" in findings["gone"]
 
 
-@pytest.mark.parametrize(("schema", "state"), [(OUTAGES - 1, "idle"), (SCHEMA, "down")])
+@pytest.mark.parametrize(
+    ("schema", "state"), [(SchemaOf.outages - 1, "idle"), (SCHEMA, "down")]
+)
 async def test_a_crash_among_the_last_copies_is_an_outage(schema, state):
     async with registry(schema=schema) as bed:
         east = bed.process()
@@ -59,7 +62,7 @@ async def test_at_rest_and_after_a_restart_only_the_lease_is_renewed():
         assert bed.catalog.counts("shop") == (1099, 1099)
 
 
-@pytest.mark.parametrize("schema", [SYNC_RIGHTS - 1, SCHEMA])
+@pytest.mark.parametrize("schema", [SchemaOf.sync_rights - 1, SCHEMA])
 @pytest.mark.parametrize("is_copy_first", [True, False])
 async def test_a_copy_gives_way_while_the_instance_has_registered_itself(
     is_copy_first, schema

@@ -9,7 +9,8 @@ from registry.callers.protocols import PERIOD_MS
 from registry.callers.reporter import COMMAND_BYTES, RESTS_S
 from registry.callers.spreading import STEP
 from registry.canaries.versions import Versions
-from registry.catalog.commands import OUTAGES, Forget, decode
+from registry.catalog.commands import Forget, decode
+from registry.catalog.rules import SchemaOf
 from registry.errors import NoLeader
 from registry.service_states.dependencies import Dependencies
 from tests.unit.registry.callers.world import World
@@ -38,7 +39,7 @@ async def test_nothing_is_written_once_the_callers_have_stopped():
 
 async def test_nothing_is_written_before_the_upgrade_is_finalized():
     world = await with_web()
-    world.machine.agreed(OUTAGES - 1)
+    world.machine.agreed(SchemaOf.outages - 1)
 
     assert await world.run(20, partial(world.a.ask, "shop")) == []
 

@@ -5,7 +5,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from registry.catalog.commands import LINKS, Register, SyncReport
+from registry.catalog.commands import Register, SyncReport
+from registry.catalog.rules import SchemaOf
 from registry.errors import SyncNameTaken
 from registry.model import Copy
 from registry.syncs.coordinator import BARRED_S, SyncWriter
@@ -82,7 +83,7 @@ async def test_a_links_copies_end_by_their_age_however_often_it_restarts():
         command = Register(
             "shop@west", HOST, 80, service_id="a@west", at_ms=0, ttl_seconds=0.0,
             copy=Copy("@west", "a", "1", ""), fence=(term, 1), is_separate=True,
-            schema=LINKS,
+            schema=SchemaOf.links,
         )  # fmt: skip
         await world.propose(command)
 

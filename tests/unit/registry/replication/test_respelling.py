@@ -9,7 +9,8 @@ from bench.fakes.catalog import AgreedMachine
 from bench.fakes.clock import FakeClock
 from bench.fakes.consensus import FakeConsensus
 from bench.fakes.context import replica_context
-from registry.catalog.commands import ADDRESSES_BY_VALUE, SCHEMA, Register
+from registry.catalog.commands import SCHEMA, Register
+from registry.catalog.rules import SchemaOf
 from registry.errors import NoLeader
 from registry.model import ServiceId, ServiceName
 from registry.replication import respelling
@@ -22,7 +23,7 @@ async def test_instances_converge_once_the_upgrade_is_finalized(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(respelling, "LOOK_EACH_S", 0.001)
-    machine, clock = AgreedMachine(schema=ADDRESSES_BY_VALUE - 1), FakeClock()
+    machine, clock = AgreedMachine(schema=SchemaOf.addresses_by_value - 1), FakeClock()
     consensus = FakeConsensus(machine, clock)
     context = replica_context(machine, consensus, clock, IgnoringObserver())
     count = KEYS_AT_ONCE + 1

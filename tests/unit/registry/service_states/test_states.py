@@ -5,17 +5,13 @@ from unittest import mock
 
 import pytest
 
-from registry.catalog.commands import (
-    OUTAGES,
-    SCHEMA,
-    Deregister,
-    Expect,
-)
+from registry.catalog.commands import SCHEMA, Deregister, Expect
 from registry.catalog.expiring import Retention
 from registry.catalog.limits import Limits
 from registry.catalog.outcomes import Code
 from registry.catalog.policies.policy import Policy, Route, Subset
 from registry.catalog.policies.subsets import is_in
+from registry.catalog.rules import SchemaOf
 from registry.leases.apply_times import ApplyTimes
 from registry.leases.record_expiry import EACH_S, RecordExpiry
 from registry.service_states.survey import since_ms
@@ -255,7 +251,7 @@ async def test_the_leader_ends_a_loss_after_an_hour_with_one_command():
 
 
 def test_metadata_excuses_an_outage_from_before_the_upgrade():
-    story = Story(schema=OUTAGES).tell("declaring:0 fail")
+    story = Story(schema=SchemaOf.outages).tell("declaring:0 fail")
     assert story.said() == "down unhealthy"
 
     story.machine.agreed(SCHEMA)

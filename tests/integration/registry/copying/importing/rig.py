@@ -9,7 +9,8 @@ from typing import Any
 import orjson
 from click.testing import CliRunner, Result
 
-from registry.catalog.commands import SCHEMA, SEPARATE_INSTANCES
+from registry.catalog.commands import SCHEMA
+from registry.catalog.rules import SchemaOf
 from registry.client.credentials import Authorization
 from registry.commands.root import root
 from registry.copying.importing.adapter import ImportEvent
@@ -25,7 +26,7 @@ from tests.support.api.protocols import running_protocol
 # Longer than a look takes, so that the next one is due.
 STEP_S = 2.0
 # The schemas on both sides of the finalize that lets each id be an instance.
-BEFORE, AFTER = SEPARATE_INSTANCES - 1, SCHEMA
+BEFORE, AFTER = SchemaOf.separate_instances - 1, SCHEMA
 
 
 def agree(api: Harness, schema: int) -> None:

@@ -8,8 +8,8 @@ import pytest
 from msgspec.structs import replace
 
 from bench.launchers.issuer import CLUSTER, URL
-from registry.catalog.commands import TOKENS as TOKENS_SCHEMA
 from registry.catalog.commands import MarkTokens
+from registry.catalog.rules import SchemaOf
 from registry.catalog.tokens.entries import TokenEntry
 from registry.catalog.tokens.store import UNMARKED_ANNOUNCED
 from registry.errors import RegistryError
@@ -179,7 +179,7 @@ async def test_an_old_snapshot_does_not_prove_that_nothing_was_imported(
     may_rise, has_unapplied, status
 ):
     gate = gate_with('discover = "*"')
-    async with running(gate=gate, schema=TOKENS_SCHEMA - 1) as api:
+    async with running(gate=gate, schema=SchemaOf.tokens - 1) as api:
         api.cases.consensus.see(caught_up=False, leader=None, may_schema_rise=may_rise)
         api.cases.consensus.has_unapplied = has_unapplied
 

@@ -6,7 +6,7 @@ import pytest
 from msgspec import to_builtins
 
 from registry.advice import ADVICE
-from registry.catalog.commands import KEYS
+from registry.catalog.rules import SchemaOf
 from registry.commands.diagnose.why import merged_lines
 from registry.diagnosis.client_troubles import (
     ENDED_BY_OTHER,
@@ -106,7 +106,9 @@ def test_the_counts_of_all_replicas_are_judged_together() -> None:
 
 
 @pytest.mark.parametrize(
-    "why", [{"schema": KEYS - 1}, {"gate": gate_of("ops")}], ids=["upgrade", "rights"]
+    "why",
+    [{"schema": SchemaOf.keys - 1}, {"gate": gate_of("ops")}],
+    ids=["upgrade", "rights"],
 )
 async def test_the_doctor_names_clients_that_keep_writing_keys_or_sessions(
     why: Any,

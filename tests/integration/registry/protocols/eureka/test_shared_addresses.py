@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from registry.catalog.commands import SEPARATE_INSTANCES
+from registry.catalog.rules import SchemaOf
 from registry.machines.records import record_request
 from registry.model import REPORTED_KIND, CheckFinding, CheckState, NamedCheck
 from registry.protocols import machine_of
@@ -57,7 +57,7 @@ async def test_two_of_three_instances_at_one_route_are_up(newest: str) -> None:
 
 
 async def test_the_newest_speaks_for_all_until_the_upgrade_is_finalized() -> None:
-    async with eureka_api(schema=SEPARATE_INSTANCES - 1) as eureka:
+    async with eureka_api(schema=SchemaOf.separate_instances - 1) as eureka:
         await three_at_one_route(eureka, "DOWN")
 
         assert await statuses(eureka) == {"c": "DOWN"}
@@ -163,7 +163,7 @@ async def test_an_instance_may_opt_out_of_exclusive_addresses(sharing: str) -> N
 
 
 async def test_a_replaced_instance_stays_ended_until_the_upgrade_is_finalized() -> None:
-    async with exclusive(schema=SEPARATE_INSTANCES - 1) as eureka:
+    async with exclusive(schema=SchemaOf.separate_instances - 1) as eureka:
         await eureka.register()
         answer = await eureka.post(app="CAFE", metadata={"registry.exclusive": "false"})
 

@@ -5,9 +5,10 @@ import time
 import pytest
 
 from bench.launchers.releases import SCHEMAS
-from registry.catalog.commands import SCHEMA, SEPARATE_INSTANCES, Renew
+from registry.catalog.commands import SCHEMA, Renew
 from registry.catalog.limits import Limits
 from registry.catalog.outcomes import Code
+from registry.catalog.rules import SchemaOf
 from registry.model import ServiceName, Status
 from tests.support.catalog_driver import CatalogDriver
 
@@ -54,7 +55,7 @@ def test_an_exclusive_registration_takes_the_address_from_others() -> None:
 
 
 def test_before_schema_9_a_heartbeat_does_not_revive_a_replaced_registration() -> None:
-    log = CatalogDriver(schema=SEPARATE_INSTANCES - 1)
+    log = CatalogDriver(schema=SchemaOf.separate_instances - 1)
     log.register("a", name="web")
     log.register("b", name="api", exclusive=True)
 
@@ -74,7 +75,7 @@ def test_a_heartbeat_revives_an_expired_registration_at_an_exclusive_address() -
 
 
 def test_before_schema_9_a_heartbeat_does_not_take_back_an_exclusive_address() -> None:
-    log = CatalogDriver(schema=SEPARATE_INSTANCES - 1)
+    log = CatalogDriver(schema=SchemaOf.separate_instances - 1)
     log.register("a", name="web")
     log.expire("a")
     log.register("b", name="api", exclusive=True)
@@ -117,7 +118,7 @@ def test_an_exclusive_registration_ends_a_limited_number_of_others(schema: int) 
     assert names(log) == ("svc-3", "svc-4", "api")
 
     log.register("x", name="api", exclusive=True)
-    if schema >= SEPARATE_INSTANCES:  # Only a new id ends more.
+    if schema >= SchemaOf.separate_instances:  # Only a new id ends more.
         assert names(log) == ("svc-3", "svc-4", "api")
         log.register("y", name="api", exclusive=True)
     assert names(log) == ("api",)

@@ -6,7 +6,6 @@ from hypothesis import given, settings
 
 from bench.fakes.catalog import AgreedMachine
 from registry.catalog.commands import (
-    ADDRESSES_BY_VALUE,
     SCHEMA,
     AnyCommand,
     Drain,
@@ -21,6 +20,7 @@ from registry.catalog.limits import Limits
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
 from registry.catalog.records import is_forced_open
+from registry.catalog.rules import SchemaOf
 from registry.model import BreakerState, ServiceName, Status
 from registry.names.addresses import canonical_host
 from tests.support.catalog_driver import CHECK, T0_MS, CatalogDriver
@@ -30,7 +30,7 @@ from tests.support.oracles.pair import Pair, Step
 from tests.unit.registry.catalog.histories import LIMITS, histories
 
 # The last schema that compares addresses as texts.
-BY_TEXT = ADDRESSES_BY_VALUE - 1
+BY_TEXT = SchemaOf.addresses_by_value - 1
 WEB = ServiceName("web")
 ONE: Key = (WEB, "fd00::a", 8500)
 OTHER: Key = (WEB, "fd00:0::A", 8500)
@@ -97,7 +97,7 @@ def test_commands_about_an_instance_find_it_in_any_spelling() -> None:
 
 @pytest.mark.parametrize(
     ("schema", "renewal"),
-    [(ADDRESSES_BY_VALUE, Code.UNKNOWN_SERVICE_ID), (SCHEMA, Code.REVIVED)],
+    [(SchemaOf.addresses_by_value, Code.UNKNOWN_SERVICE_ID), (SCHEMA, Code.REVIVED)],
 )
 def test_an_exclusive_registration_takes_the_address_in_any_spelling(
     schema: int, renewal: Code
@@ -307,7 +307,7 @@ def _clean(command: AnyCommand) -> AnyCommand:
 def test_unclean_hosts_have_the_effect_of_clean_ones(history: list[Step]) -> None:
     """The catalog of all spellings, by value, equals that of one spelling, by text."""
     pair, clean = Pair(), AgreedMachine(LIMITS, BY_TEXT)
-    unclean = pair.machine = AgreedMachine(LIMITS, ADDRESSES_BY_VALUE)
+    unclean = pair.machine = AgreedMachine(LIMITS, SchemaOf.addresses_by_value)
     for step in history:
         command = pair.fill_in(step)
         pair.position += 1 if pair.position % 3 else 256

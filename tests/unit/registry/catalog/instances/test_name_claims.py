@@ -5,7 +5,6 @@ from dataclasses import replace
 import pytest
 
 from registry.catalog.commands import (
-    GUARDED_NAMES,
     SCHEMA,
     Deregister,
     Expire,
@@ -22,6 +21,7 @@ from registry.catalog.instances.name_claims import (
 )
 from registry.catalog.limits import LIMITS
 from registry.catalog.outcomes import Code
+from registry.catalog.rules import SchemaOf
 from registry.model import InstanceDescription
 from tests.support.catalog_driver import CatalogDriver
 from tests.support.oracles import catalog_invariants
@@ -138,7 +138,7 @@ def test_a_barred_service_holds_no_tag_against_the_first_one():
 
 
 def test_eurekas_further_names_count_as_spellings():
-    names = Names(GUARDED_NAMES - 1)
+    names = Names(SchemaOf.guarded_names - 1)
     names.add("vip", annotations=(("eureka", '{"app": "SHOP"}'),))
     names.driver.machine.agreed(SCHEMA)
     names.add("Cart")
@@ -182,7 +182,7 @@ def test_a_service_with_ever_new_tags_does_not_free_the_names_of_others():
 
 
 def test_services_that_shared_a_name_before_the_upgrade_keep_sharing_it():
-    names = Names(GUARDED_NAMES - 1)
+    names = Names(SchemaOf.guarded_names - 1)
     assert names.add("shop") == names.add("Shop") == []
     names.driver.machine.agreed(SCHEMA)
 
@@ -191,7 +191,7 @@ def test_services_that_shared_a_name_before_the_upgrade_keep_sharing_it():
 
 
 def test_a_heartbeat_revives_a_bar_and_gains_no_name():
-    names = Names(GUARDED_NAMES - 1)
+    names = Names(SchemaOf.guarded_names - 1)
     names.add("SHOP")
     names.expire("SHOP")
     names.driver.machine.agreed(SCHEMA)

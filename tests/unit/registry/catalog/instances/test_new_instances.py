@@ -13,6 +13,7 @@ from registry.catalog import commands as c
 from registry.catalog.instances.new_instances import is_register, register_new
 from registry.catalog.limits import LIMITS
 from registry.catalog.machine import CatalogMachine
+from registry.catalog.rules import SchemaOf
 from registry.model import Check, NamedCheck, Status
 from tests.formats.catalog_samples import as_released
 from tests.support.catalog_driver import OnEvents
@@ -134,7 +135,7 @@ def test_both_ways_give_the_same_outcomes_events_and_snapshots(limits, schema):
             count = random.randrange(12)
             entry = [_command(random, index << 8) for _ in range(count)]
             entry.append(_expiry(single, random))
-            if schema >= c.OUTAGES:
+            if schema >= SchemaOf.outages:
                 entry.insert(0, _about_an_outage(single, random))
             assert batch.as_batch(index, entry) == single.one_by_one(index, entry), seed
         catalog_invariants.check(batch.state)

@@ -2,9 +2,10 @@
 
 import pytest
 
-from registry.catalog.commands import OUTAGES, SCHEMA, Deregister, Dismiss, NoteCallers
+from registry.catalog.commands import SCHEMA, Deregister, Dismiss, NoteCallers
 from registry.catalog.limits import Limits
 from registry.catalog.outcomes import Code
+from registry.catalog.rules import SchemaOf
 from registry.model import BreakerState, Status
 from tests.support.catalog_driver import KEY, T0_MS, CatalogDriver
 from tests.support.oracles import catalog_invariants
@@ -48,7 +49,7 @@ STEPS = {
     "dismiss": lambda d: d.apply(dismissal(d)),
     "day": lambda d: d.forget(before=d.position + 1),
     "restore": restore_as_a_new_cluster,
-    "old": lambda d: d.machine.agreed(OUTAGES - 1),
+    "old": lambda d: d.machine.agreed(SchemaOf.outages - 1),
     "finalize": lambda d: d.machine.agreed(SCHEMA),
 }
 # The state after these steps, or the reason if the service is down.

@@ -7,7 +7,6 @@ import random
 import pytest
 
 from registry.catalog.commands import (
-    OUTAGES,
     SCHEMA,
     Deregister,
     Drain,
@@ -18,6 +17,7 @@ from registry.catalog.commands import (
 )
 from registry.catalog.expiring import Retention
 from registry.catalog.limits import Limits
+from registry.catalog.rules import SchemaOf
 from registry.leases.apply_times import ApplyTimes
 from registry.leases.record_expiry import EACH_S, RecordExpiry
 from tests.support.simulation.virtual import virtually
@@ -286,6 +286,6 @@ async def log_of_healthy_services(schema):
 
 @virtually
 async def test_healthy_services_write_no_more_than_under_the_last_release():
-    before = await log_of_healthy_services(OUTAGES)
+    before = await log_of_healthy_services(SchemaOf.outages)
 
     assert await log_of_healthy_services(SCHEMA) == before

@@ -5,9 +5,9 @@ from itertools import combinations
 import pytest
 
 from bench.fakes.catalog import AgreedMachine
-from registry.catalog.commands import KEYS
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
+from registry.catalog.rules import SchemaOf
 from registry.keys.state import snapshot
 from registry.keys.state.commands import Operation, RenewSession, Transact, Verb
 from registry.keys.state.limits import KEY_LIMITS, MAX_KEY_BYTES, MAX_VALUE_BYTES, MIB
@@ -131,7 +131,7 @@ def test_a_new_cluster_without_keys_answers_those_who_wait_for_lost_ones():
 
 
 def test_before_the_schema_of_keys_a_snapshot_has_only_the_catalog():
-    machine = AgreedMachine(schema=KEYS - 1)
+    machine = AgreedMachine(schema=SchemaOf.keys - 1)
     machine.begin_cluster_at(5_000)
 
     assert list(machine.snapshot()) == list(CatalogMachine.snapshot(machine))

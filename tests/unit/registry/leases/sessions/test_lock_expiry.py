@@ -5,7 +5,8 @@ import asyncio
 import pytest
 
 from cluster.offline import RESTORED_BEYOND
-from registry.catalog.commands import KEYS, SCHEMA
+from registry.catalog.commands import SCHEMA
+from registry.catalog.rules import SchemaOf
 from registry.leases.sessions.lock_expiry import LockExpiry
 from registry.locks.state.commands import BreakLock, ReleaseLock, RenewLock
 from registry.locks.state.limits import MAX_TTL_S
@@ -99,7 +100,7 @@ async def test_the_next_holder_gets_its_own_ttl():
 @virtually
 async def test_the_delay_of_a_restore_counts_from_the_start_and_not_from_the_upgrade():
     world = World()
-    world.machine.agreed(KEYS - 1)
+    world.machine.agreed(SchemaOf.keys - 1)
     await world.consensus.advance_index(RESTORED_BEYOND)
     async with world.leading():
         await world.register(80)

@@ -3,8 +3,9 @@
 import pytest
 
 from cluster.offline import RESTORED_BEYOND
-from registry.catalog.commands import KEYS, SCHEMA, Deregister
+from registry.catalog.commands import SCHEMA, Deregister
 from registry.catalog.outcomes import Code
+from registry.catalog.rules import SchemaOf
 from registry.keys.state.commands import DestroySession, RenewSession
 from registry.locks.state.machine import EVERY_LOCK
 from registry.model import LockEnd
@@ -135,7 +136,7 @@ def test_a_restore_ends_and_delays_all_locks_and_fences_grow(log, now_ms):
     assert new.fence("later") > log.fence("later")
 
 
-@pytest.mark.parametrize("schema", [KEYS - 1, SCHEMA])
+@pytest.mark.parametrize("schema", [SchemaOf.keys - 1, SCHEMA])
 def test_each_restore_delays_once_even_if_its_backup_knows_no_lock(schema):
     backup = LockDriver(schema).chunks()
     for minute in range(2):
@@ -150,7 +151,7 @@ def test_each_restore_delays_once_even_if_its_backup_knows_no_lock(schema):
 
 
 def test_the_upgrade_of_a_cluster_that_was_never_restored_delays_nothing():
-    log = LockDriver(KEYS - 1)
+    log = LockDriver(SchemaOf.keys - 1)
     log.index = RESTORED_BEYOND - 10
     log.register("anna")
 

@@ -4,9 +4,9 @@ import gc
 
 import pytest
 
-from registry.catalog.commands import KEYS
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code
+from registry.catalog.rules import SchemaOf
 from registry.keys.state import snapshot
 from registry.keys.state.commands import Operation, Transact, Verb
 from tests.unit.registry.locks.state.driver import LEAD, LockDriver, restored
@@ -46,10 +46,10 @@ def test_locks_alone_leave_no_keys_out():
 
 
 def test_before_schema_12_a_snapshot_has_only_the_catalog_even_after_a_restore():
-    log = LockDriver(KEYS - 1)
+    log = LockDriver(SchemaOf.keys - 1)
     log.register("anna", tags=("leader",))
 
-    for each in (log, restored(log.chunks(), KEYS - 1)):
+    for each in (log, restored(log.chunks(), SchemaOf.keys - 1)):
         assert each.chunks() == list(CatalogMachine.snapshot(each.machine))
 
 

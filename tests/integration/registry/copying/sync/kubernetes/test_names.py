@@ -8,7 +8,8 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import RawTestServer
 
-from registry.catalog.commands import SCHEMA, SYNC_PARTS, EndSync
+from registry.catalog.commands import SCHEMA, EndSync
+from registry.catalog.rules import SchemaOf
 from registry.catalog.syncs.syncs import TAKE_OVER_S
 from registry.client import Refused
 from registry.copying.sync.kubernetes.api import Api
@@ -26,7 +27,7 @@ from tests.support.command_line import run
 
 PROD, STAGING = 1, 2
 HOSTS = {"prod": fake.A, "staging": fake.B}
-BEFORE_AND_AFTER = pytest.mark.parametrize("schema", [SYNC_PARTS - 1, SCHEMA])
+BEFORE_AND_AFTER = pytest.mark.parametrize("schema", [SchemaOf.sync_parts - 1, SCHEMA])
 
 
 class Cluster:
@@ -111,7 +112,7 @@ async def test_an_older_service_that_gets_the_label_is_told_the_command(schema):
         (problem,) = cluster.reconciler.problems()
         assert problem.startswith("Service staging/web: the name web belongs to the")
         assert "`registry sync release east web --to staging`" in problem
-        assert ("upgrade finalize" in problem) == (schema < SYNC_PARTS)
+        assert ("upgrade finalize" in problem) == (schema < SchemaOf.sync_parts)
 
 
 @BEFORE_AND_AFTER

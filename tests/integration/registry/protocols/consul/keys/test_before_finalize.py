@@ -5,11 +5,11 @@ from functools import partial
 
 import pytest
 
-from registry.catalog.commands import OUTAGES
+from registry.catalog.rules import SchemaOf
 from tests.support.api.consul import finalize, running_consul
 from tests.support.until import until
 
-unfinalized = partial(running_consul, schema=OUTAGES, request_deadline_s=0.05)
+unfinalized = partial(running_consul, schema=SchemaOf.outages, request_deadline_s=0.05)
 READS = ("kv/a", "kv/?keys", "kv/a?dc=other", "session/list", "session/info/x")
 WRITES = ("PUT kv/a", "DELETE kv/a", "PUT txn", "PUT session/create")
 

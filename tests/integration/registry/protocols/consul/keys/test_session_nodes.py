@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 
-from registry.catalog.commands import KEYS, SCHEMA
+from registry.catalog.commands import SCHEMA
+from registry.catalog.rules import SchemaOf
 from registry.config.settings import Config, ConsulConfig
 from registry.protocols.consul.writing import node_writes
 from tests.integration.registry.protocols.consul.writing.machines import (
@@ -170,7 +171,7 @@ async def test_removing_a_service_or_a_check_of_the_node_ends_no_session() -> No
 
 
 async def test_a_session_from_before_the_upgrade_stays() -> None:
-    async with running_consul(schema=KEYS) as api:
+    async with running_consul(schema=SchemaOf.keys) as api:
         consul = Consul(api)
         old = await create(consul, ONE, Node="db-1")
         api.cases.machine.agreed(SCHEMA)

@@ -14,13 +14,13 @@ from bench.fakes.clock import FakeClock, stepping_pacer
 from bench.fakes.consensus import FakeConsensus
 from registry.catalog.commands import (
     SCHEMA,
-    SEPARATE_INSTANCES,
     Register,
     ReportCheck,
     SetMaintenance,
     needing,
 )
 from registry.catalog.records import instance_key, key_of
+from registry.catalog.rules import SchemaOf
 from registry.discovery.reads import Discovery, InstanceFilter
 from registry.machines.records import record_request
 from registry.model import (
@@ -187,7 +187,7 @@ def content(answer: QueryResult) -> bytes:
 @pytest.mark.parametrize("seed", range(examples(8)))
 @pytest.mark.slow
 async def test_the_index_misses_no_change_and_invents_none(seed: int) -> None:
-    history = History(seed, SCHEMA if seed % 2 else SEPARATE_INSTANCES - 1)
+    history = History(seed, SCHEMA if seed % 2 else SchemaOf.separate_instances - 1)
     history.other_names.append("DB")
     always, rarely, restored = history.cache(), history.cache(), history.cache()
     known = {query: await ask(always, query) for query in QUERIES}

@@ -10,7 +10,8 @@ import pytest
 from aiohttp import ClientSession, ClientTimeout, TCPConnector
 from multidict import CIMultiDict
 
-from registry.catalog.commands import SCHEMA, SEPARATE_INSTANCES
+from registry.catalog.commands import SCHEMA
+from registry.catalog.rules import SchemaOf
 from registry.catalog.views import Catalog
 from registry.model import Instance, Registration
 from tests.support.api.consul import running_consul
@@ -115,6 +116,6 @@ async def consul_api(
     *, is_finalized: bool | None = None, **options: Any
 ) -> AsyncIterator[Consul]:
     is_new = Consul.is_finalized if is_finalized is None else is_finalized
-    schema = SCHEMA if is_new else SEPARATE_INSTANCES - 1
+    schema = SCHEMA if is_new else SchemaOf.separate_instances - 1
     async with running_consul(schema=schema, **options) as api:
         yield Consul(api)

@@ -6,7 +6,8 @@ from typing import Any
 
 import pytest
 
-from registry.catalog.commands import SCHEMA, SEPARATE_INSTANCES, Separate, Separation
+from registry.catalog.commands import SCHEMA, Separate, Separation
+from registry.catalog.rules import SchemaOf
 from registry.errors import Overloaded
 from registry.protocols.eureka.reading import answers, mirror
 from registry.protocols.eureka.reading.mirror import DELTA_S, By, term_of
@@ -128,7 +129,7 @@ def announce(world: Cluster, own: str, app: str = "WEB") -> None:
 
 
 async def test_split_by_id_deletes_no_instance() -> None:
-    async with cluster(SEPARATE_INSTANCES - 1) as world:
+    async with cluster(SchemaOf.separate_instances - 1) as world:
         for own in "ab":
             announce(world, own)
         replica = await following(world)

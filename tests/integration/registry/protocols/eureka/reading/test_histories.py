@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 
-from registry.catalog.commands import SCHEMA, SEPARATE_INSTANCES, Separate, Separation
+from registry.catalog.commands import SCHEMA, Separate, Separation
 from registry.catalog.records import key_of
+from registry.catalog.rules import SchemaOf
 from registry.model import BreakerState, Status
 from registry.protocols.eureka.reading.answers import Query
 from registry.protocols.eureka.stored import Original, as_annotation, identity_of
@@ -140,7 +141,7 @@ async def test_clients_that_switch_replicas_always_have_the_full_list(
     js_delta = replace(JS_DELTA, readable=readable)
     java, python, js = JavaClient(), PythonClient(), JsClient()
     by_delta_alone = 0
-    async with cluster(SEPARATE_INSTANCES - 1) as world:
+    async with cluster(SchemaOf.separate_instances - 1) as world:
         replicas = [world.replica(), world.replica()]
         for replica in replicas:
             await replica.read(WHOLE)

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from registry.catalog.commands import SEPARATE_INSTANCES
+from registry.catalog.rules import SchemaOf
 from tests.integration.registry.protocols.eureka.reading.asking import read
 from tests.integration.registry.protocols.eureka.writing.client import (
     APP,
@@ -61,7 +61,7 @@ async def test_host_name_finds_no_other_application_or_named_instance() -> None:
 
 
 async def test_the_id_changes_after_the_finalize_and_keeps_its_override() -> None:
-    async with eureka_api(schema=SEPARATE_INSTANCES - 1) as eureka:
+    async with eureka_api(schema=SchemaOf.separate_instances - 1) as eureka:
         await eureka.register(**NO_ID, **IN_METADATA)
         await eureka.api.request("PUT", f"{APP}/web/status?value=OUT_OF_SERVICE")
         for its_id in ("web", "web:1"):

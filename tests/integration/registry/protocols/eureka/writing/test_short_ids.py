@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from registry.catalog.commands import SEPARATE_INSTANCES
+from registry.catalog.rules import SchemaOf
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.eureka.conventions import CAUSE_HEADER
 from registry.protocols.eureka.frontend import EurekaFrontend
@@ -115,7 +115,7 @@ async def test_two_runs_at_one_address_are_one_only_for_drains_and_breakers() ->
 
 
 async def test_the_short_id_outlives_the_registration_that_had_it() -> None:
-    async with eureka_api(schema=SEPARATE_INSTANCES - 1) as eureka:
+    async with eureka_api(schema=SchemaOf.separate_instances - 1) as eureka:
         await eureka.register(**NO_ID, metadata={"instanceId": 1})
         assert (await send(eureka, BY_ID[0], SHORT)).json["service_id"] == SHORT
         finalize(eureka.api)
