@@ -12,7 +12,7 @@ from registry.http.access.accounts import ACCOUNT_PREFIX, AUDIENCE
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Grant
 from registry.http.access.logins import KeySet, usable_keys
-from registry.http.request import Caller
+from registry.http.request import ConnectionPeer
 
 URL = "https://cluster.invalid"
 LIFE_S = 600
@@ -60,6 +60,8 @@ def trusting(text: str = SHOP, **signers: Signer) -> Gate:
 
 
 def admit(gate: Gate, token: str, *certificate: str) -> Grant:
-    grant = gate.admit(Caller("192.0.2.1", names=certificate), f"Bearer {token}")
+    grant = gate.admit(
+        ConnectionPeer("192.0.2.1", names=certificate), f"Bearer {token}"
+    )
     assert grant is not None
     return grant

@@ -20,7 +20,7 @@ from registry.routing.policies.takers import paced_taker, within
 from registry.selection.destinations import Destination, taker
 from registry.selection.lookups import callee_in, destinations_in
 from registry.selection.shares import shares_of
-from registry.traffic.last_minute import Instances, LastMinute
+from registry.traffic.last_minute import CalledInstances, LastMinute
 from registry.traffic.latencies import add_latencies, percentile_ms
 from registry.traffic.meter import WINDOW_MS, Counted, TrafficMeter, summed
 from registry.traffic.splits import canary_of, split_of
@@ -75,7 +75,7 @@ class Versions:
         self,
         name: str,
         *,
-        instances: Instances,
+        instances: CalledInstances,
         callers: tuple[list[CallerWithoutPolicies], int],
         matched: Collection[str],
         etag: str,

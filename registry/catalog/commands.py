@@ -303,7 +303,7 @@ class Past(StrEnum):
     HISTORY = "history"
     CLAIMS = "claims"
     VACATED = "vacated"
-    SchemaOf.outages = "outages"
+    OUTAGES = "outages"
     SETBACKS = "setbacks"
     CALLERS = "callers"
     POLICIES = "policies"

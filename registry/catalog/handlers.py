@@ -60,8 +60,8 @@ from registry.catalog.records import (
     Lease,
     PolicyRecord,
     SeparateSlot,
-    Service,
     Slot,
+    StoredService,
     When,
     instance_key,
     key_of,
@@ -977,7 +977,7 @@ def set_breaker(state: State, position: int, command: SetBreaker) -> Outcome:
     return Outcome(Code.OK, position)
 
 
-def _may_open(state: State, service: Service, key: Key) -> bool:
+def _may_open(state: State, service: StoredService, key: Key) -> bool:
     """True if the policy allows one more instance to be ejected.
 
     Breakers that an operator forced open do not count. Unlisted instances count as

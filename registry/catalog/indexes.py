@@ -9,7 +9,7 @@ from collections.abc import Collection, Iterable, Iterator
 from itertools import islice
 
 from registry.catalog.commands import Key
-from registry.catalog.records import Service
+from registry.catalog.records import StoredService
 from registry.catalog.rules import SchemaOf
 from registry.catalog.store import Section, Store, free
 from registry.model import (
@@ -339,7 +339,9 @@ class BreakerRecords(Store):
             del self.by_state[state]
 
 
-def recount(service: Service, before: Instance | None, after: Instance | None) -> None:
+def recount(
+    service: StoredService, before: Instance | None, after: Instance | None
+) -> None:
     """Update a service's ``cut_off`` and ``ejected`` after a change of one instance.
 
     None stands for an instance that is not there.

@@ -253,7 +253,7 @@ def is_forced_open(instance: Instance) -> bool:
     return breaker is not None and breaker.state is BreakerState.FORCED_OPEN
 
 
-class Service(msgspec.Struct, gc=False):
+class StoredService(msgspec.Struct, gc=False):
     """A service that has an instance.
 
     Invariant: ``view`` is None or shows exactly ``index`` and ``shown``. It is None

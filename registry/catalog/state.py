@@ -47,8 +47,8 @@ from registry.catalog.records import (
     Changes,
     Lease,
     SeparateSlot,
-    Service,
     Slot,
+    StoredService,
     When,
     instance_key,
     is_machine,
@@ -254,9 +254,9 @@ class State(Stores):
         for slot in self.instances.slots_at(key):
             self.show(slot, when, why)
 
-    def open_service(self, name: ServiceName, index: int) -> Service:
+    def open_service(self, name: ServiceName, index: int) -> StoredService:
         """Add a service. The caller adds its first instance at once."""
-        service = Service(name, index, {})
+        service = StoredService(name, index, {})
         self.services[name] = service
         if is_remote(name):
             self.instances.remote_names.add(name)
@@ -540,7 +540,7 @@ class State(Stores):
         else:
             self.vacated_addresses.drop(key)
 
-    def _close_service(self, service: Service, index: int) -> None:
+    def _close_service(self, service: StoredService, index: int) -> None:
         del self.services[service.name]
         if is_remote(service.name):
             self.instances.remote_names.remove(service.name)

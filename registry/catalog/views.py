@@ -37,8 +37,8 @@ from registry.catalog.outages.declarations import (
 from registry.catalog.outages.outage_kinds import ServiceState
 from registry.catalog.records import (
     Lease,
-    Service,
     ServiceView,
+    StoredService,
     instance_key,
     is_forced_open,
     is_machine,
@@ -58,7 +58,7 @@ from registry.model import (
 from registry.names.remote_names import is_remote, plain_name
 
 
-def is_panic(service: Service) -> bool:
+def is_panic(service: StoredService) -> bool:
     """True if all healthy instances are ejected, not all of them by an operator.
 
     Lists must use ``Catalog.is_panic``, as stand-ins may replace these instances.
@@ -75,7 +75,7 @@ def is_listed(instance: Instance, *, is_panic: bool) -> bool:
     return not instance.is_cut_off
 
 
-def build(service: Service, state: State) -> ServiceView:
+def build(service: StoredService, state: State) -> ServiceView:
     """Build the view of a service as it is now, and store it in the service."""
     instances = tuple(service.shown.values())
     crowds = {
@@ -155,7 +155,7 @@ class Catalog(Stores):
         own = view_of(view.name, view.index, tuple(service.shown.values()), crowds)
         return replace(own, listed=(), is_panic=False)
 
-    def _empty(self, name: str) -> Service | None:
+    def _empty(self, name: str) -> StoredService | None:
         """Return the placeholder of a failed-over service; see ``Failover.empty``."""
         entries = self.failovers.entries
         return entries[ServiceName(name)].empty if name in entries else None
@@ -181,7 +181,7 @@ class Catalog(Stores):
         """Return the addresses that a service has left, and that must get no call."""
         return self.vacated_addresses.of(name)
 
-    def remote_failovers(self, name: str) -> list[Service]:
+    def remote_failovers(self, name: str) -> list[StoredService]:
         """Return the remote services that a policy's failover may reach.
 
         These are the services with a failover target's name, in every datacenter. A

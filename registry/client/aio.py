@@ -22,7 +22,7 @@ from urllib.parse import quote
 
 from registry.client.asking.addresses import DEFAULT_URL, URL_SETTING, replica_urls
 from registry.client.asking.asker import Asker, decoded
-from registry.client.asking.caller import Caller
+from registry.client.asking.caller import CallerName
 from registry.client.asking.queries import (
     RouteOptions,
     Words,
@@ -117,7 +117,7 @@ class AsyncRegistry:
         authorization = Authorization(given, token)
         # Settings often come as strings.
         self._timeout_s = timeout_s = float(timeout_s)
-        self._caller = Caller(caller)
+        self._caller = CallerName(caller)
         self._transport = HttpTransport(
             headers,
             authorization=authorization,

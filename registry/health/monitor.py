@@ -54,7 +54,7 @@ from registry.health.lenient_checks import LenientChecks
 from registry.health.running_check import CheckStatus, RunningCheck, stored_status
 from registry.health.scheduler import BASE_AT_ONCE, MAX_AT_ONCE, Scheduler
 from registry.health.second_opinion import SecondOpinion
-from registry.health.thresholds import SOON_S, Action, Judgement, Step
+from registry.health.thresholds import SOON_S, Judgement, ProbeAction, Step
 from registry.leases.check_plan import OPINIONS_S, CheckSettings, Plan, plans_of
 from registry.leases.heartbeats import HeartbeatBatcher
 from registry.model import Registration, Status
@@ -438,7 +438,7 @@ class Leadership:
             return
         self._renewals.failed(checked)
         self._statuses.withdraw(checked, but=Status.UNHEALTHY)
-        if step.action is Action.SUSPECT and self._may_ask(checked):
+        if step.action is ProbeAction.SUSPECT and self._may_ask(checked):
             checked.unhealthy_cause = step.cause
             self.opinions.ask(checked)
         if not result.is_inconclusive:
@@ -537,12 +537,12 @@ class Leadership:
     def _passed(self, checked: RunningCheck, slot: Slot, step: Step) -> None:
         kind = kind_of(slot.cause)
         if kind in SAID_UNHEALTHY:
-            if step.action is Action.PASS and checked.plan.check_id:
+            if step.action is ProbeAction.PASS and checked.plan.check_id:
                 # Only its result is stored.
                 self._statuses.put(checked, Status.HEALTHY, step.cause)
-        elif step.action is Action.PASS:
+        elif step.action is ProbeAction.PASS:
             self._statuses.put(checked, Status.HEALTHY, step.cause)
-        elif step.action is Action.HOLD:
+        elif step.action is ProbeAction.HOLD:
             if kind is not CauseKind.FLAPPING:
                 self._statuses.put(checked, Status.UNHEALTHY, step.cause)
         elif kind is CauseKind.PARTLY_REACHABLE and not self._is_partly(checked.key):

@@ -33,7 +33,7 @@ from registry.health.open_ports import OpenPorts, port_plan
 from registry.health.running_check import RunningCheck
 from registry.health.scheduler import Scheduler
 from registry.health.second_opinion import SecondOpinion
-from registry.health.thresholds import Action, Judgement
+from registry.health.thresholds import Judgement, ProbeAction
 from registry.leases.expiry_queue import LEAST_AT_RISK
 from registry.model import Status
 from registry.ports import ProbeResult, ProbeTarget
@@ -249,12 +249,12 @@ class _Leadership:
         if result.passed:
             self._acquit(checked)
             self._statuses.withdraw(checked, but=Status.HEALTHY)
-            if step.action is Action.PASS:
+            if step.action is ProbeAction.PASS:
                 self._list_again(checked)
         elif result.is_inconclusive:
             if len(self._context.view().voters) > 1:
                 self._unsure[checked] = None
-        elif step.action is Action.SUSPECT and not self.is_holding:
+        elif step.action is ProbeAction.SUSPECT and not self.is_holding:
             self.opinions.ask(checked)
 
     def _ask_about_unsure(self) -> None:

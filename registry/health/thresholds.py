@@ -79,7 +79,7 @@ class Result(Protocol):
     def stood_still(self) -> bool: ...
 
 
-class Action(Enum):
+class ProbeAction(Enum):
     """What to do after a probe."""
 
     NOTHING = "nothing"
@@ -94,7 +94,7 @@ class Action(Enum):
 class Step(msgspec.Struct, frozen=True, gc=False):
     """What follows from one probe."""
 
-    action: Action
+    action: ProbeAction
     # Empty if there is nothing to do.
     cause: str
     # From the start of this probe to the start of the next.
@@ -256,9 +256,9 @@ class Judgement:
         if self._passing_since_s is None:
             self._passing_since_s = now_s
         if self.status is Status.HEALTHY and not self.is_expired:
-            return Step(Action.NOTHING, "", interval_s, is_first)
+            return Step(ProbeAction.NOTHING, "", interval_s, is_first)
         if self.passes < self._plan.successes:
-            return Step(Action.NOTHING, "", self.soon_s)
+            return Step(ProbeAction.NOTHING, "", self.soon_s)
         passing_s = now_s - self._passing_since_s
         changes = self._recent_changes(now_s)
         if (
@@ -266,21 +266,23 @@ class Judgement:
             or changes < FLAPPING_CHANGES
             or passing_s >= interval_s
         ):
-            return Step(Action.PASS, cause_texts.CHECK_PASSED, interval_s, is_first)
+            return Step(
+                ProbeAction.PASS, cause_texts.CHECK_PASSED, interval_s, is_first
+            )
         cause = cause_texts.flapping(
             changes, FLAPPING_INTERVALS * interval_s, interval_s
         )
         delay_s = max(self.soon_s, min(passing_s, interval_s - passing_s))
-        return Step(Action.HOLD, cause, delay_s)
+        return Step(ProbeAction.HOLD, cause, delay_s)
 
     def _unknown(self, result: Result, *, is_ending: bool) -> Step:
         delay_s = min(OURS_PACE_S, self._plan.interval_s)
         if result.stood_still and self.status is not Status.UNHEALTHY:
             delay_s = min(delay_s, self.soon_s)
         if self.status is Status.UNHEALTHY or not is_ending:
-            return Step(Action.NOTHING, "", delay_s)
+            return Step(ProbeAction.NOTHING, "", delay_s)
         cause = cause_texts.check_failed_elsewhere(result.cause)
-        return Step(Action.SUSPECT, cause, delay_s)
+        return Step(ProbeAction.SUSPECT, cause, delay_s)
 
     def _failed(self, result: Result, now_s: float, *, is_ending: bool) -> Step:
         plan = self._plan
@@ -292,21 +294,23 @@ class Judgement:
             self._backoff = min(self._backoff + (not is_warm), 20)
             delay_s = min(plan.interval_s, self.soon_s * 2**self._backoff)
             if now_s < self._asked_s + ASKED_AGAIN_S:
-                return Step(Action.NOTHING, "", delay_s)
+                return Step(ProbeAction.NOTHING, "", delay_s)
             self._asked_s = now_s
-            return Step(Action.SUSPECT, cause_texts.check_failed(result.cause), delay_s)
+            return Step(
+                ProbeAction.SUSPECT, cause_texts.check_failed(result.cause), delay_s
+            )
         is_enough = self.failures >= plan.failures
         is_quick = is_warm or (result.is_unreachable and not is_enough)
         if self.may_still_start(now_s):
             if not is_enough or now_s < self._asked_s + ASKED_AT_START_S:
-                return Step(Action.NOTHING, "", self.soon_s)
+                return Step(ProbeAction.NOTHING, "", self.soon_s)
             self._asked_s, is_quick = now_s, True
         delay_s = self.soon_s if is_quick else plan.interval_s
         if not is_ending and not (is_enough and self._asks(now_s)):
-            return Step(Action.NOTHING, "", delay_s)
+            return Step(ProbeAction.NOTHING, "", delay_s)
         failures = min(self.failures, plan.failures)
         cause = cause_texts.check_failed_often(result.cause, failures, plan.failures)
-        return Step(Action.SUSPECT, cause, delay_s)
+        return Step(ProbeAction.SUSPECT, cause, delay_s)
 
     def _asks(self, now_s: float) -> bool:
         plan = self._plan

@@ -20,7 +20,7 @@ from registry.http.problems import MAX_BODY_BYTES, MAX_EXPLAINED_BYTES
 from registry.http.reading import parse
 from registry.http.reading.large_bodies import LargeBodies
 from registry.http.refusal_log import RefusalLog
-from registry.http.request import Caller, PlainRequest, Request
+from registry.http.request import ConnectionPeer, PlainRequest, Request
 from registry.http.watchers import Watchers
 from registry.ports import AllMembers, Operated
 from registry.registration.registrar import Registrar
@@ -112,7 +112,10 @@ class ServerContext(ReplicaContext):
         return RefusalLog(self.refusals, self.new_cluster, self.metrics, self.clock)
 
     def note_unauthenticated(
-        self, caller: Caller, token: str | None, renewed: Mapping[str, str] | None
+        self,
+        caller: ConnectionPeer,
+        token: str | None,
+        renewed: Mapping[str, str] | None,
     ) -> None:
         """Count a refusal if its token was valid once.
 

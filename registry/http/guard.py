@@ -35,7 +35,7 @@ from registry.http.access.rules import Rule
 from registry.http.answers import Answer, Held, Stream, route_template
 from registry.http.context import ServerContext
 from registry.http.mounts import Mount, Route, RouteHandler
-from registry.http.request import Caller, PlainRequest, Request
+from registry.http.request import ConnectionPeer, PlainRequest, Request
 from registry.http.watchers import WAS_HELD
 from registry.model import ServiceId
 from registry.syncs.linked import refuse_copy
@@ -123,7 +123,12 @@ class Guard:
         return answer
 
     def _judge_again(
-        self, rule: Rule, why: str, caller: Caller, token: str | None, request: Request
+        self,
+        rule: Rule,
+        why: str,
+        caller: ConnectionPeer,
+        token: str | None,
+        request: Request,
     ) -> Grant | None:
         assert rule.right is not None
         if rule.is_optional:
@@ -140,7 +145,7 @@ class Guard:
         request: Request,
         right: Right,
         against_page: str,
-        caller: Caller,
+        caller: ConnectionPeer,
         token: str | None,
     ) -> Grant | None:
         """Like ``Gate.admit_optional``, but it also judges pages and held queries."""
@@ -336,12 +341,12 @@ def is_forwarded(request: Request) -> bool:
     return any(map(request.headers.__contains__, FORWARDED))
 
 
-def caller_of(request: Request) -> Caller:
+def caller_of(request: Request) -> ConnectionPeer:
     """Return what is known of the client from its connection."""
     if isinstance(request, PlainRequest):
         caller = request.protocol.caller
     elif request.transport is None:
-        return Caller(request.remote or "")
+        return ConnectionPeer(request.remote or "")
     else:
         caller = caller_at(request.transport, request.remote or "")
     if caller.is_local and is_forwarded(request):

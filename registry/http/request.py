@@ -73,7 +73,7 @@ class Sent(msgspec.Struct, gc=False):
 
 
 @dataclass(frozen=True, slots=True)
-class Caller:
+class ConnectionPeer:
     """What is known of a client from its connection."""
 
     # The client's address; empty: unknown.
@@ -97,7 +97,7 @@ class Client(Protocol):
         """The client's address; empty for a Unix socket."""
 
     @property
-    def caller(self) -> Caller:
+    def caller(self) -> ConnectionPeer:
         """All that the connection tells of its peer."""
 
     def has_given_up(self, since_s: float) -> bool:

@@ -76,7 +76,12 @@ from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.native.endpoints.status import all_degraded
 from registry.quotas.quotas import Quotas
 from registry.registration.drains import Drains
-from registry.registration.registrar import CheckRules, Registrar, Settings, service_ids
+from registry.registration.registrar import (
+    CheckRules,
+    Registrar,
+    RegistrationDefaults,
+    service_ids,
+)
 from registry.replication.consensus import ReplicaConsensus
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import Proposals
@@ -537,7 +542,7 @@ class RegistryNode:
             shared,
             renewer=self.duties.heartbeats,
             new_id=service_ids().__next__,
-            settings=Settings(
+            settings=RegistrationDefaults(
                 ttl_seconds=config.service_ttl_seconds,
                 initial_status=Status(config.health_check.initial_status),
                 exclusive=config.registration.exclusive_address == "replace",

@@ -34,7 +34,7 @@ from registry.proxy.relay import HttpRelay
 MAX_SHORT_S = 60.0
 
 
-class Caller(Protocol):
+class CallerConnection(Protocol):
     """A caller's connection."""
 
     # Its short call, until that ends or the handler takes it.
@@ -67,7 +67,9 @@ class ShortCalls:
         self._requests: list[tuple[ShortCall, PlainRequest, Target]] = []
         self._responses: list[tuple[asyncio.Transport, bytes]] = []
 
-    def begin(self, caller: Caller, request: PlainRequest, data: bytes) -> bool:
+    def begin(
+        self, caller: CallerConnection, request: PlainRequest, data: bytes
+    ) -> bool:
         """Begin the call that ``data`` asks for; False if it is no short one."""
         relay, host = self.relay, request.headers.get("Host", "")
         try:
@@ -171,7 +173,7 @@ class ShortCall:
     def __init__(
         self,
         calls: ShortCalls,
-        caller: Caller,
+        caller: CallerConnection,
         data: bytes,
         record: CallRecord,
         attempts: Attempts,

@@ -273,7 +273,7 @@ class StatusReport(msgspec.Struct, frozen=True, gc=False):
 
 
 @dataclass(frozen=True, slots=True)
-class Settings:
+class RegistrationDefaults:
     """What a registration gets if its request does not say."""
 
     ttl_seconds: float
@@ -296,7 +296,7 @@ class Registrar:
         *,
         renewer: HeartbeatBatcher,
         new_id: Callable[[], str],
-        settings: Settings,
+        settings: RegistrationDefaults,
         checks: CheckRules,
     ) -> None:
         self._proposals = context.proposals

@@ -91,7 +91,7 @@ class Saved:
 
 
 @dataclass(slots=True)
-class Found:
+class SnapshotListing:
     """The snapshots in a directory."""
 
     # The snapshots of each cluster, newest first.
@@ -228,9 +228,9 @@ def names_in(directory: Path) -> list[str]:
         return sorted(e.name for e in directory.iterdir() if _SAVED.fullmatch(e.name))
 
 
-def find(directory: Path) -> Found:
+def find(directory: Path) -> SnapshotListing:
     """Look at each snapshot in a directory. Raises ArchiveRefused."""
-    found = Found()
+    found = SnapshotListing()
     for name in names_in(directory):
         try:
             with closing(DirectoryFiles(directory).open_read(name)) as file:

@@ -28,7 +28,7 @@ from registry.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.catalog.outages.outages import Outage, fails
 from registry.catalog.outages.setbacks import CRASHES, began_ms
 from registry.catalog.policies.policy import Route
-from registry.catalog.records import Service, is_forced_open
+from registry.catalog.records import StoredService, is_forced_open
 from registry.catalog.views import Catalog
 from registry.discovery.reach import Gap, is_replaced, reach_of
 from registry.model import Instance, LockEnd, ServiceName, Status
@@ -155,7 +155,7 @@ def verdict_of(
     return _Judge(catalog, ServiceName(name), calls, worse, now_ms).verdict(failing)
 
 
-def is_plain(catalog: Catalog, service: Service) -> bool:
+def is_plain(catalog: Catalog, service: StoredService) -> bool:
     """True if a service lists all its instances, and as many as are expected.
 
     Then only its setbacks, its routes and its calls can be a problem.

@@ -41,7 +41,7 @@ _versions_in = msgspec.msgpack.Decoder(ServiceCounts).decode
 _instances_in = msgspec.msgpack.Decoder(InstanceCounts).decode
 
 
-class Instances(NamedTuple):
+class CalledInstances(NamedTuple):
     """Some instances with calls, and the number of the others."""
 
     shown: list[InstanceTraffic]
@@ -147,10 +147,10 @@ class LastMinute(Listener):
                 found[one.version].append(Counted(at_ms, counts))
         return dict(found)
 
-    async def of_instances(self, service: str, limit: int) -> Instances:
+    async def of_instances(self, service: str, limit: int) -> CalledInstances:
         """Return the instances with most failed or given-up calls, then by address."""
         if not limit:
-            return Instances([], await self._count_instances(service))
+            return CalledInstances([], await self._count_instances(service))
         lane, now_ms = self._pacer.lane("traffic"), self._clock.wall_ms()
         # The key of each table is the version. ``errors`` is then by address.
         parts: dict[str, list[InstanceRows]] = defaultdict(list)
@@ -179,7 +179,7 @@ class LastMinute(Listener):
         async for rows, weight in lane.paced(weighted):
             _add_rows(sums, rows, weight)
         shown = [_shown(*key, own) async for key, own in lane.paced(sums.items())]
-        return Instances(shown, len(ranked) - len(shown))
+        return CalledInstances(shown, len(ranked) - len(shown))
 
     async def _count_instances(self, service: str) -> int:
         by_version: dict[str, set[str]] = defaultdict(set)

@@ -12,7 +12,7 @@ from registry.client.locking.contender import TTL_S as LOCK_TTL_S
 from registry.client.presence.registrations import TTL_S as LIBRARY_TTL_S
 from registry.commands.change.canary.rollout import MAX_SILENCE_S
 from registry.config.settings import Config, HealthCheckConfig
-from registry.health.thresholds import Action, Judgement
+from registry.health.thresholds import Judgement, ProbeAction
 from registry.leases.check_plan import CheckSettings, Plan, plans_of
 from registry.locks.state.limits import MAX_TTL_S
 from registry.model import Check, Registration, ServiceName, Status
@@ -83,7 +83,7 @@ def unlisted_after_s(checked: Plan, *, refuses: bool) -> float:
     probe_s = 0.0 if refuses else checked.timeout_s
     failure = ProbeResult(passed=False, cause="dead", is_unreachable=refuses)
     begun_s, step = 0.0, judgement.observe(ProbeResult(passed=True, cause="ok"), 0.0)
-    while step.action is not Action.SUSPECT:
+    while step.action is not ProbeAction.SUSPECT:
         begun_s += step.delay_s
         step = judgement.observe(failure, begun_s + probe_s)
     # The leader's last probe, and then that of the other replicas.

@@ -21,7 +21,7 @@ from registry.catalog.instances.name_claims import barred_by
 from registry.catalog.outages.caller_handlers import outage_of
 from registry.catalog.outages.outage_kinds import ServiceState
 from registry.catalog.outages.outages import idle_since
-from registry.catalog.records import Service, When
+from registry.catalog.records import StoredService, When
 from registry.catalog.state import State
 from registry.model import ServiceId, ServiceName, Status, Transition
 from registry.names.remote_names import plain_name, remote_name
@@ -135,7 +135,7 @@ def _is_free(state: State, source_name: ServiceName, here: Key) -> bool:
     return is_healthy and not _is_ours(state, here)
 
 
-def _free_addresses(state: State, source: Service) -> Iterator[Key]:
+def _free_addresses(state: State, source: StoredService) -> Iterator[Key]:
     """Yield the addresses at which a remote service has a stand-in."""
     name = plain_name(source.name)
     for (_, host, port), copy in source.shown.items():

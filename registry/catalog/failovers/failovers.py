@@ -27,7 +27,7 @@ from msgspec.structs import replace
 
 from registry.catalog.commands import Key
 from registry.catalog.instances.name_claims import NameClaims
-from registry.catalog.records import Service
+from registry.catalog.records import StoredService
 from registry.catalog.store import Store, free, getter
 from registry.catalog.syncs.syncs import GONE_S, TAKE_OVER_S, SyncRecord
 from registry.model import (
@@ -86,7 +86,7 @@ class Failover:
         self.source = remote_name(name, stored.datacenter)
         # A placeholder that holds the service's index and view while the service has no
         # instance of its own.
-        self.empty = Service(name, stored.index, {})
+        self.empty = StoredService(name, stored.index, {})
         # The addresses of the stand-ins, under the service's own name.
         self.addresses: set[Key] = set()
         # Each copy with its stand-in. The stand-in is reused because readers' caches
@@ -124,12 +124,12 @@ class Failover:
         """Drop all cached stand-ins, as their blocked names may have changed."""
         self._renamed.clear()
 
-    def at(self, source: Service, key: Key) -> list[Instance]:
+    def at(self, source: StoredService, key: Key) -> list[Instance]:
         """Return all stand-ins at one of ``addresses``, oldest first."""
         copies = copies_at(source, key)
         return [self.stand_in(one) for one in copies if one.status is Status.HEALTHY]
 
-    def representatives(self, source: Service) -> list[Instance]:
+    def representatives(self, source: StoredService) -> list[Instance]:
         """Return one stand-in for each address, oldest first."""
         name, addresses = self.empty.name, self.addresses
         return [
@@ -138,14 +138,14 @@ class Failover:
             if (name, host, port) in addresses
         ]
 
-    def crowds(self, source: Service) -> dict[Key, tuple[Instance, ...]]:
+    def crowds(self, source: StoredService) -> dict[Key, tuple[Instance, ...]]:
         """Return the stand-ins of the addresses that have several."""
         keys = ((self.empty.name, host, port) for _, host, port in source.crowds)
         found = {k: tuple(self.at(source, k)) for k in keys if k in self.addresses}
         return {key: crowd for key, crowd in found.items() if len(crowd) > 1}
 
 
-def copies_at(source: Service, key: Key) -> list[Instance]:
+def copies_at(source: StoredService, key: Key) -> list[Instance]:
     """Return the instances of a remote service at the host and port of a key."""
     there = (source.name, key[1], key[2])
     if (crowd := source.crowds.get(there)) is not None:

@@ -22,8 +22,8 @@ from registry.catalog.instances.named_checks import CheckResults
 from registry.catalog.records import (
     Crowd,
     Lease,
-    Service,
     Slot,
+    StoredService,
     instance_key,
     is_machine,
     key_of,
@@ -53,7 +53,7 @@ class Instances(Store):
         # For each address, the instance that represents it. Further instances at the
         # address are in the service's ``crowds``.
         self.slots: dict[Key, Slot] = {}
-        self.services: dict[ServiceName, Service] = {}
+        self.services: dict[ServiceName, StoredService] = {}
         # Returns a service without building its view, so its heartbeats may lag.
         self.service = getter(self.services)
         # The index of every service without instances: that of the last removal of any
@@ -212,13 +212,13 @@ class Instances(Store):
             return crowd.members[instance_key(registration)][1].status is Status.HEALTHY
         return service.shown[key].status is Status.HEALTHY
 
-    def shown(self, service: Service, key: Key) -> Instance | None:
+    def shown(self, service: StoredService, key: Key) -> Instance | None:
         """Return an address's representative, with the time of its last renewal."""
         if service.renewed and (slot := self.slots.get(key)) is not None:
             self._show_renewals_of(service, slot)
         return service.shown.get(key)
 
-    def _show_renewals_of(self, service: Service, slot: Slot) -> None:
+    def _show_renewals_of(self, service: StoredService, slot: Slot) -> None:
         for service_id in slot.ids:
             if service_id in service.renewed:
                 service.renewed.remove(service_id)
@@ -234,7 +234,7 @@ class Instances(Store):
         if len(service.renewed) > MAX_UNSHOWN:
             self.show_renewals(service)
 
-    def show_renewals(self, service: Service) -> None:
+    def show_renewals(self, service: StoredService) -> None:
         """Update ``last_heartbeat_ms`` and ``results`` of all instances of a service.
 
         A renewal leaves this work to the next reader, because most renewals are
@@ -245,7 +245,7 @@ class Instances(Store):
                 self._show_renewal(service, lease)
         service.renewed.clear()
 
-    def _show_renewal(self, service: Service, lease: Lease) -> None:
+    def _show_renewal(self, service: StoredService, lease: Lease) -> None:
         key = key_of(lease.registration)
         crowd = service.crowds.get(key) if service.crowds else None
         if crowd is not None:
@@ -291,7 +291,7 @@ class Instances(Store):
             self._machines.follow(former, instance)
         return former
 
-    def pop(self, service: Service, slot: Slot) -> Instance:
+    def pop(self, service: StoredService, slot: Slot) -> Instance:
         """Remove an instance, and return it. A breaker ends with its address."""
         key = slot.key
         crowd = service.crowds.get(key)
@@ -306,7 +306,7 @@ class Instances(Store):
         service.view = None
         return shown
 
-    def _vacate(self, service: Service, key: Key) -> Instance:
+    def _vacate(self, service: StoredService, key: Key) -> Instance:
         """Remove an address with its only instance; return the instance."""
         del self.slots[key]
         if MARK in key[0]:
@@ -322,7 +322,7 @@ class Instances(Store):
         return shown
 
     def represent(
-        self, service: Service, slot: Slot, shown: Instance
+        self, service: StoredService, slot: Slot, shown: Instance
     ) -> Instance | None:
         """Make an instance the representative of its address; return the former one."""
         key = slot.key
@@ -337,7 +337,7 @@ class Instances(Store):
         service.view = None
         return former
 
-    def _count_healthy(self, service: Service, change: int) -> None:
+    def _count_healthy(self, service: StoredService, change: int) -> None:
         service.healthy += change
         if MARK in service.name:
             self.remote_healthy += change

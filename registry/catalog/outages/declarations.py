@@ -12,7 +12,7 @@ import msgspec
 
 from registry.catalog.expiring import ExpiringMap, Retention
 from registry.catalog.limits import MAX_EXPECTED, MAX_LABEL_LENGTH
-from registry.catalog.records import Service
+from registry.catalog.records import StoredService
 from registry.catalog.rules import SchemaOf
 from registry.catalog.store import Section, Store, free, of_map
 from registry.model import Instance, MetadataValue, ServiceName
@@ -65,7 +65,9 @@ class Expectations(Store):
         # From the metadata of services that have no instance any more.
         self.left = ExpiringMap[Expectation](max_of_term)
 
-    def of(self, name: ServiceName, service: Service | None) -> Expectation | None:
+    def of(
+        self, name: ServiceName, service: StoredService | None
+    ) -> Expectation | None:
         """Return the expectation in force. ``service`` is None without instances."""
         if (own := self.by_operator.get(name)) is not None:
             return own
@@ -89,7 +91,7 @@ class Expectations(Store):
         return free(count, self.left, self.by_operator)
 
 
-def newest_of(service: Service) -> Iterable[Instance]:
+def newest_of(service: StoredService) -> Iterable[Instance]:
     """Return the instances whose metadata counts for a service, newest first."""
     return islice(reversed(service.shown.values()), MAX_SEARCHED)
 
@@ -103,7 +105,7 @@ def expected_in(value: MetadataValue | None) -> int | None:
     return int(found[1]) if found and int(found[1]) <= MAX_EXPECTED else None
 
 
-def wrong_expectation(service: Service) -> str | None:
+def wrong_expectation(service: StoredService) -> str | None:
     """Return the value of ``EXPECT`` if it is ignored, as it is no valid number."""
     value = _value(newest_of(service), EXPECT)
     return None if value is None or expected_in(value) is not None else str(value)

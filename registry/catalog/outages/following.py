@@ -5,7 +5,7 @@ from itertools import islice
 from msgspec.structs import replace
 
 from registry.catalog.causes.cause_kinds import CauseKind, is_unlisted, kind_of
-from registry.catalog.records import Lease, Service, When
+from registry.catalog.records import Lease, StoredService, When
 from registry.catalog.stores import Stores
 from registry.model import MARK, Instance, ServiceName, Status, Transition
 
@@ -16,7 +16,7 @@ SHARERS_LOOKED_AT = 16
 
 def follow_outage(
     state: Stores,
-    service: Service,
+    service: StoredService,
     line: Transition,
     before: Instance | None = None,
     alive_ms: int = 0,
@@ -60,7 +60,7 @@ def follow_outage(
         outages.follow(service, line)
 
 
-def is_settled(state: Stores, service: Service) -> bool:
+def is_settled(state: Stores, service: StoredService) -> bool:
     """True if ``follow_outage`` does nothing when an instance is drained or returns.
 
     That holds only while the service lists another instance.

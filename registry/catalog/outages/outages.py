@@ -32,7 +32,7 @@ from registry.catalog.groups import Groups
 from registry.catalog.instances.elections import Election
 from registry.catalog.outages.declarations import NO_CONTACT, Contact
 from registry.catalog.outages.outage_kinds import Reason, ServiceState
-from registry.catalog.records import Service, When
+from registry.catalog.records import StoredService, When
 from registry.catalog.rules import SchemaOf
 from registry.catalog.store import Section, Store, free, of_map
 from registry.model import Instance, ServiceName, Status, Transition
@@ -129,7 +129,7 @@ class Outages(Store):
         records = max(self._by_state.values(), key=len)
         self.drop(next(iter(records)))
 
-    def follow(self, service: Service, line: Transition) -> None:
+    def follow(self, service: StoredService, line: Transition) -> None:
         """Update the record of a service after a transition of one of its instances."""
         former = self._all.get(service.name)
         if service.lists_any:
@@ -137,7 +137,7 @@ class Outages(Store):
         elif outage := _after(line, former, service, is_last=not service.shown):
             self.put(service.name, outage)
 
-    def follow_end(self, service: Service, line: Transition) -> None:
+    def follow_end(self, service: StoredService, line: Transition) -> None:
         """Like ``follow``, for the end of an instance that was not drained.
 
         The loss of the last unhealthy instance is an outage until one is listed, even
@@ -150,7 +150,7 @@ class Outages(Store):
         if outage := _after(line, former, service, is_last=is_last):
             self.put(service.name, outage)
 
-    def follow_drained(self, service: Service, line: Transition) -> None:
+    def follow_drained(self, service: StoredService, line: Transition) -> None:
         """Like ``follow``, for an instance that is drained, or ended while drained.
 
         The cause of ``line`` must be that of the drain.
@@ -173,7 +173,7 @@ class Outages(Store):
             idle = Outage(ServiceState.IDLE, o.position, o.since_ms, o.cause, o.address)
             self.put(name, idle)
 
-    def follow_excused(self, service: Service, line: Transition) -> None:
+    def follow_excused(self, service: StoredService, line: Transition) -> None:
         """Like ``follow``, for a service that may be empty, and lists nothing."""
         former, idle = self._all.get(service.name), idle_since(line)
         if former is None or not former.position:
@@ -181,7 +181,7 @@ class Outages(Store):
         elif former.state is not ServiceState.DISMISSED:
             self.put(service.name, replace(idle, position=former.position))
 
-    def reconsider(self, service: Service, when: When) -> None:
+    def reconsider(self, service: StoredService, when: When) -> None:
         """Begin the outage of an idle service that has an unhealthy instance."""
         former, ill = self._all.get(service.name), _first_ill(service)
         if former is not None and former.state is ServiceState.IDLE and ill is not None:
@@ -230,7 +230,7 @@ def fails(status: str, cause: str) -> bool:
     return status == Status.UNHEALTHY and kind_of(cause) not in IN_TRANSITION
 
 
-def _first_ill(service: Service) -> Instance | None:
+def _first_ill(service: StoredService) -> Instance | None:
     return next(filter(_is_ill, service.shown.values()), None)
 
 
@@ -242,7 +242,7 @@ def _is_undrained(instance: Instance) -> bool:
     return instance.status is not Status.DRAINING
 
 
-def _has(service: Service, test: Callable[[Instance], bool]) -> bool:
+def _has(service: StoredService, test: Callable[[Instance], bool]) -> bool:
     """True if any instance passes ``test``.
 
     The search runs from both ends, because many instances usually change in the order
@@ -254,7 +254,7 @@ def _has(service: Service, test: Callable[[Instance], bool]) -> bool:
 
 
 def _after(
-    line: Transition, former: Outage | None, service: Service, *, is_last: bool
+    line: Transition, former: Outage | None, service: StoredService, *, is_last: bool
 ) -> Outage | None:
     """Return the new record of a service that lists nothing; None: no change.
 

@@ -22,7 +22,7 @@ from registry.catalog.expiring import ExpiringMap, Retention
 from registry.catalog.instances.history import History
 from registry.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.catalog.outages.outages import Outage, fails
-from registry.catalog.records import Lease, Service, When
+from registry.catalog.records import Lease, StoredService, When
 from registry.catalog.rules import SchemaOf, SchemaRules
 from registry.catalog.store import Section, Store, free
 from registry.model import Instance, Registration, ServiceName, Status, Transition
@@ -249,7 +249,7 @@ class Setbacks(Store):
         max(self.maps, key=len).drop_oldest()
 
     def follow_instance(
-        self, service: Service, line: Transition, before: Instance, alive_ms: int,
+        self, service: StoredService, line: Transition, before: Instance, alive_ms: int,
         rules: SchemaRules, *, is_job: bool,
     ) -> None:  # fmt: skip
         """Record a failure or a loss. If ``is_job``, only a reported crash counts.
@@ -281,7 +281,7 @@ class Setbacks(Store):
                 self._announce(before.registration, times, is_withdrawn=True)
 
     def follow_restart(
-        self, service: Service, killed: Lease, when: When, cause: str,
+        self, service: StoredService, killed: Lease, when: When, cause: str,
         rules: SchemaRules,
     ) -> None:  # fmt: skip
         """Record a kill that readers never saw, as the address was registered again.
@@ -355,7 +355,7 @@ class Setbacks(Store):
         last = (failed_ms, _address(line), line.cause)
         self.crashes.put(name, Crashes(line.position, count + 1, since_ms, *last))
 
-    def _lose(self, service: Service, line: Transition, after_ms: int) -> None:
+    def _lose(self, service: StoredService, line: Transition, after_ms: int) -> None:
         former, left = self.losses.get(service.name), len(service.shown)
         newest = next(reversed(service.shown.values()), None)
         if newest is None or began_ms(newest) <= after_ms:
@@ -382,7 +382,7 @@ class Setbacks(Store):
         else:
             self.failures.drop(name)
 
-    def follow_size(self, service: Service, position: int) -> None:
+    def follow_size(self, service: StoredService, position: int) -> None:
         """Let new addresses replace the lost ones."""
         former = self.losses.get(service.name)
         if former is None:
@@ -464,7 +464,7 @@ def _successors_after_ms(lost: Instance, failed_ms: int) -> int:
 
 
 def _successors(
-    service: Service, loss: Transition, lines: Sequence[Transition], after_ms: int
+    service: StoredService, loss: Transition, lines: Sequence[Transition], after_ms: int
 ) -> int:
     """Count the addresses that a service has gained since a time, before this loss.
 

@@ -22,7 +22,7 @@ _is_unnoted = ContextVar("is_unnoted", default=False)
 _fails_over = ContextVar("fails_over", default=False)
 # The open callers, oldest first. Threads share this dict without a lock, so they
 # iterate over a copy.
-_open: dict[weakref.ref["Caller"], None] = {}
+_open: dict[weakref.ref["CallerName"], None] = {}
 
 
 @contextmanager
@@ -57,7 +57,7 @@ def policies_header() -> dict[str, str]:
     return FOLLOWS_POLICIES if _fails_over.get() else {}
 
 
-class Caller:
+class CallerName:
     """The caller name of one client.
 
     It is the given name, else the service that the client has registered, else a
@@ -120,7 +120,7 @@ class Caller:
         return next(filter(None, names), "")
 
 
-def _open_callers() -> list[Caller]:
+def _open_callers() -> list[CallerName]:
     return [caller for ref in _open.copy() if (caller := ref())]
 
 

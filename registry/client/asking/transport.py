@@ -11,7 +11,7 @@ from typing import Protocol, cast
 import aiohttp
 import msgspec
 
-from registry.client.asking.caller import CALLER_HEADER, Caller, policies_header
+from registry.client.asking.caller import CALLER_HEADER, CallerName, policies_header
 from registry.client.asking.connector import Connector
 from registry.client.asking.learning import LEARN_SETTING, Learning, Memory, NotInUse
 from registry.client.asking.replicas import Replicas
@@ -105,7 +105,7 @@ class HttpTransport:
         *,
         authorization: Authorization | None = None,
         tls: ssl.SSLContext | None = None,
-        caller: Caller | None = None,
+        caller: CallerName | None = None,
     ) -> None:
         self._tls: ssl.SSLContext | bool = True if tls is None else tls
         self._authorization = authorization

@@ -42,7 +42,7 @@ from registry.client.locking.requests import (
     MAX_WATCH_S,
     PAUSE_S,
     LockRequests,
-    Reply,
+    LockResponse,
     is_not_held,
     path_of,
     pause,
@@ -312,7 +312,9 @@ class Contender:
                     self._doubt.set()
                 await pause()
 
-    async def _insist(self, method: str, on_failure: Callable[[str], None]) -> Reply:
+    async def _insist(
+        self, method: str, on_failure: Callable[[str], None]
+    ) -> LockResponse:
         return await self._requests.insist(
             method,
             self._path,

@@ -50,7 +50,7 @@ class Shown(msgspec.Struct):
     ttl_seconds: float = 0.0
 
 
-class Reply(NamedTuple):
+class LockResponse(NamedTuple):
     """A replica's response to a write, and when that write was sent."""
 
     shown: Shown
@@ -72,7 +72,7 @@ class LockRequests:
         self._late = 0
         self._late_turns = asyncio.Semaphore(MAX_LATE_ASKING)
 
-    async def take(self, path: str, terms: object, *, within_s: float) -> Reply:
+    async def take(self, path: str, terms: object, *, within_s: float) -> LockResponse:
         """Ask for a lock, within the client's timeout. Raises RegistryError."""
         sent_s, within_s = self.clock(), min(within_s, self._asker.timeout_s)
         try:
@@ -86,7 +86,7 @@ class LockRequests:
                 code=error.code,
                 status=error.status,
             ) from None
-        return Reply(decoded(answer, Shown), answer.url, sent_s)
+        return LockResponse(decoded(answer, Shown), answer.url, sent_s)
 
     async def insist(
         self,
@@ -97,24 +97,24 @@ class LockRequests:
         ttl_s: float,
         on_failure: Callable[[str], None] = lambda _failure: None,
         final_statuses: Container[int] = (),
-    ) -> Reply:
+    ) -> LockResponse:
         """Renew or release until a replica answers; the caller sets the deadline.
 
         Raises Refused if the lock is not held or at a final status, or ClientClosed.
         """
 
-        async def ask(url: str) -> Reply | RegistryError:
+        async def ask(url: str) -> LockResponse | RegistryError:
             sent_s = self.clock()
             try:
                 answer = await self._asker.write_at(url, method, path)
-                return Reply(decoded(answer, Shown), url, sent_s)
+                return LockResponse(decoded(answer, Shown), url, sent_s)
             except RegistryError as error:
                 return error
 
         hedge_s = min(MAX_HEDGE_S, max(MIN_HEDGE_S, ttl_s * HEDGE_SHARE))
         replicas = self._asker.replicas
         first_url = first_url or replicas.choose(now_s())[0]
-        tries: set[asyncio.Task[Reply | RegistryError]] = set()
+        tries: set[asyncio.Task[LockResponse | RegistryError]] = set()
         turns = itertools.count()
         try:
             while True:
@@ -126,7 +126,7 @@ class LockRequests:
                 )
                 failure = "no replica has answered"
                 for result in [one.result() for one in done]:
-                    if isinstance(result, Reply):
+                    if isinstance(result, LockResponse):
                         return result
                     if isinstance(result, ClientClosed) or is_not_held(result):
                         raise result

@@ -81,7 +81,7 @@ def _family(host: str) -> socket.AddressFamily:
 
 
 @dataclass(frozen=True, slots=True)
-class Route:
+class NetworkRoute:
     """The network route to one address of a replica."""
 
     # The source address on this machine.
@@ -90,7 +90,7 @@ class Route:
     is_advertised: bool = False
 
 
-def best_host(routes: Iterable[Route]) -> str:
+def best_host(routes: Iterable[NetworkRoute]) -> str:
     """Return this machine's address that most others can reach; empty if none.
 
     The first difference counts:
@@ -255,9 +255,9 @@ class OwnHost:
         is_best = best_host(self._routes()) in (self._host, "")
         return is_best and (is_recent or all(self._places.values()))
 
-    def _routes(self) -> list[Route]:
+    def _routes(self) -> list[NetworkRoute]:
         return [
-            Route(own, place.is_advertised)
+            NetworkRoute(own, place.is_advertised)
             for place, remotes in self._places.items()
             for remote in remotes
             if (own := self._network.address_towards(remote))

@@ -8,7 +8,7 @@ from collections.abc import Awaitable, Callable, Iterator
 import msgspec
 
 from registry.client.asking.asker import Asker
-from registry.client.asking.caller import Caller
+from registry.client.asking.caller import CallerName
 from registry.client.errors import ClientClosed
 from registry.client.locking.locks import Locks
 from registry.client.presence.claim import Details, claim_of, number
@@ -28,7 +28,7 @@ class Registrations:
     """Starts and ends registrations. It belongs to one event loop."""
 
     def __init__(
-        self, asker: Asker, caller: Caller, *, timeout_s: float, locks: Locks
+        self, asker: Asker, caller: CallerName, *, timeout_s: float, locks: Locks
     ) -> None:
         self._locks = locks
         self.caller = caller

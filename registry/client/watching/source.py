@@ -11,7 +11,7 @@ from urllib.parse import quote
 import msgspec
 
 from registry.client.asking.asker import Asker, decoded
-from registry.client.asking.caller import Caller, failing_over, unnoted
+from registry.client.asking.caller import CallerName, failing_over, unnoted
 from registry.client.asking.misses import Misses
 from registry.client.asking.queries import service_path
 from registry.client.asking.transport import HttpTransport, ReplicaResponse
@@ -54,7 +54,7 @@ class ViewSource:
         self,
         asker: Asker,
         transport: HttpTransport,
-        caller: Caller,
+        caller: CallerName,
         *,
         on_new_cluster: Callable[[], None],
         files: ListFiles | None = None,

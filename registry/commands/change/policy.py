@@ -22,7 +22,7 @@ from registry.commands.arguments.login_files import command_line
 from registry.commands.arguments.options import Count
 from registry.commands.asking.answer import JsonAnswer
 from registry.commands.asking.replicas import ask, parse_urls, target_options
-from registry.commands.change.canary.asking import MAX_TRIES, Service, is_outdated
+from registry.commands.change.canary.asking import MAX_TRIES, CanaryClient, is_outdated
 from registry.commands.change.policy_lines import (
     author,
     policy_lines,
@@ -445,7 +445,7 @@ def _with_release(urls: list[str], document: Document) -> Document:
     """
     answer = _ask(urls, "GET", consistent="true")
     position: Document = {"position": answer.read(PolicyHeader).position}
-    present, canary = answer.read(Policy), Service(urls, _name()).read().canary
+    present, canary = answer.read(Policy), CanaryClient(urls, _name()).read().canary
     route, split = default_route(present), split_of(present)
     if not (canary and canary.since and route and split):
         return document | position
@@ -482,7 +482,7 @@ def _report_shares(urls: list[str], document: Document) -> None:
 def _warn_of_canary(urls: list[str]) -> None:
     """An undo can bring back a canary, but not the command that has watched it."""
     with suppress(CommandFailed):
-        canary = Service(urls, _name()).read().canary
+        canary = CanaryClient(urls, _name()).read().canary
         if canary is not None and canary.phase == ReleasePhase.RUNNING:
             note(
                 f"registry: {canary.version} is a canary with {canary.pct:g} % of the"

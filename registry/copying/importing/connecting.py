@@ -28,8 +28,8 @@ from registry.copying.importing.sides import (
     DENIED,
     ApiAdapter,
     ApiTransport,
-    Reply,
     Side,
+    SourceResponse,
 )
 from registry.copying.importing.source import (
     CONSUL,
@@ -73,7 +73,9 @@ async def recognise(source: Source, tls: ssl.SSLContext | None, silent: str) -> 
     async with ApiTransport(AGENT, tls=tls) as transport:
         side = Side([source.url], transport)
 
-        async def get(path: str, headers: Mapping[str, str] | None = None) -> Reply:
+        async def get(
+            path: str, headers: Mapping[str, str] | None = None
+        ) -> SourceResponse:
             return await side.ask(
                 "GET", path, headers=headers, also=_ANY_REFUSAL, within_s=FIRST_ANSWER_S
             )

@@ -139,7 +139,7 @@ class Check:
 
 
 @dataclass(frozen=True, slots=True)
-class Details:
+class ConsulDetails:
     """All that is mirrored of a service."""
 
     # As `agent/service/register` takes it, without checks and marks.
@@ -153,7 +153,7 @@ class Details:
     datacenter: str = field(default="", compare=False)
 
 
-class Consul(ApiAdapter[Details]):
+class Consul(ApiAdapter[ConsulDetails]):
     """Consul as a source. Call ``read_here`` before any write."""
 
     # The ids that services have registered here themselves.
@@ -164,7 +164,7 @@ class Consul(ApiAdapter[Details]):
     def advice(self, status: int) -> str:
         return f"its token belongs into {TOKEN_SETTING}" if status in DENIED else ""
 
-    async def _list_source(self) -> InstanceList[Details]:
+    async def _list_source(self) -> InstanceList[ConsulDetails]:
         listing = await _read(self.there, is_source=True)
         # Consul does not tell a client without a token that it has left something out.
         # A registry like ours has no service `consul` to show that.
@@ -179,7 +179,7 @@ class Consul(ApiAdapter[Details]):
                 records[key] = replace(record, details=details)
         return listing
 
-    async def read_source(self) -> InstanceList[Details]:
+    async def read_source(self) -> InstanceList[ConsulDetails]:
         """Also mark the elected leaders, which Consul's API does not tell apart."""
         listing = await super().read_source()
         if not self._last_id:  # Only a registry like ours holds elections.
@@ -192,39 +192,43 @@ class Consul(ApiAdapter[Details]):
                 listing.records[record.key] = replace(record, is_elected=True)
         return listing
 
-    def has_leader_tag(self, record: Registrant[Details]) -> bool:
+    def has_leader_tag(self, record: Registrant[ConsulDetails]) -> bool:
         return LEADER in record.details.service["Tags"]
 
-    def as_follower(self, record: Registrant[Details]) -> Registrant[Details]:
+    def as_follower(
+        self, record: Registrant[ConsulDetails]
+    ) -> Registrant[ConsulDetails]:
         service = record.details.service
         tags = [tag for tag in service["Tags"] if tag != LEADER]
         details = replace(record.details, service=service | {"Tags": tags})
         return replace(record, details=details, is_elected=False)
 
-    async def _list_here(self) -> InstanceList[Details]:
+    async def _list_here(self) -> InstanceList[ConsulDetails]:
         listing = await _read(self.here, is_source=False)
         records = listing.records.values()
         self._own_ids = {one.service_id for one in records if not one.copy_mark}
         self._origins = {e.key: e.details.origin for e in records if e.copy_mark}
         return listing
 
-    def _our_ids(self, record: Registrant[Details]) -> Iterable[str]:
+    def _our_ids(self, record: Registrant[ConsulDetails]) -> Iterable[str]:
         client = Client(self._origins.get(record.key, record.details.origin))
         return private_id(record.service_id, client), plain_id(record.service_id)
 
-    def _datacenter_of(self, record: Registrant[Details]) -> str:
+    def _datacenter_of(self, record: Registrant[ConsulDetails]) -> str:
         there = record.details.datacenter
         return there if record.service_id.endswith(f".{there}") else ""
 
-    def sharing(self, record: Registrant[Details]) -> Registrant[Details]:
+    def sharing(self, record: Registrant[ConsulDetails]) -> Registrant[ConsulDetails]:
         service = record.details.service
         service = service | {"Meta": service["Meta"] | _SHARES_ADDRESS}
         return replace(record, details=replace(record.details, service=service))
 
-    def is_from_source(self, copy: Registrant[Details]) -> bool:
+    def is_from_source(self, copy: Registrant[ConsulDetails]) -> bool:
         return copy.copy_mark.partition(" ")[0] == self.source.name
 
-    async def find(self, record: Registrant[Details]) -> Registrant[Details] | None:
+    async def find(
+        self, record: Registrant[ConsulDetails]
+    ) -> Registrant[ConsulDetails] | None:
         """A service that was restarted here may have another port."""
         found = await self._with_id(record)
         if found is None or found.key == record.key:
@@ -235,7 +239,9 @@ class Consul(ApiAdapter[Details]):
             raise Refused(f"the id belongs to {found.name} on that host here")
         return found
 
-    async def _with_id(self, record: Registrant[Details]) -> Registrant[Details] | None:
+    async def _with_id(
+        self, record: Registrant[ConsulDetails]
+    ) -> Registrant[ConsulDetails] | None:
         """Look up the id as the record's node would. The result may be another's."""
         path = f"/v1/agent/health/service/id/{_quoted(record.service_id)}"
         headers = _as(self._origins.get(record.key, record.details.origin))
@@ -245,7 +251,7 @@ class Consul(ApiAdapter[Details]):
         return _record(reply.decoded(_Health, API), is_source=False)
 
     async def write(
-        self, record: Registrant[Details], copy: Registrant[Details] | None
+        self, record: Registrant[ConsulDetails], copy: Registrant[ConsulDetails] | None
     ) -> int:
         if copy is None:
             await self._refuse_to_replace(record)
@@ -260,7 +266,7 @@ class Consul(ApiAdapter[Details]):
         return 0
 
     async def _register_copy(
-        self, details: Details, origin: str, *, is_new: bool
+        self, details: ConsulDetails, origin: str, *, is_new: bool
     ) -> None:
         meta = details.service["Meta"] | {COPY_MARK: f"{self.source.name} {origin}"}
         more = {"DeregisterCriticalServiceAfter": f"{REMOVE_AFTER_S:g}s"}
@@ -269,7 +275,7 @@ class Consul(ApiAdapter[Details]):
         checks = [_definition(check) | more for check in details.checks]
         await self._register(details.service | {"Meta": meta, "Checks": checks}, origin)
 
-    async def _refuse_to_replace(self, record: Registrant[Details]) -> None:
+    async def _refuse_to_replace(self, record: Registrant[ConsulDetails]) -> None:
         """A registration without checks gives way to any other with its id."""
         if record.service_id not in self._own_ids:
             return
@@ -284,14 +290,14 @@ class Consul(ApiAdapter[Details]):
             )
 
     async def renew(
-        self, record: Registrant[Details], copy: Registrant[Details]
+        self, record: Registrant[ConsulDetails], copy: Registrant[ConsulDetails]
     ) -> int:
         if _is_failing(record):
             return await self.write(record, copy)
         await self._report(record.details.checks, copy.details.origin)
         return 0
 
-    async def remove(self, copy: Registrant[Details]) -> None:
+    async def remove(self, copy: Registrant[ConsulDetails]) -> None:
         """Look first: if the copy is gone, its id may mean another node's service."""
         found = await self.find(copy)
         if found is None or not found.copy_mark:
@@ -300,7 +306,9 @@ class Consul(ApiAdapter[Details]):
         headers = _as(found.details.origin)
         await self.here.ask("PUT", path, headers=headers, also=(NOT_FOUND,))
 
-    async def release(self, record: Registrant[Details], *, is_listed: bool) -> str:
+    async def release(
+        self, record: Registrant[ConsulDetails], *, is_listed: bool
+    ) -> str:
         found = await self._with_id(record)
         if found is None or found.name != record.name:
             return ""
@@ -322,7 +330,11 @@ class Consul(ApiAdapter[Details]):
         return f"without {', '.join(lost)} until it registers again" if lost else ""
 
     async def _end_maintenance(
-        self, record: Registrant[Details], own: Registrant[Details], *, is_listed: bool
+        self,
+        record: Registrant[ConsulDetails],
+        own: Registrant[ConsulDetails],
+        *,
+        is_listed: bool,
     ) -> str:
         """End a maintenance that came from the copy, if the source has ended it."""
         reason = record.details.maintenance
@@ -339,7 +351,7 @@ class Consul(ApiAdapter[Details]):
         await self._put("service/register?replace-existing-checks=true", origin, body)
 
     async def _set_maintenance(
-        self, record: Registrant[Details], reason: str | None, origin: str
+        self, record: Registrant[ConsulDetails], reason: str | None, origin: str
     ) -> None:
         query = "false" if reason is None else f"true&reason={_quoted(reason)}"
         path = f"service/maintenance/{_quoted(record.service_id)}?enable={query}"
@@ -355,12 +367,12 @@ class Consul(ApiAdapter[Details]):
         """Write to our agent API in the name of the client at ``origin``."""
         await self.here.ask("PUT", f"/v1/agent/{path}", body, headers=_as(origin))
 
-    def export_key(self, record: Registrant[Details]) -> Key:
+    def export_key(self, record: Registrant[ConsulDetails]) -> Key:
         """Use a new node, as an agent removes unknown services from its own node."""
         host = re.sub("[^A-Za-z0-9]", "-", record.host)[:40]
         return (f"registry-{host}-{_digest(record.key).hex()[:12]}",)
 
-    async def export(self, record: Registrant[Details], mark: str) -> None:
+    async def export(self, record: Registrant[ConsulDetails], mark: str) -> None:
         (node,), details = self.export_key(record), record.details
         service = dict(details.service)
         service["Service"] = service.pop("Name")
@@ -393,8 +405,8 @@ class Consul(ApiAdapter[Details]):
         await self.there.ask("PUT", "/v1/catalog/deregister", {"Node": key[0]})
 
 
-async def _read(side: Side, *, is_source: bool) -> InstanceList[Details]:
-    listing: InstanceList[Details] = InstanceList()
+async def _read(side: Side, *, is_source: bool) -> InstanceList[ConsulDetails]:
+    listing: InstanceList[ConsulDetails] = InstanceList()
     twins: list[str] = []
 
     async def get(path: str, shape: Any) -> Any:
@@ -425,7 +437,7 @@ async def _read(side: Side, *, is_source: bool) -> InstanceList[Details]:
     return listing
 
 
-def _twins(records: list[Registrant[Details]]) -> Iterator[str]:
+def _twins(records: list[Registrant[ConsulDetails]]) -> Iterator[str]:
     """Name the instances that only their nodes tell apart."""
     counts = Counter(record.key for record in records)
     for key, record in {record.key: record for record in records}.items():
@@ -437,11 +449,11 @@ def _twins(records: list[Registrant[Details]]) -> Iterator[str]:
             )
 
 
-def _is_failing(record: Registrant[Details]) -> bool:
+def _is_failing(record: Registrant[ConsulDetails]) -> bool:
     return any(check.status == CRITICAL for check in record.details.checks)
 
 
-def _record(health: _Health, *, is_source: bool) -> Registrant[Details]:
+def _record(health: _Health, *, is_source: bool) -> Registrant[ConsulDetails]:
     service, node = health.service, health.node
     has_address = service.address and not is_wildcard(service.address)
     host = canonical_host(service.address if has_address else node.address)
@@ -456,7 +468,7 @@ def _record(health: _Health, *, is_source: bool) -> Registrant[Details]:
     checks = [check for check in checks if check not in maintenance]
     causes = [c.output for c in checks if c.check_id.startswith(_OUR_STATUS)]
     maintenance = [check for check in maintenance if check.output not in causes]
-    details = Details(
+    details = ConsulDetails(
         service={
             "ID": service.id,
             "Name": service.service,
@@ -518,7 +530,7 @@ def _checks(service_id: str, shown: list[_Check]) -> tuple[Check, ...]:
     return tuple(sorted(own, key=lambda check: check.id))
 
 
-def _defined(details: Details) -> object:
+def _defined(details: ConsulDetails) -> object:
     """Return what only a new registration can change."""
     return details.service, [(c.id, c.name, c.is_reported) for c in details.checks]
 

@@ -62,7 +62,7 @@ ONE_FOR_EACH_ADDRESS = (
 
 
 @dataclass(frozen=True, slots=True)
-class Details:
+class EarlierDetails:
     """What the earlier registry shows of a registration, beside its address."""
 
     # The FIELDS that have a value at the source.
@@ -75,7 +75,7 @@ class Details:
     has_named_checks: bool
 
 
-class Earlier(SourceAdapter[Details]):
+class Earlier(SourceAdapter[EarlierDetails]):
     """The earlier registry as a source."""
 
     has_stamps = False
@@ -97,7 +97,7 @@ class Earlier(SourceAdapter[Details]):
         self._addresses: Counter[str] = Counter()
         self._is_like_ours = False
 
-    async def read_source(self) -> InstanceList[Details]:
+    async def read_source(self) -> InstanceList[EarlierDetails]:
         """Replaced registrations are not copied, but their ids count as witnesses."""
         found = await self._read()
         self._listed = len(found)
@@ -108,8 +108,8 @@ class Earlier(SourceAdapter[Details]):
         replaced = [one.service_id for one in found.values() if one.key not in records]
         return InstanceList(records, witnesses=replaced)
 
-    async def _read(self) -> dict[str, Registrant[Details]]:
-        found: dict[str, Registrant[Details]] = {}
+    async def _read(self) -> dict[str, Registrant[EarlierDetails]]:
+        found: dict[str, Registrant[EarlierDetails]] = {}
         to_ask: list[str] = []
         after = ""
         while True:  # A registry like ours answers in pages.
@@ -169,7 +169,7 @@ class Earlier(SourceAdapter[Details]):
         await for_each(self._addresses, count, at_once=CONCURRENT_QUESTIONS)
         return sum(unlisted)
 
-    async def still_has(self, record: Registrant[Details]) -> bool:
+    async def still_has(self, record: Registrant[EarlierDetails]) -> bool:
         """True if an unlisted id lives on, as another id represents its address."""
         if not self._is_like_ours:
             return False
@@ -246,7 +246,7 @@ def instances_in(document: object) -> list[object] | None:
 
 def found_in(
     name: str, instances: list[object], date: str
-) -> dict[str, Registrant[Details]]:
+) -> dict[str, Registrant[EarlierDetails]]:
     """Return the registrations by id; ``date`` is the answer's `Date` header.
 
     Raises ValueError if an instance has no id or host.
@@ -264,7 +264,7 @@ def found_in(
         if fields.get("elected") and isinstance(tags := fields.get("tags"), list):
             # A copy is written once, so it would keep the tag after the lead has ended.
             fields["tags"] = [tag for tag in tags if tag != LEADER] or None
-        details = Details(
+        details = EarlierDetails(
             {k: fields[k] for k in FIELDS if fields.get(k) is not None},
             is_healthy=str(fields.get("status") or "healthy").lower() in _HEALTHY,
             is_fresh=_is_fresh(str(fields.get("last_heartbeat") or ""), date),
@@ -306,8 +306,8 @@ def _time(text: str) -> datetime:
 
 
 def without_replaced(
-    found: Collection[Registrant[Details]],
-) -> list[Registrant[Details]]:
+    found: Collection[Registrant[EarlierDetails]],
+) -> list[Registrant[EarlierDetails]]:
     """Leave out registrations whose address another service has taken over.
 
     Such a registration is dead, but stays listed until it expires. Its copy could take

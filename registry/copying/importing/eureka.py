@@ -22,7 +22,7 @@ from registry.copying.importing.adapter import (
     Registrant,
 )
 from registry.copying.importing.losses import HIDDEN
-from registry.copying.importing.sides import DENIED, ApiAdapter, Reply, Side
+from registry.copying.importing.sides import DENIED, ApiAdapter, Side, SourceResponse
 from registry.copying.importing.source import Source
 from registry.model import COPY_MARK, EXPORT_MARK, MARK
 from registry.protocols.eureka.stored import service_id_of
@@ -104,7 +104,7 @@ class _Instance(msgspec.Struct, rename="camel"):
 
 
 @dataclass(frozen=True, slots=True)
-class Details:
+class EurekaDetails:
     """All that is mirrored of an instance."""
 
     # As a client registers it, without marks.
@@ -125,7 +125,7 @@ async def api_path(root: Side, source: Source) -> str:
     return paths[0]
 
 
-class Eureka(ApiAdapter[Details]):
+class Eureka(ApiAdapter[EurekaDetails]):
     """Eureka as a source."""
 
     # The newest registration of each service at each address of the source.
@@ -145,7 +145,7 @@ class Eureka(ApiAdapter[Details]):
             " for some minutes"
         )
 
-    async def _list_source(self) -> InstanceList[Details]:
+    async def _list_source(self) -> InstanceList[EurekaDetails]:
         """Leave out instances that are dead, but still listed.
 
         In self-preservation, Eureka keeps them for good.
@@ -164,33 +164,35 @@ class Eureka(ApiAdapter[Details]):
         self._newest = set(newest.values())
         return listing
 
-    async def _list_here(self) -> InstanceList[Details]:
+    async def _list_here(self) -> InstanceList[EurekaDetails]:
         return _listing(await self.here.listing(f"{HERE}/apps/", within_s=LIST_S))
 
-    def _our_ids(self, record: Registrant[Details]) -> Iterable[str]:
+    def _our_ids(self, record: Registrant[EurekaDetails]) -> Iterable[str]:
         return (service_id_of(record.name, record.service_id),)
 
-    def _datacenter_of(self, record: Registrant[Details]) -> str:
+    def _datacenter_of(self, record: Registrant[EurekaDetails]) -> str:
         # Eureka's own ids may contain the mark, so only the last one counts.
         _, mark, there = record.service_id.rpartition(MARK)
         return there if mark else ""
 
-    def sharing(self, record: Registrant[Details]) -> Registrant[Details]:
+    def sharing(self, record: Registrant[EurekaDetails]) -> Registrant[EurekaDetails]:
         instance = record.details.instance
         instance = instance | {"metadata": instance["metadata"] | _SHARES_ADDRESS}
         return replace(record, details=replace(record.details, instance=instance))
 
-    def is_from_source(self, copy: Registrant[Details]) -> bool:
+    def is_from_source(self, copy: Registrant[EurekaDetails]) -> bool:
         return copy.copy_mark == self.source.name
 
-    async def find(self, record: Registrant[Details]) -> Registrant[Details] | None:
+    async def find(
+        self, record: Registrant[EurekaDetails]
+    ) -> Registrant[EurekaDetails] | None:
         reply = await self.here.ask("GET", HERE + _path(record.key), also=(NOT_FOUND,))
         if reply.status == NOT_FOUND:
             return None
         return _record(reply.decoded(_One, API).instance)
 
     async def write(
-        self, record: Registrant[Details], copy: Registrant[Details] | None
+        self, record: Registrant[EurekaDetails], copy: Registrant[EurekaDetails] | None
     ) -> int:
         if not self.separates and copy is None and record.key not in self._newest:
             # It may be a former id of the newest one, and its copy would hide that.
@@ -207,19 +209,21 @@ class Eureka(ApiAdapter[Details]):
         return await self._heartbeat_of(record)
 
     async def renew(
-        self, record: Registrant[Details], copy: Registrant[Details]
+        self, record: Registrant[EurekaDetails], copy: Registrant[EurekaDetails]
     ) -> int:
         await self.here.ask("PUT", HERE + _path(record.key), also=(NOT_FOUND,))
         return await self._heartbeat_of(record)
 
-    async def _heartbeat_of(self, record: Registrant[Details]) -> int:
+    async def _heartbeat_of(self, record: Registrant[EurekaDetails]) -> int:
         copy = await self.find(record)
         return 0 if copy is None else copy.heartbeat
 
-    async def remove(self, copy: Registrant[Details]) -> None:
+    async def remove(self, copy: Registrant[EurekaDetails]) -> None:
         await self.here.ask("DELETE", HERE + _path(copy.key), also=(NOT_FOUND,))
 
-    async def release(self, record: Registrant[Details], *, is_listed: bool) -> str:
+    async def release(
+        self, record: Registrant[EurekaDetails], *, is_listed: bool
+    ) -> str:
         found = await self.find(record)
         if found is None:
             return ""
@@ -236,7 +240,7 @@ class Eureka(ApiAdapter[Details]):
         await self.here.ask("DELETE", path, also=(NOT_FOUND,))
         return ""
 
-    async def _is_at_source(self, record: Registrant[Details]) -> bool:
+    async def _is_at_source(self, record: Registrant[EurekaDetails]) -> bool:
         """Bypass the source's cache, which may be older than a restart."""
         try:
             reply = await self.there.ask("GET", _path(record.key), also=(NOT_FOUND,))
@@ -247,11 +251,11 @@ class Eureka(ApiAdapter[Details]):
     async def _register(self, key: Key, instance: Document) -> None:
         await self.here.ask("POST", HERE + _path(key[:1]), {"instance": instance})
 
-    def export_key(self, record: Registrant[Details]) -> Key:
+    def export_key(self, record: Registrant[EurekaDetails]) -> Key:
         app, instance_id = record.key
         return app, instance_id + EXPORT_SUFFIX
 
-    async def export(self, record: Registrant[Details], mark: str) -> None:
+    async def export(self, record: Registrant[EurekaDetails], mark: str) -> None:
         app, instance_id = self.export_key(record)
         instance = _marked(record.details.instance, EXPORT_MARK, mark) | {
             "instanceId": instance_id,
@@ -280,8 +284,8 @@ class Eureka(ApiAdapter[Details]):
         await self.there.ask("DELETE", _path(key), also=(NOT_FOUND,))
 
 
-def _listing(reply: Reply) -> InstanceList[Details]:
-    listing: InstanceList[Details] = InstanceList()
+def _listing(reply: SourceResponse) -> InstanceList[EurekaDetails]:
+    listing: InstanceList[EurekaDetails] = InstanceList()
     found = reply.decoded(_All, API).applications.application or []
     for application in found if isinstance(found, list) else [found]:
         instances = application.instance or []
@@ -295,7 +299,7 @@ def _listing(reply: Reply) -> InstanceList[Details]:
     return listing
 
 
-def _record(document: Document) -> Registrant[Details]:
+def _record(document: Document) -> Registrant[EurekaDetails]:
     """Raises Refused."""
     try:
         read = msgspec.convert(document, _Instance, strict=False)
@@ -328,7 +332,9 @@ def _record(document: Document) -> Registrant[Details]:
         service_id=instance_id,
         host=read.host_name,
         port=port,
-        details=Details(instance, "" if override in _NO_OVERRIDE else str(override)),
+        details=EurekaDetails(
+            instance, "" if override in _NO_OVERRIDE else str(override)
+        ),
         stamp=str(lease.registration_timestamp),
         copy_mark=str(copy_mark),
         export_mark=str(export_mark),
@@ -349,7 +355,7 @@ def _number(port: _Port | int | None) -> int:
     return port.number if isinstance(port, _Port) else port or 0
 
 
-def _registered(details: Details) -> Document:
+def _registered(details: EurekaDetails) -> Document:
     """An override hides the client's own status, which is taken for UP."""
     instance, override = details.instance, details.override
     if not override:
@@ -358,7 +364,7 @@ def _registered(details: Details) -> Document:
     return instance | {"status": status, "overriddenStatus": override}
 
 
-def _server_time_s(reply: Reply) -> float:
+def _server_time_s(reply: SourceResponse) -> float:
     """Return 0 if the server does not tell its time."""
     try:
         return parsedate_to_datetime(reply.headers.get("Date", "")).timestamp()

@@ -37,7 +37,7 @@ from registry.copying.importing.adapter import (
     reporting,
     shared_places,
 )
-from registry.copying.importing.earlier import FIELDS, Details, Earlier
+from registry.copying.importing.earlier import FIELDS, Earlier, EarlierDetails
 from registry.copying.importing.mirror import (
     RENEWALS_PER_LEASE,
     RETRY_REFUSED_S,
@@ -56,7 +56,7 @@ ADDRESS_DENIED = "address_denied"
 WITHOUT_NAMED_CHECKS = "without its named checks: its service must register again"
 
 
-class EarlierMirror(Mirror[Details]):
+class EarlierMirror(Mirror[EarlierDetails]):
     """The copies of the earlier registry's services.
 
     Here ``Tracked.heartbeat`` is the log index of the last renewal that the import has
@@ -90,7 +90,7 @@ class EarlierMirror(Mirror[Details]):
         self._unconfirmed: set[Key] = set()
 
     async def look(
-        self, there: InstanceList[Details], here: InstanceList[Details]
+        self, there: InstanceList[EarlierDetails], here: InstanceList[EarlierDetails]
     ) -> None:
         is_first, self._has_looked = not self._has_looked, True
         ids = [one.service_id for one in there.records.values()] + there.witnesses
@@ -105,7 +105,7 @@ class EarlierMirror(Mirror[Details]):
     async def _read_back(self) -> None:
         """A new copy may have ended others at its place."""
 
-        async def confirm(tracked: Tracked[Details]) -> None:
+        async def confirm(tracked: Tracked[EarlierDetails]) -> None:
             state = await self._state(tracked.record)
             if state is None or state.status == losses.GONE:
                 await self._explain_end(tracked, state.cause if state else "")
@@ -119,7 +119,7 @@ class EarlierMirror(Mirror[Details]):
         self._unconfirmed.clear()
         self._keep_last_events()
 
-    async def _explain_end(self, tracked: Tracked[Details], cause: str) -> None:
+    async def _explain_end(self, tracked: Tracked[EarlierDetails], cause: str) -> None:
         """Tell a copy that was lost from one that has ended for a good reason."""
         tracked.written = tracked.heartbeat = None
         is_shared = tracked.record.place in self._shared
@@ -135,7 +135,7 @@ class EarlierMirror(Mirror[Details]):
                 tracked, Trigger.LOST, losses.explained(cause, separates=separates)
             )
 
-    async def _copy_if_new(self, tracked: Tracked[Details]) -> None:
+    async def _copy_if_new(self, tracked: Tracked[EarlierDetails]) -> None:
         if not self._allows(tracked, Trigger.WRITTEN) or self._now_s() < tracked.due_s:
             return
         try:
@@ -144,7 +144,7 @@ class EarlierMirror(Mirror[Details]):
             tracked.due_s = self._now_s() + RETRY_REFUSED_S
             self._apply(tracked, Trigger.REJECTED, str(error))
 
-    async def _copy(self, tracked: Tracked[Details]) -> None:
+    async def _copy(self, tracked: Tracked[EarlierDetails]) -> None:
         record = tracked.record
         state = await self._state(record)
         if state is None or await self._may_return(record, state):
@@ -172,7 +172,7 @@ class EarlierMirror(Mirror[Details]):
         tracked.written, tracked.heartbeat = record if index else None, index
 
     async def _may_return(
-        self, record: Registrant[Details], state: Living | Gone
+        self, record: Registrant[EarlierDetails], state: Living | Gone
     ) -> bool:
         """True if another service has ended a copy, and both can stay now."""
         return (
@@ -182,7 +182,7 @@ class EarlierMirror(Mirror[Details]):
             and await self._separates()
         )
 
-    async def _successor(self, record: Registrant[Details]) -> str:
+    async def _successor(self, record: Registrant[EarlierDetails]) -> str:
         """Return another service at this address here, unless the source has both."""
         if record.place in self._shared or not isinstance(record.port, int):
             return ""
@@ -195,7 +195,7 @@ class EarlierMirror(Mirror[Details]):
     async def _separates(self) -> bool:
         return losses.can_separate(await self._read("/upgrade", Upgrade))
 
-    async def _renew(self, tracked: Tracked[Details]) -> None:
+    async def _renew(self, tracked: Tracked[EarlierDetails]) -> None:
         """Stop for good once the service has proved its life here, or has ended."""
         record, index = tracked.record, 0
         if self._now_s() >= tracked.seen_s + MAX_WAIT_S:
@@ -217,7 +217,7 @@ class EarlierMirror(Mirror[Details]):
             tracked.due_s = self._now_s() + state.lease.ttl_seconds / RENEWALS_PER_LEASE
         tracked.written, tracked.heartbeat = record if index else None, index
 
-    async def _undo_revival(self, tracked: Tracked[Details]) -> bool:
+    async def _undo_revival(self, tracked: Tracked[EarlierDetails]) -> bool:
         """End a copy again that was replaced between our look and our heartbeat."""
         record = tracked.record
         state = await self._state(record)
@@ -243,9 +243,9 @@ class EarlierMirror(Mirror[Details]):
             if tracked.record.details.is_fresh
             and self._allows(tracked, Trigger.ENDED_AT_SOURCE)
         ]
-        ended: list[Tracked[Details]] = []
+        ended: list[Tracked[EarlierDetails]] = []
 
-        async def ask_source(tracked: Tracked[Details]) -> None:
+        async def ask_source(tracked: Tracked[EarlierDetails]) -> None:
             if await self._earlier.still_has(tracked.record):
                 self._tracked[tracked.record.key] = tracked
             else:
@@ -260,12 +260,12 @@ class EarlierMirror(Mirror[Details]):
             return
         await for_each(ended, self._deregister)
 
-    async def _deregister(self, tracked: Tracked[Details]) -> None:
+    async def _deregister(self, tracked: Tracked[EarlierDetails]) -> None:
         with suppress(UnknownServiceId):
             await self._send("DELETE", "deregister", tracked.record)
         self._apply(tracked, Trigger.ENDED_AT_SOURCE)
 
-    async def _state(self, record: Registrant[Details]) -> Living | Gone | None:
+    async def _state(self, record: Registrant[EarlierDetails]) -> Living | Gone | None:
         try:
             body = (await self._asker.read(_path("instances", record))).body
         except UnknownServiceId:
@@ -276,11 +276,13 @@ class EarlierMirror(Mirror[Details]):
     async def _read(self, path: str, shape: type[T]) -> T:
         return _decoded((await self._asker.read(path)).body, shape)
 
-    async def _send(self, method: str, route: str, record: Registrant[Details]) -> int:
+    async def _send(
+        self, method: str, route: str, record: Registrant[EarlierDetails]
+    ) -> int:
         """Return the log index of the write."""
         return (await self._asker.write(method, _path(route, record))).index
 
-    async def _register(self, record: Registrant[Details]) -> tuple[int, str]:
+    async def _register(self, record: Registrant[EarlierDetails]) -> tuple[int, str]:
         """Return the log index of the registration, and a note on what it lacks."""
         details, fields = record.details, dict(record.details.fields)
         notes = [WITHOUT_NAMED_CHECKS] if details.has_named_checks else []
@@ -321,7 +323,7 @@ class EarlierMirror(Mirror[Details]):
                 notes.append(f"without {field}: {error.detail}")
         raise Refused("unhealthy there, and without a check it would stay so here")
 
-    async def _can_be_checked(self, record: Registrant[Details]) -> bool:
+    async def _can_be_checked(self, record: Registrant[EarlierDetails]) -> bool:
         """Probe the health endpoint; an unhealthy service must have a check there."""
         if not record.details.is_healthy or not isinstance(record.port, int):
             return True
@@ -342,7 +344,7 @@ def _decoded(body: bytes, shape: type[T]) -> T:
         raise Refused(f"no service registry is there: {error}") from None
 
 
-def _path(route: str, record: Registrant[Details]) -> str:
+def _path(route: str, record: Registrant[EarlierDetails]) -> str:
     return f"/{route}/{quote(record.service_id, safe='')}"
 
 

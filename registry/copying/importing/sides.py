@@ -54,7 +54,7 @@ _CANNOT_WRITE = (b"leader", b"Consul servers", b"connection")
 
 
 @dataclass(frozen=True, slots=True)
-class Reply:
+class SourceResponse:
     """One answer, read whole."""
 
     address: str
@@ -127,7 +127,7 @@ class ApiTransport(HttpTransport):
         body: object,
         headers: dict[str, str],
         within_s: float,
-    ) -> Reply:
+    ) -> SourceResponse:
         """Like ``exchange``, but with headers both ways, and the path sent as it is."""
         sent = self._headers_to(url) | headers
         if body is not None:
@@ -145,7 +145,9 @@ class ApiTransport(HttpTransport):
             if self._notes_all:
                 self._warnings.note(method, path, response.headers)
             where = url + path.partition("?")[0]
-            return Reply(url, where, response.status, response.headers, content)
+            return SourceResponse(
+                url, where, response.status, response.headers, content
+            )
 
 
 @dataclass(slots=True)
@@ -173,7 +175,7 @@ class Side:
         headers: Mapping[str, str] | None = None,
         also: Container[int] = (),
         within_s: float = ANSWER_S,
-    ) -> Reply:
+    ) -> SourceResponse:
         """Return an answer with a status of success, or one of ``also``.
 
         Raises Refused or Unavailable. The request may be sent several times.
@@ -204,7 +206,7 @@ class Side:
                 raise Unavailable("; ".join(map(": ".join, reasons.items())))
             await asyncio.sleep(PAUSE_S)
 
-    async def listing(self, path: str, *, within_s: float = ANSWER_S) -> Reply:
+    async def listing(self, path: str, *, within_s: float = ANSWER_S) -> SourceResponse:
         """GET a list. Raises Unavailable, too, if the list may be out of date."""
         for _ in range(len(self.urls)):
             reply = await self.ask("GET", path, within_s=within_s)
@@ -246,7 +248,7 @@ class Side:
         is_token = secret and secret.isascii() and secret.isprintable()
         return {"Authorization": f"Bearer {secret}"} if is_token else {}
 
-    def _problem(self, reply: Reply) -> str:
+    def _problem(self, reply: SourceResponse) -> str:
         text = reply.body.decode(errors="replace").strip()
         is_page = text.startswith("<")
         said = "" if is_page or not text else f": {self._shown(text)}"
@@ -334,7 +336,7 @@ class ApiAdapter(MarkingAdapter[D]):
         return there
 
 
-def _is_busy(method: str, reply: Reply) -> bool:
+def _is_busy(method: str, reply: SourceResponse) -> bool:
     """True if an error concerns the server, and not the request."""
     if reply.status != _SERVER_ERROR:
         return reply.status in TRY_ANOTHER

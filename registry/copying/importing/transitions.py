@@ -63,14 +63,14 @@ class Trigger(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Transition:
+class ImportTransition:
     """A row of a table: the states in which a trigger occurs, and the next state."""
 
     before: tuple[State, ...]
     after: State
 
 
-Transitions = Mapping[Trigger, Transition]
+Transitions = Mapping[Trigger, ImportTransition]
 
 _S = State
 # The import is responsible for the instance, or has given that up.
@@ -79,20 +79,20 @@ _RELEASED = (_S.MOVED, _S.ENDED)
 
 # For Eureka and Consul.
 MARKED_TRANSITIONS: Transitions = {
-    Trigger.WRITTEN: Transition(_MANAGED, _S.COPIED),
+    Trigger.WRITTEN: ImportTransition(_MANAGED, _S.COPIED),
     # It is reported as "known", but then treated like any other copy.
-    Trigger.FOUND_HERE: Transition((_S.NEW,), _S.COPIED),
+    Trigger.FOUND_HERE: ImportTransition((_S.NEW,), _S.COPIED),
     # A new copy may be released before it is read back, which can cause these two.
-    Trigger.REJECTED: Transition(_MANAGED + _RELEASED, _S.REFUSED),
-    Trigger.LOST: Transition((_S.COPIED, _S.REFUSED, *_RELEASED), _S.REFUSED),
-    Trigger.HIDDEN: Transition(_MANAGED, _S.REFUSED),
-    Trigger.UNHIDDEN: Transition((_S.REFUSED,), _S.COPIED),
-    Trigger.TAKEN_OVER: Transition(_MANAGED, _S.MOVED),
-    Trigger.ENDED_HERE: Transition((_S.COPIED, _S.REFUSED), _S.ENDED),
-    Trigger.MISSING_HERE: Transition((_S.MOVED,), _S.ENDED),
-    Trigger.BACK_HERE: Transition((_S.ENDED,), _S.MOVED),
-    Trigger.BACK_AT_SOURCE: Transition(_RELEASED, _S.NEW),
-    Trigger.ENDED_AT_SOURCE: Transition(_MANAGED, _S.LEFT),
+    Trigger.REJECTED: ImportTransition(_MANAGED + _RELEASED, _S.REFUSED),
+    Trigger.LOST: ImportTransition((_S.COPIED, _S.REFUSED, *_RELEASED), _S.REFUSED),
+    Trigger.HIDDEN: ImportTransition(_MANAGED, _S.REFUSED),
+    Trigger.UNHIDDEN: ImportTransition((_S.REFUSED,), _S.COPIED),
+    Trigger.TAKEN_OVER: ImportTransition(_MANAGED, _S.MOVED),
+    Trigger.ENDED_HERE: ImportTransition((_S.COPIED, _S.REFUSED), _S.ENDED),
+    Trigger.MISSING_HERE: ImportTransition((_S.MOVED,), _S.ENDED),
+    Trigger.BACK_HERE: ImportTransition((_S.ENDED,), _S.MOVED),
+    Trigger.BACK_AT_SOURCE: ImportTransition(_RELEASED, _S.NEW),
+    Trigger.ENDED_AT_SOURCE: ImportTransition(_MANAGED, _S.LEFT),
 }
 
 _ABSENT = (_S.NEW, _S.REFUSED)
@@ -100,10 +100,10 @@ _PRESENT = (_S.COPIED, _S.KNOWN)
 
 # For the earlier registry: a copy is written once, and an ended one stays ended.
 EARLIER_TRANSITIONS: Transitions = {
-    Trigger.WRITTEN: Transition(_ABSENT, _S.COPIED),
-    Trigger.FOUND_HERE: Transition(_ABSENT, _S.KNOWN),
-    Trigger.REJECTED: Transition(_ABSENT, _S.REFUSED),
-    Trigger.LOST: Transition(_ABSENT + _PRESENT, _S.REFUSED),
-    Trigger.ENDED_HERE: Transition(_ABSENT + _PRESENT, _S.ENDED),
-    Trigger.ENDED_AT_SOURCE: Transition(_PRESENT, _S.LEFT),
+    Trigger.WRITTEN: ImportTransition(_ABSENT, _S.COPIED),
+    Trigger.FOUND_HERE: ImportTransition(_ABSENT, _S.KNOWN),
+    Trigger.REJECTED: ImportTransition(_ABSENT, _S.REFUSED),
+    Trigger.LOST: ImportTransition(_ABSENT + _PRESENT, _S.REFUSED),
+    Trigger.ENDED_HERE: ImportTransition(_ABSENT + _PRESENT, _S.ENDED),
+    Trigger.ENDED_AT_SOURCE: ImportTransition(_PRESENT, _S.LEFT),
 }

@@ -3,7 +3,12 @@
 import os
 from collections.abc import Sequence
 
-from registry.client.presence.hosts import Network, Route, best_host, own_addresses
+from registry.client.presence.hosts import (
+    Network,
+    NetworkRoute,
+    best_host,
+    own_addresses,
+)
 from registry.names.addresses import is_loopback
 
 # Reserved for documentation, so only a default route leads there. Nothing is sent.
@@ -23,4 +28,4 @@ async def own_address(urls: Sequence[str]) -> str:
     """
     found = [one for one in await own_addresses(urls) if not is_loopback(one)]
     found = found or list(filter(None, map(Network().address_towards, _FAR_AWAY)))
-    return best_host(map(Route, found))
+    return best_host(map(NetworkRoute, found))

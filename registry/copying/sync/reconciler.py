@@ -24,7 +24,7 @@ from msgspec.structs import replace
 from registry.catalog import limits
 from registry.catalog.syncs.syncs import REPORT_EACH_S, checksum_of
 from registry.copying.sync.source import Source
-from registry.copying.sync.source_listing import SourceListing, Wanted, stored
+from registry.copying.sync.source_listing import SourceListing, WantedInstance, stored
 from registry.copying.sync.target_registry import TargetRegistry, batches, is_too_large
 from registry.errors import BodyTooLarge, CatalogFull, SelfRegistered
 from registry.names.remote_names import is_remote
@@ -72,7 +72,7 @@ class Reconciler:
         self._reported_identity = source.identity
         # True while the copies equal the last listing, except for those refused.
         self._is_in_step = False
-        self._refused: dict[str, tuple[Wanted, CopyRemark]] = {}
+        self._refused: dict[str, tuple[WantedInstance, CopyRemark]] = {}
         self._duplicates: list[str] = []
         self._registry_problems: Sequence[str] = ()
         self.listing = SourceListing(())
@@ -207,7 +207,7 @@ class Reconciler:
             return self.known
         return {i: self.known[i] for i in listing.only if i in self.known}
 
-    def _is_right(self, known: Copy, wanted: Wanted) -> bool:
+    def _is_right(self, known: Copy, wanted: WantedInstance) -> bool:
         """True if the copy need not be written again."""
         is_same = known.digest == wanted.digest
         # A dry run may be made on another machine, and is about the source alone.
@@ -218,9 +218,9 @@ class Reconciler:
         # A copy keeps an address that the sync cannot find while its machine starts.
         return set(known.machine).issuperset(wanted.machine)
 
-    def _by_id(self, wanted: Sequence[Wanted]) -> dict[str, Wanted]:
+    def _by_id(self, wanted: Sequence[WantedInstance]) -> dict[str, WantedInstance]:
         """If two copies have one id, the one that is listed already stays."""
-        found: dict[str, Wanted] = {}
+        found: dict[str, WantedInstance] = {}
         self._duplicates = []
         for one in wanted:
             first = found.setdefault(one.service_id, one)
@@ -236,8 +236,8 @@ class Reconciler:
         return found
 
     def _without_rivals(
-        self, wanted: dict[str, Wanted], listing: SourceListing
-    ) -> dict[str, Wanted]:
+        self, wanted: dict[str, WantedInstance], listing: SourceListing
+    ) -> dict[str, WantedInstance]:
         """Leave out what would take the id of a kept copy."""
         kept = {
             service_id
@@ -249,7 +249,9 @@ class Reconciler:
             return wanted
         return {i: one for i, one in wanted.items() if i not in kept}
 
-    def _ended(self, wanted: dict[str, Wanted], listing: SourceListing) -> list[Copy]:
+    def _ended(
+        self, wanted: dict[str, WantedInstance], listing: SourceListing
+    ) -> list[Copy]:
         undecided: set[object] = set()
         for one, remark in self._refused.values():
             if remark.code != SelfRegistered.code and not one.health_problem:
@@ -263,7 +265,7 @@ class Reconciler:
             if undecided.isdisjoint(_traits(known)) and not listing.keeps(known.origin)
         ]
 
-    async def _put(self, batch: list[Wanted]) -> None:
+    async def _put(self, batch: list[WantedInstance]) -> None:
         if self._is_dry_run:
             answered = await self._preview(batch)
         else:
@@ -296,12 +298,12 @@ class Reconciler:
             if known.service_id not in refused:
                 self._on_change(Change("removed", known))
 
-    async def _preview(self, batch: Sequence[Wanted]) -> list[CopyRemark]:
+    async def _preview(self, batch: Sequence[WantedInstance]) -> list[CopyRemark]:
         source = self._source
         return await self._target.preview(source.name, source.identity, batch)
 
     async def _write(
-        self, put: Sequence[Wanted], ids: Sequence[str], crashed: str = ""
+        self, put: Sequence[WantedInstance], ids: Sequence[str], crashed: str = ""
     ) -> list[CopyRemark]:
         # Keep the term from before the report. If it changes, another process may have
         # written a newer list, so this batch is outdated and must be refused.

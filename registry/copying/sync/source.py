@@ -7,7 +7,7 @@ from abc import ABC, abstractmethod
 from collections.abc import Iterable
 
 from registry.copying.sync.reserving import Reserved
-from registry.copying.sync.source_listing import SourceListing, Wanted
+from registry.copying.sync.source_listing import SourceListing, WantedInstance
 from registry.copying.sync.target_registry import TargetRegistry
 from registry.wire.syncs import Copy
 
@@ -55,7 +55,9 @@ class Source(ABC):
         """Like ``listing``, but it may leave out what the last listing has told."""
         return self.listing()
 
-    def deposed(self, listing: SourceListing, copies: Iterable[Copy]) -> list[Wanted]:
+    def deposed(
+        self, listing: SourceListing, copies: Iterable[Copy]
+    ) -> list[WantedInstance]:
         """Return those of the copies that must lose the tag ``leader``, without it."""
         return []
 

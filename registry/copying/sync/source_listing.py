@@ -20,7 +20,7 @@ _DIGEST_CHARS = 12
 _NOT_IN_IDS = re.compile(r"^[^A-Za-z0-9_]+|[^A-Za-z0-9._-]+")
 
 
-class Wanted(msgspec.Struct, frozen=True, gc=False):
+class WantedInstance(msgspec.Struct, frozen=True, gc=False):
     """One instance that a source wants listed."""
 
     service_id: str
@@ -111,7 +111,7 @@ def digest_of(*parts: object) -> str:
 class SourceListing:
     """All that a source has. Copies that are missing here end, unless it keeps them."""
 
-    wanted: Sequence[Wanted]
+    wanted: Sequence[WantedInstance]
     # What a person should mend, each with its place and cause.
     problems: Sequence[str] = ()
     # True for a ``stored`` origin whose state is unknown, such as a broken file.

@@ -15,7 +15,7 @@ from registry.client.asking.caller import CALLER_HEADER, NO_CALLER
 from registry.client.asking.reasons import NOT_A_REGISTRY
 from registry.client.asking.transport import HttpTransport
 from registry.client.credentials import FILE_SETTING, Authorization
-from registry.copying.sync.source_listing import Wanted
+from registry.copying.sync.source_listing import WantedInstance
 from registry.errors import NotFound, SyncHeld, TokenRequired, UnknownToken
 from registry.names.remote_names import link_name
 from registry.wire.reading import decode
@@ -75,7 +75,7 @@ class TargetRegistry:
         self,
         sync: str,
         term: int,
-        put: Sequence[Wanted],
+        put: Sequence[WantedInstance],
         remove: Sequence[str] = (),
         crashed: str = "",
     ) -> list[CopyRemark]:
@@ -87,7 +87,7 @@ class TargetRegistry:
         return answer.remarks
 
     async def preview(
-        self, sync: str, identity: str, put: Sequence[Wanted]
+        self, sync: str, identity: str, put: Sequence[WantedInstance]
     ) -> list[CopyRemark]:
         """Return what ``write`` would answer."""
         path = path_of("syncs", sync, "preview")
@@ -140,14 +140,14 @@ class TargetRegistry:
             raise
 
 
-def is_too_large(wanted: Wanted) -> bool:
+def is_too_large(wanted: WantedInstance) -> bool:
     """True if no request can hold this copy."""
     return _size_bytes(wanted) > limits.MAX_COPIES_BYTES // 4
 
 
-def batches(put: Sequence[Wanted]) -> Iterator[list[Wanted]]:
+def batches(put: Sequence[WantedInstance]) -> Iterator[list[WantedInstance]]:
     """Split copies into requests."""
-    batch: list[Wanted] = []
+    batch: list[WantedInstance] = []
     size_bytes = 0
     for wanted in put:
         batch.append(wanted)
@@ -160,11 +160,11 @@ def batches(put: Sequence[Wanted]) -> Iterator[list[Wanted]]:
         yield batch
 
 
-def _size_bytes(wanted: Wanted) -> int:
+def _size_bytes(wanted: WantedInstance) -> int:
     return len(msgspec.json.encode(_item(wanted)))
 
 
-def _item(wanted: Wanted) -> dict[str, object]:
+def _item(wanted: WantedInstance) -> dict[str, object]:
     return {
         "service_id": wanted.service_id,
         "registration": wanted.body,

@@ -23,14 +23,14 @@ from registry.http.access.entries import CLUSTER_PREFIX
 from registry.http.access.gate import Gate, token_of
 from registry.http.access.grants import STRANGER, Grant
 from registry.http.access.token_file import digest_of
-from registry.http.request import Caller
+from registry.http.request import ConnectionPeer
 from registry.ports import Consensus
 from registry.replication.confirmations import Confirmations
 from registry.replication.context import ReplicaContext
 from registry.replication.readiness import is_leader_silent, is_sure_of_schema
 
 # ``Gate.admit``, or a function that answers and raises like it.
-Admit = Callable[[Caller, str | None], Grant | None]
+Admit = Callable[[ConnectionPeer, str | None], Grant | None]
 # Each log entry that changes a token contains these bytes.
 _SETS_TOKEN = str(SetToken.__struct_config__.tag).encode()
 # The pause between two tries to catch up.
@@ -52,7 +52,7 @@ class Admission:
     async def admit(
         self,
         admit: Admit,
-        caller: Caller,
+        caller: ConnectionPeer,
         authorization: str | None,
         *,
         is_read: bool,
@@ -109,7 +109,7 @@ class Admission:
         self._has_replayed = self._has_replayed or not self._may_apply(_SETS_TOKEN)
         return self._has_replayed
 
-    def _may_be_new(self, caller: Caller, authorization: str | None) -> bool:
+    def _may_be_new(self, caller: ConnectionPeer, authorization: str | None) -> bool:
         """True if an entry that is not applied here yet could admit this client."""
         file, catalog = self._gate.tokens, self._context.catalog
         token = token_of(authorization or "")

@@ -15,7 +15,7 @@ from socket import AF_UNIX
 from typing import Any, cast
 
 from registry.http.access.as_a_client import Flaws, flaws_of
-from registry.http.request import Caller
+from registry.http.request import ConnectionPeer
 from registry.names.addresses import is_loopback
 from registry.parsing.pem_files import CERTIFICATE, KEY, require_pem
 
@@ -134,10 +134,10 @@ class Certificates:
         return context, Path(files.cert_file).read_text("ascii", "ignore")
 
 
-def caller_at(transport: asyncio.BaseTransport, remote: str) -> Caller:
+def caller_at(transport: asyncio.BaseTransport, remote: str) -> ConnectionPeer:
     """Return what a connection tells of its peer, whose address is ``remote``."""
     wire = transport.get_extra_info("socket")
-    return Caller(
+    return ConnectionPeer(
         remote,
         is_local=is_loopback(remote),
         is_by_socket=wire is not None and wire.family == AF_UNIX,

@@ -40,7 +40,7 @@ from registry.http.access.grants import (
 from registry.http.access.key_patterns import covering
 from registry.http.access.logins import Logins, is_signed
 from registry.http.access.token_file import MAX_HOLDERS, Tokens, digest_of
-from registry.http.request import Caller
+from registry.http.request import ConnectionPeer
 from registry.parsing.text_files import toml_texts
 from registry.replication.context import ReplicaContext
 
@@ -121,7 +121,7 @@ class Gate:
         """Return the ``Tokens.digest`` in force; without tokens, a word of its own."""
         return "open" if self.tokens is None else self.tokens.digest
 
-    def admit(self, caller: Caller, authorization: str | None) -> Grant | None:
+    def admit(self, caller: ConnectionPeer, authorization: str | None) -> Grant | None:
         """Return what the client may do; None: only what needs no token.
 
         Raises TokenRequired, UnknownToken or KeysMissing. It judges by this replica's
@@ -144,7 +144,7 @@ class Gate:
         return grant
 
     def _without_secret(
-        self, caller: Caller, token: str, digest: bytes, file: Tokens
+        self, caller: ConnectionPeer, token: str, digest: bytes, file: Tokens
     ) -> Grant | None:
         if token.startswith(CLUSTER_PREFIX):
             return None
@@ -159,7 +159,7 @@ class Gate:
                     raise
         return found
 
-    def _of_certificate(self, caller: Caller, file: Tokens) -> Grant | None:
+    def _of_certificate(self, caller: ConnectionPeer, file: Tokens) -> Grant | None:
         """The first known name decides, but the file's administrator always gets in."""
         found = file.of_certificate(caller.names)
         if self.cluster is None or (found is not None and found.is_admin):
@@ -179,7 +179,11 @@ class Gate:
         return self._with_accounts[1]
 
     def _refuse(
-        self, caller: Caller, authorization: str | None, token: str, file: Tokens
+        self,
+        caller: ConnectionPeer,
+        authorization: str | None,
+        token: str,
+        file: Tokens,
     ) -> NoReturn:
         # A former account is not named, because its JWT has not been verified.
         for one in _identities(caller, token):
@@ -218,7 +222,9 @@ class Gate:
             )
         raise TokenRequired(SEND_ONE)
 
-    def former(self, caller: Caller, authorization: str | None) -> FormerToken | None:
+    def former(
+        self, caller: ConnectionPeer, authorization: str | None
+    ) -> FormerToken | None:
         """Say how the token of a refused client has ended; None: it is a stranger.
 
         The cluster keeps tombstones of its own tokens. A file keeps none, so a restart
@@ -245,7 +251,7 @@ class Gate:
         return None
 
     def admit_optional(
-        self, caller: Caller, authorization: str | None, right: Right
+        self, caller: ConnectionPeer, authorization: str | None, right: Right
     ) -> Grant | None:
         """Like ``admit``, but a client that has the right for nothing is ``STRANGER``.
 
@@ -283,7 +289,7 @@ class Gate:
             return self.logins.admit(token, digest, tokens, self.wall_s())
         return STRANGER
 
-    def _has_lost_keys(self, caller: Caller, token: str) -> bool:
+    def _has_lost_keys(self, caller: ConnectionPeer, token: str) -> bool:
         if (cluster := self.cluster) is None or (tokens := self.tokens) is None:
             return False
         identities = _identities(caller, token)
@@ -293,7 +299,7 @@ class Gate:
         return any(map(cluster.has_lost_keys, identities))
 
 
-def _identities(caller: Caller, token: str) -> list[str]:
+def _identities(caller: ConnectionPeer, token: str) -> list[str]:
     return [BY_SECRET + digest_of(token).hex(), *identities_of(caller.names)]
 
 

@@ -75,7 +75,7 @@ from registry.http.connections.limits import Connection
 from registry.http.fast import encoding
 from registry.http.fast.fast_path import END_COSTS, HANDLER_COSTS, SENT_BYTES, FastPath
 from registry.http.fast.parser import Borders
-from registry.http.request import Caller, Sent
+from registry.http.request import ConnectionPeer, Sent
 from registry.leases.batch_delay import Pace
 
 # Reading pauses once this many bytes wait for their turn.
@@ -132,7 +132,7 @@ class FastProtocol(Connection):
             self.identity = repr((self.caller.is_by_socket, self.caller.names))
 
     @cached_property
-    def caller(self) -> Caller:
+    def caller(self) -> ConnectionPeer:
         return caller_at(self.transport, self.remote)
 
     # -- requests

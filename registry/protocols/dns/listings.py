@@ -34,7 +34,7 @@ Names = tuple[str, ...]
 Hosts = tuple[str, ...]
 
 
-class Instances(NamedTuple):
+class NamedInstances(NamedTuple):
     """The listed instances that a name stands for."""
 
     names: Names
@@ -72,7 +72,7 @@ class ServiceRecords:
 
 _NO_RECORDS = ServiceRecords(None, is_unknown=False)
 # The instances, or the hosts of a node, and the type of the records.
-_Key = tuple[Instances | Hosts, int]
+_Key = tuple[NamedInstances | Hosts, int]
 
 
 class Listings:
@@ -102,7 +102,7 @@ class Listings:
         self._listings.clear()
         self._tags.clear()
 
-    def of(self, instances: Instances, kind: int) -> ServiceRecords:
+    def of(self, instances: NamedInstances, kind: int) -> ServiceRecords:
         """Return the records of one of ``TYPES``. Barred instances are left out."""
         found = self._listings.get((instances, kind))
         if (
@@ -115,7 +115,7 @@ class Listings:
             self._listings.put((instances, kind), found, found.size_bytes)
         return found
 
-    def hosts(self, instances: Instances) -> Hosts:
+    def hosts(self, instances: NamedInstances) -> Hosts:
         """Return the hosts of listed instances, which need not be resolved."""
         found = self._listings.get((instances, A))
         if found is not None and found.index == self._index_of(instances.names):

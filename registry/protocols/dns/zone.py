@@ -28,7 +28,7 @@ from registry.fields import NAME
 from registry.names.remote_names import UNNAMED, datacenter_of, link_name, plain_name
 from registry.protocols.dns import listings, scopes
 from registry.protocols.dns.known_names import KnownNames
-from registry.protocols.dns.listings import Instances, Listings, Names
+from registry.protocols.dns.listings import Listings, NamedInstances, Names
 from registry.protocols.dns.node_names import NodeNames, dns_name
 from registry.protocols.dns.questions import labels_of
 from registry.protocols.dns.records import (
@@ -76,7 +76,7 @@ class _Apex:
 
 Found = RecordSet | Lack
 # What a name stands for. Bytes are an IP address.
-Meaning = Instances | _Node | _Apex | bytes | Lack
+Meaning = NamedInstances | _Node | _Apex | bytes | Lack
 
 
 class Zone:
@@ -107,7 +107,7 @@ class Zone:
         self._address = lru_cache(_LATEST)(self._render_address)
         # Returns the relative labels of a name in a packet: see ``relative``.
         self.labels = lru_cache(_LATEST)(self._relative_labels)
-        self.names: KnownNames[Instances | _Node] = KnownNames()
+        self.names: KnownNames[NamedInstances | _Node] = KnownNames()
         # Returns what ``look_up`` has returned for a name, if that still holds.
         self.known: Callable[[bytes], Meaning | None] = self.names.get
 
@@ -126,13 +126,15 @@ class Zone:
         sources: set[str] = set()
         meaning = self._meaning(labels, sources)
         has_bars = self._services.has_bars
-        if isinstance(meaning, (Instances, _Node)) and not any(map(has_bars, sources)):
+        if isinstance(meaning, (NamedInstances, _Node)) and not any(
+            map(has_bars, sources)
+        ):
             self.names.put(name, meaning, sources)
         return meaning
 
     def records(self, meaning: Meaning, kind: int) -> Found:
         """Return the records of one type that a name with this meaning has."""
-        if isinstance(meaning, Instances):
+        if isinstance(meaning, NamedInstances):
             if kind not in listings.TYPES:
                 return Lack.NO_DATA
             listing = self._listings.of(meaning, kind)
@@ -213,7 +215,7 @@ class Zone:
                 return (str(ip_address(address)),)
             case _Node(hosts):
                 return hosts
-            case Instances() as instances:
+            case NamedInstances() as instances:
                 return self._listings.hosts(instances)
         return ()
 
@@ -265,13 +267,13 @@ class Zone:
         whole, have_claim = ".".join(labels), self._services.have_claim
         names = self._spellings(whole, sources, link)
         if names and have_claim(names, WHOLE, sources):
-            return Instances(names, "", WHOLE)
+            return NamedInstances(names, "", WHOLE)
         is_parent = self._services.dotted.is_parent(whole + link)
         for cut in range(1, len(labels)):
             if names := self._spellings(".".join(labels[cut:]), sources, link):
                 tag, tags = ".".join(labels[:cut]), self._listings.tags(names)
                 if tag in tags and have_claim(names, tag, sources):
-                    return Instances(names, tag, tag)
+                    return NamedInstances(names, tag, tag)
                 ending = f".{tag}"
                 is_parent = is_parent or any(each.endswith(ending) for each in tags)
         found = self._by_rfc_2782(labels, sources, link)
@@ -285,9 +287,9 @@ class Zone:
             return Lack.NO_NAME
         if name.startswith("_") and (names := self._spellings(name[1:], sources, link)):
             if protocol in _ANY_TAG:
-                return Instances(names)
+                return NamedInstances(names)
             if protocol[1:] in self._listings.tags(names):
-                return Instances(names, protocol[1:])
+                return NamedInstances(names, protocol[1:])
         is_parent = not name or self._services.dotted.is_parent(name + link)
         return Lack.NO_DATA if is_parent else Lack.NO_NAME
 

@@ -61,7 +61,7 @@ from registry.names.labels import PLAIN_NAMES, ZONE
 from registry.names.leader_tag import LEADER
 from registry.protocols.registrations import check_list, checks
 from registry.protocols.registrations.typical_registration import typical
-from registry.registration.registrar import DEFAULT_KIND, Settings
+from registry.registration.registrar import DEFAULT_KIND, RegistrationDefaults
 
 # The statuses that a registration may begin with.
 INITIAL = {status.value: status for status in (Status.HEALTHY, Status.STARTING)}
@@ -79,7 +79,7 @@ _NOT_YET = "does not count until `registry upgrade finalize` has been run"
 class Terms(msgspec.Struct, frozen=True, gc=False):
     """What the registry offers to the client of a registration."""
 
-    settings: Settings = Settings(ttl_seconds=0.0)
+    settings: RegistrationDefaults = RegistrationDefaults(ttl_seconds=0.0)
     rules: SchemaRules = rules_of(commands.SCHEMA)
     # Whether the client may end the registrations of other services.
     may_replace: bool = True
@@ -142,7 +142,7 @@ def _parse(
 
 
 def _with_first_status(
-    request: RegistrationRequest, settings: Settings
+    request: RegistrationRequest, settings: RegistrationDefaults
 ) -> RegistrationRequest:
     """Let all of ``checks`` begin as passing, or all wait for their first result."""
     status, named = request.initial_status or settings.initial_status, request.checks
@@ -162,7 +162,7 @@ def _has_full_check(check: Check | None, health_endpoint: str) -> bool:
 
 
 def _warn_of_changes(
-    request: RegistrationRequest, settings: Settings, warn: Warn
+    request: RegistrationRequest, settings: RegistrationDefaults, warn: Warn
 ) -> None:
     """Name each number of the request that its checks will not obey."""
     ttl_s, check = request.ttl_seconds, request.check

@@ -17,8 +17,8 @@ from registry.catalog.policies.policy import (
 from registry.config.settings import LoadBalancingConfig
 from registry.names.addresses import AppProtocol
 from registry.protocols.xds.resources import (
-    Caller,
     Client,
+    ClientContext,
     Document,
     ResourceType,
     duration,
@@ -72,7 +72,7 @@ def cluster(
     policy: Policy,
     settings: LoadBalancingConfig,
     client: Client,
-    caller: Caller,
+    caller: ClientContext,
     *,
     protocols: Set[AppProtocol],
     spans_zones: bool = False,
@@ -131,7 +131,7 @@ def cluster(
     return document | _envoy_http(protocols, caller)
 
 
-def _envoy_http(protocols: Set[AppProtocol], caller: Caller) -> Document:
+def _envoy_http(protocols: Set[AppProtocol], caller: ClientContext) -> Document:
     http1: Document = {"http_protocol_options": {}}
     http2: Document = {"http2_protocol_options": {}}
     if protocols == {AppProtocol.HTTP2}:
@@ -151,7 +151,7 @@ def http_options(**fields: object) -> Document:
     return {"typed_extension_protocol_options": options}
 
 
-def _source(caller: Caller) -> Document:
+def _source(caller: ClientContext) -> Document:
     if not caller.rest_cluster:
         return ADS
     source = {
@@ -168,7 +168,7 @@ def _retries_answers(policy: Policy) -> bool:
     return bool((rules := retry_rules(policy)) and set(rules.on) - set(NO_ANSWER))
 
 
-def _envoy_limits(policy: Policy, caller: Caller) -> Document:
+def _envoy_limits(policy: Policy, caller: ClientContext) -> Document:
     budget: Document = {"budget_percent": {"value": policy.retry.budget_pct}}
     # Envoy retries a timeout like a reset, which could multiply an overload.
     if caller.has_opted_in and not (_retries_answers(policy) or policy.timeout_ms):
@@ -184,7 +184,9 @@ def _envoy_limits(policy: Policy, caller: Caller) -> Document:
     return {"thresholds": [{"priority": p, **limits} for p in ("DEFAULT", "HIGH")]}
 
 
-def _envoy_balancing(algorithm: str, balancing: Balancing, caller: Caller) -> Document:
+def _envoy_balancing(
+    algorithm: str, balancing: Balancing, caller: ClientContext
+) -> Document:
     # Envoy panics below its threshold and never with 0; a policy says "at most".
     threshold = {"value": min(100, balancing.panic_pct + 1)}
     config: Document = {"healthy_panic_threshold": threshold}
@@ -266,7 +268,9 @@ def _grpc_outliers(breaker: BreakerSettings) -> Document:
     }
 
 
-def _last_resort(policy: Policy, caller: Caller, *, spans_zones: bool) -> Document:
+def _last_resort(
+    policy: Policy, caller: ClientContext, *, spans_zones: bool
+) -> Document:
     """Leave it to the breakers to judge an instance that still serves any call.
 
     Envoy does not compare instances, so one bad path or caller would eject healthy
@@ -315,7 +319,7 @@ def _hashes_with_backups(policy: Policy, spans_zones: bool) -> bool:
 
 
 def _envoy_outliers(
-    breaker: BreakerSettings, caller: Caller, *, is_enforced: bool
+    breaker: BreakerSettings, caller: ClientContext, *, is_enforced: bool
 ) -> Document:
     """What is not enforced still shows in Envoy's statistics."""
     enforced = 100 if is_enforced else 0

@@ -21,8 +21,8 @@ from registry.protocols.xds.clusters import may_retry_at_canary
 from registry.protocols.xds.former_policies import FormerPolicies
 from registry.protocols.xds.log_config import endpoint_metadata, label_of
 from registry.protocols.xds.resources import (
-    Caller,
     Client,
+    ClientContext,
     Document,
     Resource,
     ResourceType,
@@ -90,7 +90,7 @@ class Endpoints:
         self._hosts = hosts
         self._lane = lane
 
-    async def priorities(self, cluster: str, caller: Caller) -> list[list[Part]]:
+    async def priorities(self, cluster: str, caller: ClientContext) -> list[list[Part]]:
         """Return the instances for a caller in a zone, the preferred ones first.
 
         The caller may still have former routes. So if the policy has no instance for
@@ -117,7 +117,7 @@ class Endpoints:
         cluster: str,
         priorities: list[list[Part]],
         client: Client,
-        caller: Caller,
+        caller: ClientContext,
     ) -> Document:
         """Return the endpoints of those instances whose addresses are known."""
         balancing = self._catalog.policies.in_force(service_in(cluster)).balancing
@@ -144,7 +144,7 @@ class Endpoints:
         return document
 
     async def _of_share(
-        self, service: Callee, call: CallKind, own: int, caller: Caller
+        self, service: Callee, call: CallKind, own: int, caller: ClientContext
     ) -> list[list[Part]]:
         """A client uses backups after a few failures, so they add no unproven group."""
         priorities: list[list[Part]] = []
@@ -234,7 +234,7 @@ class Endpoints:
         targets: dict[_Address, _Target],
         priority: int,
         client: Client,
-        caller: Caller,
+        caller: ClientContext,
         *,
         is_hashed: bool,
     ) -> list[Document]:

@@ -30,8 +30,8 @@ from registry.protocols.xds.resources import (
     ANY_CALLER,
     END,
     VERSION_CHARS,
-    Caller,
     Client,
+    ClientContext,
     Listing,
     Resource,
     ResourceType,
@@ -125,11 +125,11 @@ class ResourceCache:
             elif is_cluster_name(service if kind is ResourceType.LISTENER else name):
                 yield service
 
-    def has_stable_names(self, client: Client, caller: Caller) -> bool:
+    def has_stable_names(self, client: Client, caller: ClientContext) -> bool:
         """Return True if this client's routes and wildcards have stable names."""
         return self.former.allows_stable_names and _takes_stable_names(client, caller)
 
-    def listing_for(self, client: Client, caller: Caller) -> Listing:
+    def listing_for(self, client: Client, caller: ClientContext) -> Listing:
         """Return a value that is equal for clients with the same wildcards."""
         return Listing(
             self.has_stable_names(client, caller),
@@ -139,7 +139,7 @@ class ResourceCache:
         )
 
     async def names(
-        self, kind: ResourceType, client: Client, caller: Caller = ANY_CALLER
+        self, kind: ResourceType, client: Client, caller: ClientContext = ANY_CALLER
     ) -> Sequence[str]:
         """Return what a wildcard means: the services with an instance or a policy."""
         await self._changes.use()
@@ -155,7 +155,7 @@ class ResourceCache:
             known = self._clusters[listing] = (outline, tuple(names))
         return known[1]
 
-    async def former_clusters(self, client: Client, caller: Caller) -> list[str]:
+    async def former_clusters(self, client: Client, caller: ClientContext) -> list[str]:
         """Return the clusters that this client's routes had until a moment ago."""
         names: list[str] = []
         async for each in self.lane.paced(self.former.all_recent()):
@@ -172,7 +172,11 @@ class ResourceCache:
         )
 
     async def get(
-        self, kind: ResourceType, name: str, client: Client, caller: Caller = ANY_CALLER
+        self,
+        kind: ResourceType,
+        name: str,
+        client: Client,
+        caller: ClientContext = ANY_CALLER,
     ) -> Resource | None:
         """Return a resource; the same object for as long as its content stays.
 
@@ -232,7 +236,7 @@ class ResourceCache:
         return self._changes.stamp(service)
 
     async def _renew(
-        self, key: _Key, stamp: Hashable, caller: Caller
+        self, key: _Key, stamp: Hashable, caller: ClientContext
     ) -> Resource | None:
         begun, entry = next(self._counter), self._entries.get(key)
         former = None if entry is None else entry.resource
@@ -248,7 +252,7 @@ class ResourceCache:
         return resource
 
     async def _build(
-        self, key: _Key, caller: Caller, *, is_first: bool
+        self, key: _Key, caller: ClientContext, *, is_first: bool
     ) -> Resource | None:
         kind, name, client, detail = key
         service = self.service_of(kind, name)
@@ -285,7 +289,7 @@ class ResourceCache:
         return Resource.of(name, document)
 
     async def _build_endpoints(
-        self, name: str, client: Client, caller: Caller, *, is_first: bool
+        self, name: str, client: Client, caller: ClientContext, *, is_first: bool
     ) -> Resource | None:
         priorities = await self._endpoints.priorities(name, caller)
         hosts = [
@@ -344,7 +348,7 @@ class ResourceCache:
         return replace(resource, clusters=frozenset(needed))
 
 
-def _takes_stable_names(client: Client, caller: Caller) -> bool:
+def _takes_stable_names(client: Client, caller: ClientContext) -> bool:
     """Envoy must ask for them, as its own configuration may name ``shop/0``."""
     return client is Client.GRPC or caller.wants_stable_names
 

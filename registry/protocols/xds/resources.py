@@ -67,7 +67,7 @@ class Client(Enum):
 
 
 @dataclass(frozen=True, slots=True)
-class Caller:
+class ClientContext:
     """What else of a client decides its resources."""
 
     # Its ``node.locality.zone``. It matters for endpoints.
@@ -88,7 +88,7 @@ class Caller:
     wants_sticky_splits: bool = False
 
 
-ANY_CALLER = Caller()
+ANY_CALLER = ClientContext()
 
 
 class Listing(NamedTuple):

@@ -14,8 +14,8 @@ from registry.http.access.grants import EVERY, Grant, Right
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import (
     END,
-    Caller,
     Client,
+    ClientContext,
     Resource,
     ResourceType,
     encoded,
@@ -39,7 +39,7 @@ class Question:
 
     kind: ResourceType
     client: Client
-    caller: Caller
+    caller: ClientContext
     names: frozenset[str]
     # For a wildcard: the names and prefixes of the services that the client may see.
     readable: tuple[str, ...] = ()

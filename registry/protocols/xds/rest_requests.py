@@ -13,8 +13,8 @@ from registry.errors import InvalidField, InvalidJson
 from registry.protocols.xds.resources import (
     REMOTE_SERVICES_KEY,
     STABLE_NAMES_KEY,
-    Caller,
     Client,
+    ClientContext,
     ResourceType,
 )
 from registry.protocols.xds.subsets import MAX_CLUSTER_CHARS
@@ -72,7 +72,7 @@ class DiscoveryRequest:
     node_cluster: str
     is_envoy: bool
     client: Client
-    caller: Caller
+    caller: ClientContext
     names: frozenset[str]
     is_wildcard: bool
     # The version that the client has accepted last.
@@ -120,14 +120,14 @@ def read(body: bytes, kind: ResourceType, host: str) -> DiscoveryRequest:
     )
 
 
-def _caller(node: _Node, kind: ResourceType, host: str) -> Caller:
+def _caller(node: _Node, kind: ResourceType, host: str) -> ClientContext:
     """Only what matters for this kind, so that more clients share an answer."""
     if kind is ResourceType.ENDPOINTS:
         zone = (node.locality or _Locality()).zone or ""
         # What is longer is the zone of no instance, also when it is cut.
-        return Caller(zone=zone[: limits.MAX_LABEL_LENGTH + 1])
+        return ClientContext(zone=zone[: limits.MAX_LABEL_LENGTH + 1])
     metadata = node.metadata or {}
-    caller = Caller(
+    caller = ClientContext(
         wants_stable_names=metadata.get(STABLE_NAMES_KEY) is True,
         wants_remote_services=metadata.get(REMOTE_SERVICES_KEY) is True,
     )

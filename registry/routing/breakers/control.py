@@ -41,16 +41,16 @@ _SHOWN_CHARS = 300
 _log = structlog.stdlib.get_logger("registry")
 
 
-class Action(StrEnum):
+class BreakerAction(StrEnum):
     FORCE_OPEN = "force-open"
     FORCE_CLOSED = "force-closed"
     RESET = "reset"
 
 
 _STATES = {
-    Action.FORCE_OPEN: (BreakerState.FORCED_OPEN, BreakerCause.FORCED_OPEN),
-    Action.FORCE_CLOSED: (BreakerState.DISABLED, BreakerCause.FORCED_CLOSED),
-    Action.RESET: (BreakerState.CLOSED, BreakerCause.RESET),
+    BreakerAction.FORCE_OPEN: (BreakerState.FORCED_OPEN, BreakerCause.FORCED_OPEN),
+    BreakerAction.FORCE_CLOSED: (BreakerState.DISABLED, BreakerCause.FORCED_CLOSED),
+    BreakerAction.RESET: (BreakerState.CLOSED, BreakerCause.RESET),
 }
 
 
@@ -58,7 +58,7 @@ _STATES = {
 class Order:
     """An operator's order for a breaker. With 0 seconds it lasts until a reset."""
 
-    action: Action
+    action: BreakerAction
     reason: str = ""
     limit_seconds: float = 0.0
 
@@ -136,7 +136,7 @@ class BreakerControl:
         key = self._key(name, instance)
         for _ in range(TRIES):
             shown = self._shown(key)
-            if order.action is Action.RESET and _is_reset(shown.breaker):
+            if order.action is BreakerAction.RESET and _is_reset(shown.breaker):
                 return Ordered(shown, self._catalog.index)
             command = _command(key, shown, order, self._clock.wall_ms())
             proposed = await self._propose(command, deadline_s)
@@ -210,7 +210,7 @@ class BreakerControl:
 def _command(key: Key, shown: Instance, order: Order, at_ms: int) -> SetBreaker:
     state, what = _STATES[order.action]
     former = shown.breaker
-    forced = order.action is not Action.RESET
+    forced = order.action is not BreakerAction.RESET
     return SetBreaker(
         key=key,
         generation=shown.registration.generation,

@@ -26,7 +26,7 @@ class Event(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Transition:
+class BreakerTransition:
     """A row of the table."""
 
     # None: from any state.
@@ -57,33 +57,39 @@ class Step:
 
 _S = BreakerState
 TRANSITIONS = (
-    Transition(_S.CLOSED, Event.TRIPPED, _S.OPEN, "calls fail or are slow"),
-    Transition(_S.CLOSED, Event.WATCHED, _S.MONITOR, "the same, in mode `monitor`"),
-    Transition(_S.MONITOR, Event.OVER, _S.CLOSED, "the wait is over"),
-    Transition(_S.OPEN, Event.OVER, _S.HALF_OPEN, "the wait is over"),
-    Transition(_S.OPEN, Event.CHECKED, _S.HALF_OPEN, "a check passed after `open_ms`"),
-    Transition(_S.HALF_OPEN, Event.PASSED, _S.CLOSED, "enough trial calls passed"),
-    Transition(
+    BreakerTransition(_S.CLOSED, Event.TRIPPED, _S.OPEN, "calls fail or are slow"),
+    BreakerTransition(
+        _S.CLOSED, Event.WATCHED, _S.MONITOR, "the same, in mode `monitor`"
+    ),
+    BreakerTransition(_S.MONITOR, Event.OVER, _S.CLOSED, "the wait is over"),
+    BreakerTransition(_S.OPEN, Event.OVER, _S.HALF_OPEN, "the wait is over"),
+    BreakerTransition(
+        _S.OPEN, Event.CHECKED, _S.HALF_OPEN, "a check passed after `open_ms`"
+    ),
+    BreakerTransition(
+        _S.HALF_OPEN, Event.PASSED, _S.CLOSED, "enough trial calls passed"
+    ),
+    BreakerTransition(
         _S.HALF_OPEN, Event.FAILED, _S.OPEN, "a trial call failed, or all are slow"
     ),
-    Transition(
+    BreakerTransition(
         _S.HALF_OPEN, Event.CLEARED, _S.CLOSED, "the same, but the peers do no better"
     ),
-    Transition(_S.HALF_OPEN, Event.OVER, _S.HALF_OPEN, "a round is over"),
-    Transition(
+    BreakerTransition(_S.HALF_OPEN, Event.OVER, _S.HALF_OPEN, "a round is over"),
+    BreakerTransition(
         _S.HALF_OPEN,
         Event.UNUSED,
         _S.CLOSED,
         "3 rounds without a trial call, or one after a first ejection",
     ),
-    Transition(_S.OPEN, Event.SWITCHED_OFF, _S.CLOSED, "the mode changes"),
-    Transition(_S.HALF_OPEN, Event.SWITCHED_OFF, _S.CLOSED, "the mode changes"),
-    Transition(_S.MONITOR, Event.SWITCHED_OFF, _S.CLOSED, "the mode changes"),
-    Transition(_S.FORCED_OPEN, Event.OVER, _S.CLOSED, "the time limit is over"),
-    Transition(_S.DISABLED, Event.OVER, _S.CLOSED, "the time limit is over"),
-    Transition(None, Event.FORCED_OPEN, _S.FORCED_OPEN, "`force-open`"),
-    Transition(None, Event.DISABLED, _S.DISABLED, "`force-closed`"),
-    Transition(None, Event.RESET, _S.CLOSED, "`reset`"),
+    BreakerTransition(_S.OPEN, Event.SWITCHED_OFF, _S.CLOSED, "the mode changes"),
+    BreakerTransition(_S.HALF_OPEN, Event.SWITCHED_OFF, _S.CLOSED, "the mode changes"),
+    BreakerTransition(_S.MONITOR, Event.SWITCHED_OFF, _S.CLOSED, "the mode changes"),
+    BreakerTransition(_S.FORCED_OPEN, Event.OVER, _S.CLOSED, "the time limit is over"),
+    BreakerTransition(_S.DISABLED, Event.OVER, _S.CLOSED, "the time limit is over"),
+    BreakerTransition(None, Event.FORCED_OPEN, _S.FORCED_OPEN, "`force-open`"),
+    BreakerTransition(None, Event.DISABLED, _S.DISABLED, "`force-closed`"),
+    BreakerTransition(None, Event.RESET, _S.CLOSED, "`reset`"),
 )
 
 # The state after an event, for the transitions that the leader decides.

@@ -25,7 +25,7 @@ class Write(NamedTuple):
     body: dict[str, object]
 
 
-class Reply(NamedTuple):
+class BatchResponse(NamedTuple):
     """The answer to one request of a batch."""
 
     status: int
@@ -64,20 +64,20 @@ def encode(writes: Sequence[Write], kind: str) -> tuple[str, bytes]:
     return f"{MULTIPART}; boundary={batch}", b"\r\n".join(lines)
 
 
-def decode(content_type: str, body: bytes) -> list[Reply]:
+def decode(content_type: str, body: bytes) -> list[BatchResponse]:
     """Return the answers in a batch's answer. Raises ValueError if it is none."""
     if content_type.lower().startswith(MULTIPART):
         return _of_multipart(content_type, body)
     try:
         return [
-            Reply(int(part["status"]), orjson.dumps(part.get("body")))
+            BatchResponse(int(part["status"]), orjson.dumps(part.get("body")))
             for part in orjson.loads(body)["responses"]
         ]
     except (KeyError, TypeError, AttributeError) as error:
         raise ValueError("no answers") from error
 
 
-def _of_multipart(content_type: str, body: bytes) -> list[Reply]:
+def _of_multipart(content_type: str, body: bytes) -> list[BatchResponse]:
     head = f"content-type: {content_type}\r\n\r\n".encode()
     replies = []
     for part in BytesParser().parsebytes(head + body).walk():
@@ -90,5 +90,5 @@ def _of_multipart(content_type: str, body: bytes) -> list[Reply]:
             raise ValueError("an answer without a status")
         _, _, text = rest.replace(b"\r\n", b"\n").partition(b"\n\n")
         # As in: HTTP/1.1 204 No Content
-        replies.append(Reply(int(status_line.split()[1]), text))
+        replies.append(BatchResponse(int(status_line.split()[1]), text))
     return replies

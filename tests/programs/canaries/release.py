@@ -12,8 +12,8 @@ from typing import NamedTuple
 from registry.client.watching.mirror import Mirror
 from registry.commands.change.canary.rollout import (
     LOOK_S,
-    Action,
     Rollout,
+    RolloutAction,
     Schedule,
 )
 from registry.wire.traffic import VersionVerdict
@@ -131,12 +131,12 @@ class _World:
             if (old := traffic.of(OLD)).cut_off and own.listed:
                 part = "some" if old.listed else "all"
                 self._say(f"{part} old instances are ejected, but the canary is not")
-            if decision.what is Action.SHARE:
+            if decision.what is RolloutAction.SHARE:
                 rollout = await self._begin_step(decision.pct)
                 steps += 1
-            elif decision.what is not Action.WAIT:
+            elif decision.what is not RolloutAction.WAIT:
                 reason = f"at {self._pct:g} %, {decision.reason or said}"
-                is_promoted = decision.what is Action.PROMOTE
+                is_promoted = decision.what is RolloutAction.PROMOTE
                 return Ending(
                     is_promoted, was_worse, reason, (*own.not_compared,), steps
                 )

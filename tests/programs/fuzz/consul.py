@@ -56,7 +56,7 @@ def duration(text: bytes) -> None:
     assert found is None or math.isfinite(found)
 
 
-def _register(service: services.Service, *, has_ttls: bool = True) -> None:
+def _register(service: services.SentService, *, has_ttls: bool = True) -> None:
     assert SERVICE_ID.fullmatch(ids.private_id(service.consul_id, _CLIENT))
     plain = ids.plain_id(service.consul_id)
     request = changes.registered(

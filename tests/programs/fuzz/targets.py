@@ -32,7 +32,7 @@ from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
 from registry.http.reading.json_body import json_object
-from registry.http.request import Caller
+from registry.http.request import ConnectionPeer
 from registry.model import ServiceName
 from registry.protocols.native.messages import heartbeat, report_rules, route_options
 from registry.protocols.registrations import registration
@@ -98,7 +98,7 @@ def _signed_token(content: bytes) -> None:
 def _authorization(header: bytes) -> None:
     gate = Gate(token_file.read(_TOKEN))
     # As aiohttp reads headers.
-    gate.admit(Caller("10.0.0.1"), header.decode("utf-8", "surrogateescape"))
+    gate.admit(ConnectionPeer("10.0.0.1"), header.decode("utf-8", "surrogateescape"))
 
 
 def _answer(data: bytes) -> None:
@@ -146,7 +146,7 @@ _MESSAGES = (
     raft_wire.SnapshotPiece(7, 0, b"piece"),
     raft_wire.Question(7, "audit", b"question"),
     raft_wire.Answer(7, b"answer"),
-    raft_wire.Found("cafe", ["a", "b", "c"]),
+    raft_wire.FoundCluster("cafe", ["a", "b", "c"]),
 )
 _TOKEN = token_file.entry("shop", {Right.REGISTER: ["web-*"]}, admin=False) % (
     hashlib.sha256(b"secret").hexdigest()

@@ -26,7 +26,7 @@ from registry.model import CheckFinding, ServiceId
 from registry.node.leader_duties import Duties
 from registry.ports import Prober, ProbeResult, ProbeTarget
 from registry.protocols.native.stream.catch_up import Feed
-from registry.registration.registrar import CheckRules, Registrar, Settings
+from registry.registration.registrar import CheckRules, Registrar, RegistrationDefaults
 from registry.replication.consensus import ReplicaConsensus
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.lease_judge import LeaseJudge
@@ -259,7 +259,7 @@ class DutyReplica(Replica):
             self.context,
             renewer=self.duties.heartbeats,
             new_id=str,
-            settings=Settings(ttl_seconds=0.0),
+            settings=RegistrationDefaults(ttl_seconds=0.0),
             checks=CheckRules({}, str),
         )
         self._scene = scene

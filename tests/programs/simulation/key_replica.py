@@ -15,7 +15,7 @@ from multidict import CIMultiDict, CIMultiDictProxy
 from registry.config.settings import Config
 from registry.errors import RegistryError, SessionRefused, UnknownSession
 from registry.http.answers import Held, Reply
-from registry.http.request import Caller, Head, PlainRequest, Sent, url_of
+from registry.http.request import ConnectionPeer, Head, PlainRequest, Sent, url_of
 from registry.http.watchers import Watchers
 from registry.keys.state.commands import TYPE_OFFSET, TYPE_PREFIX
 from registry.protocols.consul import conventions
@@ -46,7 +46,7 @@ class SimKeysCatalog(SimLeaseCatalog, ReplicatedCatalog):
 
 class _Connection:
     remote = "10.0.0.1"
-    caller = Caller(remote)
+    caller = ConnectionPeer(remote)
 
 
 class KeyReplica(DutyReplica):

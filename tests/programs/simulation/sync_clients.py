@@ -25,7 +25,7 @@ import structlog
 from registry.catalog.commands import Deregister, Register, SetStatus
 from registry.catalog.outcomes import Code
 from registry.catalog.syncs.syncs import GONE_S, REPORT_EACH_S
-from registry.copying.sync.source_listing import Wanted
+from registry.copying.sync.source_listing import WantedInstance
 from registry.model import Status
 from registry.ports import ProbeResult, ProbeTarget
 from registry.syncs.coordinator import TAKE_OVER_S
@@ -86,7 +86,9 @@ class SyncWorkload(LeaseWorkload):
         random = self._random
         self._syncs = [f"sync-{number}" for number in range(random.choice((2, 3)))]
         self._ttls_s = {sync: random.choice(LEASES_S) for sync in self._syncs}
-        self._sources: dict[str, dict[int, Wanted]] = {s: {} for s in self._syncs}
+        self._sources: dict[str, dict[int, WantedInstance]] = {
+            s: {} for s in self._syncs
+        }
         self._processes: dict[tuple[str, int], SyncProcess] = {}
         self._beating: set[str] = set()
         self._serials = count()
@@ -163,7 +165,7 @@ class SyncWorkload(LeaseWorkload):
     async def _lose_power(self, sync: str, nodes: list[SimNode]) -> None:
         body = {"service_id": f"{sync}-0", "name": "web", "host": "10.2.1.1", "port": 1}
         self._sources[sync].clear()
-        self._sources[sync][0] = Wanted.of(sync, (), "pod 0", body).on()
+        self._sources[sync][0] = WantedInstance.of(sync, (), "pod 0", body).on()
         await self._demand_sources(nodes, CALM_WITHIN_S, f"{sync} has one copy")
         await asyncio.sleep(SLACK_S)
         self._unplugged.add(sync)
@@ -224,7 +226,7 @@ class SyncWorkload(LeaseWorkload):
             if old and draw < 0.6:
                 body = {**old.body, "version": str(next(self._serials))}
             trouble = "not ready" if random.random() < 0.25 else ""
-            pods[number] = Wanted.of(sync, (), f"pod {number}", body, trouble)
+            pods[number] = WantedInstance.of(sync, (), f"pod {number}", body, trouble)
             if number:
                 pods[number] = pods[number].on(f"machine-of-{sync}")
 

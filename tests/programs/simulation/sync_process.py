@@ -16,14 +16,14 @@ import msgspec
 from registry.client import Unavailable
 from registry.copying.sync import following, reconciler, source
 from registry.copying.sync.source import Source
-from registry.copying.sync.source_listing import SourceListing, Wanted
+from registry.copying.sync.source_listing import SourceListing, WantedInstance
 from registry.copying.sync.target_registry import TargetRegistry
 from registry.discovery.reads import CONSISTENT
 from registry.errors import NotPermitted, SelfRegistered, ServiceIdTaken
 from registry.http.warnings import ignore
 from registry.protocols.native.messages import syncs as messages
 from registry.protocols.registrations.registration import Terms
-from registry.registration.registrar import Registrar, Settings
+from registry.registration.registrar import Registrar, RegistrationDefaults
 from registry.syncs.coordinator import SyncWriter
 from registry.syncs.reservations import NameReserver
 from registry.wire.reading import decode
@@ -78,12 +78,12 @@ class Client:
 class SimSource(Source):
     kind = "files"
 
-    def __init__(self, name: str, truth: dict[int, Wanted]) -> None:
+    def __init__(self, name: str, truth: dict[int, WantedInstance]) -> None:
         super().__init__(name)
         self.is_away = False
         self.is_partly_away = False
         self._truth = truth
-        self._seen: list[Wanted] = []
+        self._seen: list[WantedInstance] = []
 
     async def follow(self) -> None:
         while True:
@@ -205,7 +205,7 @@ async def _put_all(client, items, fence, replica: DutyReplica, deadline_s: float
         replica.context,
         renewer=replica.duties.heartbeats,
         new_id=str,
-        settings=Settings(ttl_seconds=1.0),  # No copy may get this lease.
+        settings=RegistrationDefaults(ttl_seconds=1.0),  # No copy may get this lease.
         checks=SimpleNamespace(judge=lambda *_: None),
     )
     remarks, writer = [], client.writer_at(replica, deadline_s)

@@ -10,7 +10,7 @@ from registry.http.access.admission import Admission
 from registry.http.access.gate import Gate
 from registry.http.access.grants import STRANGER, Right
 from registry.http.access.managing.manager import Author, TokenManager
-from registry.http.request import Caller
+from registry.http.request import ConnectionPeer
 from registry.wire.tokens import TokensConfirmed
 from tests.programs.simulation.duty_replica import DutyReplica
 from tests.programs.tokens.clients import ADMIN, FILE, Order
@@ -54,7 +54,7 @@ class TokenReplica(DutyReplica):
         admit = self._gate.admit
         if op == "key":
             admit = partial(self._gate.admit_optional, right=Right.READ_KEYS)
-        caller = Caller("client", names=token.certificate.split())
+        caller = ConnectionPeer("client", names=token.certificate.split())
         try:
             grant = await self._admission.admit(
                 admit, caller, token.secret or None, is_read=op != "write"

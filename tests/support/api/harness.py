@@ -25,7 +25,7 @@ from registry.http.connections.turn_queue import Share
 from registry.http.server import ApiServer
 from registry.model import BreakerState
 from registry.protocols.frontend import Context, Frontend
-from registry.registration.registrar import Settings
+from registry.registration.registrar import RegistrationDefaults
 from tests.support.api.surface import context_of, server_of
 from tests.support.api.use_cases import UseCases
 from tests.support.registrations import registration
@@ -184,7 +184,7 @@ async def running(
     has_open_metrics: bool = False,
     admin_socket: Path | None = None,
     tls: Any = None,
-    settings: Settings | None = None,
+    settings: RegistrationDefaults | None = None,
     shares: Mapping[Priority, Share] = SHARES,
     protocols: Sequence[Callable[[Context], Frontend]] = (),
     config: Config | None = None,

@@ -19,7 +19,7 @@ from registry.model import Status
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.eureka.frontend import EurekaFrontend
 from registry.protocols.xds.frontend import XdsFrontend
-from registry.registration.registrar import Settings
+from registry.registration.registrar import RegistrationDefaults
 from tests.support.api.outages import Bed
 from tests.support.api.protocols import running_protocol
 from tests.support.until import until
@@ -115,7 +115,7 @@ class Platform(Bed):
 @asynccontextmanager
 async def platform(kind=Platform):
     protocols = (ConsulFrontend, EurekaFrontend, XdsFrontend)
-    settings = Settings(ttl_seconds=300.0, exclusive=True)
+    settings = RegistrationDefaults(ttl_seconds=300.0, exclusive=True)
     async with running_protocol(*protocols, settings=settings) as api:
         at = kind(api)
         try:

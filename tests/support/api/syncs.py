@@ -5,7 +5,7 @@ from contextlib import asynccontextmanager
 from registry.client.credentials import Authorization
 from registry.copying.sync.reconciler import Reconciler
 from registry.copying.sync.source import Source
-from registry.copying.sync.source_listing import SourceListing, Wanted
+from registry.copying.sync.source_listing import SourceListing, WantedInstance
 from registry.copying.sync.target_registry import TargetRegistry
 from registry.http.access import token_file
 from registry.http.access.grants import Right
@@ -18,7 +18,7 @@ from tests.support.oracles import catalog_invariants
 def pod(number, trouble="", *, sync="east", **more):
     body = {"name": "shop", "host": f"10.0.0.{number}", "port": 80} | more
     key = (f"web-{number}", body["name"])
-    return Wanted.of(sync, key, f"pod prod/web-{number}", body, trouble)
+    return WantedInstance.of(sync, key, f"pod prod/web-{number}", body, trouble)
 
 
 def permit(bed, **services):

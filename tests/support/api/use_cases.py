@@ -32,7 +32,7 @@ from registry.registration.drains import Drains
 from registry.registration.registrar import (
     CheckRules,
     Registrar,
-    Settings,
+    RegistrationDefaults,
     StatusReport,
 )
 from registry.replication.proposals import Proposals
@@ -81,7 +81,7 @@ class UseCases:
         self,
         clock: Clock | None = None,
         machine: AgreedMachine | None = None,
-        settings: Settings | None = None,
+        settings: RegistrationDefaults | None = None,
         *,
         gathers: bool = False,
     ) -> None:
@@ -137,7 +137,7 @@ class UseCases:
             self.context,
             renewer=renewer,
             new_id=lambda: f"id-{next(numbers)}",
-            settings=settings or Settings(ttl_seconds=300.0),
+            settings=settings or RegistrationDefaults(ttl_seconds=300.0),
             checks=CheckRules(
                 kinds=KINDS,
                 literal_refusal=NETWORKS.literal_refusal,

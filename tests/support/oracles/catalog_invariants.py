@@ -22,7 +22,13 @@ from registry.catalog.instances.named_checks import shown_status
 from registry.catalog.outages.setbacks import MAX_ADDRESSES
 from registry.catalog.policies.policies import routes_bytes
 from registry.catalog.policies.policy_history import MAX_UNDONE, size_of
-from registry.catalog.records import POSITION_BITS, Lease, SeparateSlot, Service, Slot
+from registry.catalog.records import (
+    POSITION_BITS,
+    Lease,
+    SeparateSlot,
+    Slot,
+    StoredService,
+)
 from registry.catalog.state import State
 from registry.catalog.syncs.syncs import CopyIndex, checksum_of
 from registry.catalog.views import Catalog
@@ -499,7 +505,9 @@ def _representative(instances: dict[InstanceKey, Instance]) -> InstanceKey:
     return max(keys, key=lambda key: instances[key].registration.generation)
 
 
-def _compare(service: Service, slot: Slot, found: Instance, right: Instance) -> None:
+def _compare(
+    service: StoredService, slot: Slot, found: Instance, right: Instance
+) -> None:
     """A heartbeat or a repeated report may lag, if the next reader must update it."""
     if not service.renewed.isdisjoint(slot.ids):
         heartbeat_ms = max(found.last_heartbeat_ms, right.last_heartbeat_ms)
@@ -509,7 +517,7 @@ def _compare(service: Service, slot: Slot, found: Instance, right: Instance) -> 
     _demand(found == right, "shown differs", found, right)
 
 
-def _check_index(state: State, service: Service) -> None:
+def _check_index(state: State, service: StoredService) -> None:
     newest = max(
         lease.registration.generation >> POSITION_BITS
         for key in service.shown
@@ -521,7 +529,7 @@ def _check_index(state: State, service: Service) -> None:
 
 def _check_view(
     state: State,
-    service: Service,
+    service: StoredService,
     instances: tuple[Instance, ...],
     crowds: dict[Key, tuple[Instance, ...]],
 ) -> None:

@@ -16,7 +16,7 @@ FIELD = "policy_etag"
 MAX_TRIES = 5
 
 
-class Service:
+class CanaryClient:
     """Asks the replica that has answered last. Its methods raise CommandFailed.
 
     Each change names the policy that was seen last, so a read must come first.

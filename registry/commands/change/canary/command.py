@@ -12,7 +12,7 @@ from registry.commands.arguments.known_names import service_names, version_names
 from registry.commands.arguments.options import Seconds
 from registry.commands.asking.replicas import parse_urls, target_options
 from registry.commands.change.canary import words
-from registry.commands.change.canary.asking import MAX_TRIES, Service, is_outdated
+from registry.commands.change.canary.asking import MAX_TRIES, CanaryClient, is_outdated
 from registry.commands.change.canary.rollout import (
     Schedule,
     default_timeout_s,
@@ -91,7 +91,7 @@ def canary(
       registry canary shop v2 --steps 5,25,50 --every 5m
     """
     urls = parse_urls(url)
-    service = Service(urls, name, unlists=unlist)
+    service = CanaryClient(urls, name, unlists=unlist)
     if sum((pct is not None, promote, abort, steps is not None, instances)) > 1:
         raise WrongSetting(
             "give only one of PCT, --promote, --abort, --steps and --instances"
@@ -172,7 +172,9 @@ def _schedule(
     return Schedule(version, tuple(steps), every_s, timeout_s)
 
 
-def _show(service: Service, urls: list[str], output: str, *, instances: bool) -> None:
+def _show(
+    service: CanaryClient, urls: list[str], output: str, *, instances: bool
+) -> None:
     count = MAX_INSTANCES if instances else 0
     traffic = service.read(instances=count, consistent=False)
     if not traffic.versions and (there := datacenter_of(service.name)):
@@ -192,7 +194,10 @@ def _show(service: Service, urls: list[str], output: str, *, instances: bool) ->
 
 
 def _change(
-    service: Service, write: Callable[[], ServiceTraffic], goal: Canary, output: str
+    service: CanaryClient,
+    write: Callable[[], ServiceTraffic],
+    goal: Canary,
+    output: str,
 ) -> None:
     before = service.read()
     traffic = _written(service, write, goal, before)
@@ -218,7 +223,7 @@ def _change(
 
 
 def _written(
-    service: Service,
+    service: CanaryClient,
     write: Callable[[], ServiceTraffic],
     goal: Canary,
     traffic: ServiceTraffic,

@@ -47,7 +47,7 @@ HOW_TO_REPORT = (
 )
 
 
-class Action(Enum):
+class RolloutAction(Enum):
     """What the caller must do."""
 
     WAIT = auto()
@@ -70,7 +70,7 @@ class End(Enum):
 class Decision(NamedTuple):
     """What to do, and why. ``pct`` is the share to set, or to get instances for."""
 
-    what: Action | End
+    what: RolloutAction | End
     reason: str = ""
     pct: float = 0.0
 
@@ -146,7 +146,7 @@ class Rollout:
         """Decide to roll back. The first reason stays."""
         if self._rollback is None:
             is_touched = self.pct or self.asked_pct
-            what = Action.ROLL_BACK if is_touched else End.NOT_BEGUN
+            what = RolloutAction.ROLL_BACK if is_touched else End.NOT_BEGUN
             self._rollback = Decision(what, reason)
             self._rollback_until_s = now_s + ROLLBACK_S
         return self._rollback
@@ -164,7 +164,11 @@ class Rollout:
             if now_s > self._rollback_until_s:
                 return Decision(End.NOT_ROLLED_BACK, self._rollback.reason)
             return self._rollback
-        return Decision(Action.WAIT) if traffic is None else self._judge(traffic, now_s)
+        return (
+            Decision(RolloutAction.WAIT)
+            if traffic is None
+            else self._judge(traffic, now_s)
+        )
 
     def _own(self, traffic: ServiceTraffic) -> Canary | None:
         canary = traffic.canary
@@ -240,7 +244,7 @@ class Rollout:
         elif not self._has_come_up:
             self._has_come_up, self._watched_s = True, 0.0
         if now_s < self._settled_s:
-            return Decision(Action.WAIT, "waiting for the latest figures")
+            return Decision(RolloutAction.WAIT, "waiting for the latest figures")
         left_s = schedule.every_s - (age_s - self._up_at_s)
         lack = _lack(traffic, own)
         if not lack and left_s <= 0:
@@ -253,7 +257,7 @@ class Rollout:
             within = f"it could not be judged within {duration(timeout_s)}"
             return self.give_up(f"{within}: {lack}; {_advice(traffic, own)}", now_s)
         self._in_control_s = now_s
-        return Decision(Action.WAIT, lack or f"good, {duration(left_s)} to go")
+        return Decision(RolloutAction.WAIT, lack or f"good, {duration(left_s)} to go")
 
     def _advance(self, traffic: ServiceTraffic, now_s: float) -> Decision:
         schedule, own = self._schedule, traffic.of(self._schedule.version)
@@ -263,7 +267,7 @@ class Rollout:
                 return self._wait_for(shortage(needed, pct, own), pct, now_s)
             pct = MIN_PCT
         self.asked_pct = pct
-        what = Action.PROMOTE if self.asked_pct == 100 else Action.SHARE
+        what = RolloutAction.PROMOTE if self.asked_pct == 100 else RolloutAction.SHARE
         return Decision(what, pct=self.asked_pct)
 
     def _wait_for(self, instances: str, pct: float, now_s: float) -> Decision:
@@ -275,7 +279,7 @@ class Rollout:
         # New instances may cast doubt on the verdict, which then has its whole time.
         self._watched_s, self._in_control_s = 0.0, now_s
         # Pipelines read the number behind "waiting for".
-        return Decision(Action.WAIT, f"waiting for {instances}", pct)
+        return Decision(RolloutAction.WAIT, f"waiting for {instances}", pct)
 
 
 def too_little_traffic(schedule: Schedule, pct: float, traffic: ServiceTraffic) -> str:

@@ -16,12 +16,16 @@ from functools import partial
 import click
 
 from registry.commands.change.canary import words
-from registry.commands.change.canary.asking import Service, is_outdated, is_temporary
+from registry.commands.change.canary.asking import (
+    CanaryClient,
+    is_outdated,
+    is_temporary,
+)
 from registry.commands.change.canary.rollout import (
-    Action,
     Decision,
     End,
     Rollout,
+    RolloutAction,
     Schedule,
     too_little_traffic,
 )
@@ -41,7 +45,7 @@ class Steps:
 
     def __init__(
         self,
-        service: Service,
+        service: CanaryClient,
         schedule: Schedule,
         *,
         as_json: bool,
@@ -72,10 +76,10 @@ class Steps:
         """Return the exit code, once the release has ended."""
         with self._stopped_by_signals():
             decision = self._decide(self._seen)
-            if isinstance(decision.what, Action):
+            if isinstance(decision.what, RolloutAction):
                 self._show_needs()
-            while isinstance(decision.what, Action):
-                if decision.what is Action.WAIT:
+            while isinstance(decision.what, RolloutAction):
+                if decision.what is RolloutAction.WAIT:
                     decision = self._wait(decision)
                 else:
                     decision = self._write(decision)
@@ -112,14 +116,14 @@ class Steps:
     def _write(self, decision: Decision) -> Decision:
         service, version = self._service, self._schedule.version
         try:
-            if decision.what is Action.ROLL_BACK:
+            if decision.what is RolloutAction.ROLL_BACK:
                 return self._decide(service.roll_back(version))
             if self._rollout.pct >= self._schedule.steps[0]:
                 self._show_step("passed")
             if not self._schedule.wait_s:
                 needed = self._rollout.needed(decision.pct, self._seen)
                 self._warn(words.overload(needed, decision.pct, self._seen.of(version)))
-            if decision.what is Action.PROMOTE:
+            if decision.what is RolloutAction.PROMOTE:
                 return self._decide(service.promote(version))
             return self._decide(service.share(version, decision.pct))
         except CommandFailed as error:
@@ -134,7 +138,7 @@ class Steps:
     def _refused(self, decision: Decision, error: CommandFailed) -> Decision:
         if not self._rollout.pct:
             raise error
-        if decision.what is Action.ROLL_BACK:
+        if decision.what is RolloutAction.ROLL_BACK:
             return decision._replace(what=End.NOT_ROLLED_BACK)
         reason = f"the next step was refused: {error.message}"
         return self._rollout.give_up(reason, self._now_s())

@@ -23,7 +23,7 @@ from registry.commands.change.settings.changes import (
     StoredPolicy,
     compare,
 )
-from registry.commands.change.settings.files import Settings, read_path, written
+from registry.commands.change.settings.files import FileSettings, read_path, written
 from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
 from registry.commands.look.outages import callers_of
 from registry.commands.look.services import is_known
@@ -160,7 +160,7 @@ def apply(
         raise CommandFailed("the cluster differs from the files", code="differs")
 
 
-def _refuse_doubtful_removals(wanted: Settings, changes: list[Change]) -> None:
+def _refuse_doubtful_removals(wanted: FileSettings, changes: list[Change]) -> None:
     removed = {
         one.name
         for one in changes
@@ -176,7 +176,7 @@ def _refuse_doubtful_removals(wanted: Settings, changes: list[Change]) -> None:
 
 
 def _read_back(
-    urls: list[str], wanted: Settings, pruned: Patterns, found: Difference
+    urls: list[str], wanted: FileSettings, pruned: Patterns, found: Difference
 ) -> None:
     """A write guards only its own setting, so any other may have changed meanwhile."""
     # Name the pruned policies, too, so that their applied routes are replaced.

@@ -14,7 +14,7 @@ from typing import NamedTuple, Self
 from registry.catalog.policies.policy import DEFAULT, Policy
 from registry.catalog.policies.policy_history import default_route
 from registry.commands.asking.keys import StoredKey
-from registry.commands.change.settings.files import Settings
+from registry.commands.change.settings.files import FileSettings
 from registry.names.prefix_patterns import matches
 from registry.traffic.splits import ANY, split_of, with_default_route, without_split
 
@@ -116,7 +116,7 @@ class Difference:
     unrecorded: dict[str, tuple[Policy, str]] = field(default_factory=dict)
 
 
-def compare(wanted: Settings, stored: Stored, pruned: Patterns) -> Difference:
+def compare(wanted: FileSettings, stored: Stored, pruned: Patterns) -> Difference:
     """Keys are removed last, so that a renamed key is never missing."""
     found, removals = Difference(), []
     for name in _names(wanted.keys, stored.keys, pruned.keys):

@@ -22,7 +22,7 @@ from registry.commands.change.settings.changes import (
     Stored,
     StoredPolicy,
 )
-from registry.commands.change.settings.files import Settings
+from registry.commands.change.settings.files import FileSettings
 from registry.commands.failures import CommandFailed
 from registry.copying.sync.files.scan import MAX_NAMED
 from registry.errors import NotFound, PolicyChanged
@@ -40,7 +40,7 @@ def access_at(urls: list[str]) -> Access:
     return ask(urls, "GET", "/access", has="admin").read(Access)
 
 
-def read(urls: list[str], named: Settings, patterns: Patterns) -> Stored:
+def read(urls: list[str], named: FileSettings, patterns: Patterns) -> Stored:
     """Return at least what is named or matches, with every acknowledged change."""
     stored = Stored({}, {}, {}, {})
     if named.expectations or named.policies or patterns.services:

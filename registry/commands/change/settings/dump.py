@@ -11,8 +11,8 @@ from registry.commands.change.settings.apply import patterns_in
 from registry.commands.change.settings.changes import Patterns
 from registry.commands.change.settings.files import (
     MAX_BYTES,
+    FileSettings,
     Reader,
-    Settings,
     document_of,
     yaml_of,
 )
@@ -56,8 +56,8 @@ def dump(
     asked = Patterns(services, [one.removeprefix("/") for one in keys])
     _check_rights("discover", access.discover, asked.services)
     _check_rights("read_keys", access.read_keys, asked.keys)
-    stored = cluster.read(urls, Settings(), asked)
-    settings = Settings(
+    stored = cluster.read(urls, FileSettings(), asked)
+    settings = FileSettings(
         {n: count for n, count in stored.expectations.items() if matches(services, n)},
         {
             n: p.own
@@ -84,7 +84,7 @@ def _check_rights(right: str, granted: list[str], patterns: Sequence[str]) -> No
             note(f"registry: the token has `{right}` for only a part of {one}")
 
 
-def _file_of(settings: Settings, *, as_json: bool) -> bytes:
+def _file_of(settings: FileSettings, *, as_json: bool) -> bytes:
     """Raises CommandFailed unless `apply` would read the same settings from it."""
     _check_size(sum(map(len, settings.keys.values())))
     document = document_of(settings)

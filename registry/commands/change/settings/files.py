@@ -29,7 +29,7 @@ MAX_MISTAKES = 20
 
 
 @dataclass(slots=True)
-class Settings:
+class FileSettings:
     """What files say, by the name of the service or key."""
 
     expectations: dict[str, int] = field(default_factory=dict)
@@ -39,7 +39,7 @@ class Settings:
     empty: set[str] = field(default_factory=set)
 
 
-def read_path(path: str, *, prunes: bool) -> Settings:
+def read_path(path: str, *, prunes: bool) -> FileSettings:
     """Read a file, a folder, or - for stdin. Raises WrongSetting with the mistakes."""
     reader = Reader()
     for name in _files_in(path, reader.settings) if os.path.isdir(path) else [path]:
@@ -64,7 +64,7 @@ def read_path(path: str, *, prunes: bool) -> Settings:
     return reader.settings
 
 
-def _files_in(folder: str, settings: Settings) -> Iterator[str]:
+def _files_in(folder: str, settings: FileSettings) -> Iterator[str]:
     try:
         found = scan.Scan(folder, MAX_BYTES)
     except scan.Unusable as error:
@@ -81,7 +81,7 @@ class Reader:
     """Collects the settings of files, and their mistakes."""
 
     def __init__(self) -> None:
-        self.settings = Settings()
+        self.settings = FileSettings()
         self.mistakes: list[str] = []
         self.has_section = False
         # The file that has each setting.
@@ -200,7 +200,7 @@ def written(value: bytes) -> str | dict[str, str]:
         return {"base64": b64encode(value).decode()}
 
 
-def document_of(settings: Settings) -> Document:
+def document_of(settings: FileSettings) -> Document:
     """Return the content of a file, sorted by name."""
     names = sorted({*settings.expectations, *settings.policies})
     services: dict[str, Document] = {name: {} for name in names}

@@ -12,7 +12,11 @@ import ipaddress
 from importlib.resources import files
 
 from registry.commands.connect.envoy.call_log import HOST, call_log, refusal_log
-from registry.commands.connect.envoy.settings import KeyPair, Route, Settings
+from registry.commands.connect.envoy.settings import (
+    EnvoySettings,
+    GatewayRoute,
+    KeyPair,
+)
 from registry.config.settings import Address
 from registry.protocols.xds.clusters import ADS, UNLIMITED, http_options
 from registry.protocols.xds.log_config import (
@@ -115,7 +119,7 @@ _REFUSE_DOTS = {
 _NO_ROUTES = {"filter": {"response_flag_filter": {"flags": ["NR"]}}, "status_code": 503}
 
 
-def bootstrap(settings: Settings) -> Document:
+def bootstrap(settings: EnvoySettings) -> Document:
     """Return the whole file."""
     services = sorted({route.service for route in settings.routes})
     internal = [_internal_listener(service, settings) for service in services]
@@ -165,7 +169,7 @@ def secrets(certificate: KeyPair) -> Document:
     return {"resources": [typed(f"{TLS}.Secret", name=_SECRET, tls_certificate=pair)]}
 
 
-def _overload_manager(settings: Settings) -> Document:
+def _overload_manager(settings: EnvoySettings) -> Document:
     connections = extension(
         "envoy.resource_monitors.global_downstream_max_connections",
         "resource_monitors.downstream_connections.v3.DownstreamConnectionsConfig",
@@ -187,7 +191,7 @@ def _overload_manager(settings: Settings) -> Document:
     return {"resource_monitors": [connections, heap], "actions": actions}
 
 
-def _public_listener(settings: Settings) -> Document:
+def _public_listener(settings: EnvoySettings) -> Document:
     chain = _edge(settings) if settings.routes else _calling(ALL_ROUTES, settings)
     if settings.certificate:
         tls: Document = {"alpn_protocols": ["h2", "http/1.1"]}
@@ -205,7 +209,7 @@ def _public_listener(settings: Settings) -> Document:
     return listener | _BUFFER if settings.routes else listener
 
 
-def _edge(settings: Settings) -> Document:
+def _edge(settings: EnvoySettings) -> Document:
     """Return the filter chain that chooses a service."""
     by_host: dict[str, list[Document]] = {}
     for route in sorted(settings.routes, key=lambda route: -len(route.path)):
@@ -244,7 +248,7 @@ def _edge(settings: Settings) -> Document:
     )
 
 
-def _edge_routes(route: Route) -> list[Document]:
+def _edge_routes(route: GatewayRoute) -> list[Document]:
     name = _internal_name(route.service)
     matches = [({"prefix": f"{route.path}/"}, f"{route.new_path}/")]
     if route.path:
@@ -260,7 +264,7 @@ def _edge_routes(route: Route) -> list[Document]:
     ]
 
 
-def _header_changes(route: Route) -> Document:
+def _header_changes(route: GatewayRoute) -> Document:
     headers = dict(_KEYS) if route.key else {}
     if route.path != route.new_path and route.path.endswith(route.new_path):
         headers["x-forwarded-prefix"] = route.path.removesuffix(route.new_path)
@@ -301,7 +305,7 @@ def _renaming(old: str, new: str, source: str) -> list[Document]:
     return [{"append": header}, {"remove": old}]
 
 
-def _calling(routes: str, settings: Settings, *filters: Document) -> Document:
+def _calling(routes: str, settings: EnvoySettings, *filters: Document) -> Document:
     """Return a filter chain that follows the registry's routes, and reports calls."""
     registry = _grpc_service(settings)
     service = HOST if routes == ALL_ROUTES else routes
@@ -351,7 +355,7 @@ def _internal_name(service: str) -> str:
     return f"registry/to/{service}"
 
 
-def _internal_listener(service: str, settings: Settings) -> Document:
+def _internal_listener(service: str, settings: EnvoySettings) -> Document:
     chain = _calling(service, settings, _length_mover(is_edge=False))
     manager = chain["filters"][0]["typed_config"]
     manager["http2_protocol_options"] = _WINDOWS
@@ -377,7 +381,7 @@ def _internal_cluster(service: str, kind: str) -> Document:
     return _cluster(name + kind, [listener]) | _BUFFER | breakers | options
 
 
-def _replicas(settings: Settings) -> Document:
+def _replicas(settings: EnvoySettings) -> Document:
     # Notices a replica whose machine is gone.
     pings = {"connection_keepalive": {"interval": "10s", "timeout": "5s"}}
     cluster = _cluster(_REPLICAS, list(map(_socket, settings.replicas.addresses))) | {
@@ -419,7 +423,7 @@ def _certified(host: str) -> Document:
     return {"san_type": kind, "matcher": {"exact": name}}
 
 
-def _grpc_service(settings: Settings) -> Document:
+def _grpc_service(settings: EnvoySettings) -> Document:
     # The default authority is the cluster's name, but it must not have a slash.
     target = {"cluster_name": _REPLICAS, "authority": "service-registry"}
     token = [{"key": "authorization", "value": settings.authorization}]

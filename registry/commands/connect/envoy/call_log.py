@@ -1,6 +1,6 @@
 """Envoy's settings for --access-log, with the fields of the proxy's lines. Pure."""
 
-from registry.commands.connect.envoy.settings import Settings
+from registry.commands.connect.envoy.settings import EnvoySettings
 from registry.protocols.xds.resources import Document, extension
 
 _TRACE_ID = (
@@ -29,7 +29,7 @@ _NOT_PASSED_ON = extension(
 )
 
 
-def call_log(settings: Settings, service: str | None) -> list[Document]:
+def call_log(settings: EnvoySettings, service: str | None) -> list[Document]:
     """Return a listener's logger, if one is wanted. ``service`` may be ``HOST``."""
     if not settings.access_log:
         return []
@@ -43,7 +43,7 @@ def call_log(settings: Settings, service: str | None) -> list[Document]:
     ]
 
 
-def refusal_log(settings: Settings) -> list[Document]:
+def refusal_log(settings: EnvoySettings) -> list[Document]:
     """Return the logger of a gateway's calls that reach no service's listener."""
     only = {"filter": {"extension_filter": _NOT_PASSED_ON}}
     return [logger | only for logger in call_log(settings, None)]

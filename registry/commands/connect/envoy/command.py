@@ -16,9 +16,9 @@ from registry.commands.arguments.options import Count, listen_address
 from registry.commands.asking.replicas import parse_urls, target_options
 from registry.commands.connect.envoy import asking
 from registry.commands.connect.envoy.settings import (
+    EnvoySettings,
     KeyPair,
     Replicas,
-    Settings,
     parse_routes,
 )
 from registry.commands.failures import WrongSetting
@@ -152,7 +152,7 @@ def envoy_config(
         is_https = any(one.startswith("https:") for one in urls)
         has_tls = ca_pem or client_certificate or is_https
         replicas = Replicas(given, [each.host for each in given] if has_tls else [])
-    settings = Settings(
+    settings = EnvoySettings(
         caller=caller or ("gateway" if routes else "envoy"),
         zone=zone,
         listen=address,

@@ -20,7 +20,7 @@ _ROUTE = re.compile(
 )
 
 
-class Route(NamedTuple):
+class GatewayRoute(NamedTuple):
     """One --route. Its paths do not end with a slash."""
 
     host: str
@@ -44,13 +44,13 @@ class KeyPair(NamedTuple):
 
 
 @dataclass(frozen=True, kw_only=True)
-class Settings:
+class EnvoySettings:
     caller: str
     zone: str
     listen: Address
     admin_port: int | None
     # Empty: all services, by their names as the Host.
-    routes: list[Route]
+    routes: list[GatewayRoute]
     trusted_proxies: int
     removed_headers: tuple[str, ...]
     max_memory_mb: int
@@ -66,9 +66,9 @@ class Settings:
     client_certificate: KeyPair | None
 
 
-def parse_routes(texts: Iterable[str]) -> list[Route]:
+def parse_routes(texts: Iterable[str]) -> list[GatewayRoute]:
     """Read the values of --route. Raises WrongSetting."""
-    routes: dict[tuple[str, str], Route] = {}
+    routes: dict[tuple[str, str], GatewayRoute] = {}
     for text in texts:
         found = _ROUTE.fullmatch(text)
         if found is None or text.startswith("="):
@@ -82,5 +82,5 @@ def parse_routes(texts: Iterable[str]) -> list[Route]:
             raise WrongSetting(f"--route names {host}{path} twice")
         new_path = (found["new_path"] or path).rstrip("/")
         key = found["key"] or ""
-        routes[host, path] = Route(host, path, found["service"], new_path, key)
+        routes[host, path] = GatewayRoute(host, path, found["service"], new_path, key)
     return list(routes.values())

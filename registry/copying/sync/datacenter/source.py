@@ -24,7 +24,7 @@ from registry.copying.sync.datacenter.replicas import Replicas, Unreadable
 from registry.copying.sync.source import NOT_READ, Source
 from registry.copying.sync.source_listing import (
     SourceListing,
-    Wanted,
+    WantedInstance,
     digest_of,
     stored,
 )
@@ -81,7 +81,7 @@ class DatacenterSource(Source):
         self._is_new_list = False
         self._rewinds = 0
         # The list: each copy with its address, and the ids at each address.
-        self._wanted: dict[str, tuple[Key, Wanted]] = {}
+        self._wanted: dict[str, tuple[Key, WantedInstance]] = {}
         self._ids: dict[Key, list[str]] = {}
         # The ids that have changed since the last listing; None: any may have.
         self._touched: set[str] | None = None
@@ -220,9 +220,9 @@ class DatacenterSource(Source):
             if len(self._warnings) < MAX_LOGGED and text not in self._warnings:
                 self._warnings.append(text)
 
-    def _copy_of(self, one: ExportedInstance) -> Wanted:
+    def _copy_of(self, one: ExportedInstance) -> WantedInstance:
         digest = self._mark + digest_of(one) + (HELD_BACK_MARK if one.held_back else "")
-        return Wanted(
+        return WantedInstance(
             remote_name(one.service_id, self._datacenter),
             stored(f"{one.service_id} in the datacenter {self._datacenter}"),
             one.registration,
@@ -256,7 +256,7 @@ class DatacenterSource(Source):
             self._copies(touched), self._problems, warnings=self._warnings, only=touched
         )
 
-    def _copies(self, ids: Iterable[str]) -> list[Wanted]:
+    def _copies(self, ids: Iterable[str]) -> list[WantedInstance]:
         return [self._wanted[one][1] for one in ids if one in self._wanted]
 
     def _kept(self) -> Collection[str]:
@@ -274,7 +274,9 @@ class DatacenterSource(Source):
             self._grace_ends_s = self._now_s() + self._grace_s
         return kept if self._now_s() < self._grace_ends_s else ()
 
-    def deposed(self, listing: SourceListing, copies: Iterable[Copy]) -> list[Wanted]:
+    def deposed(
+        self, listing: SourceListing, copies: Iterable[Copy]
+    ) -> list[WantedInstance]:
         """See rule 5. A partial listing has all copies at each of its addresses."""
         tagged = [one.as_copy() for one in listing.wanted if one.has_leader_tag]
         addresses = {(one.service_name, one.host, one.port) for one in tagged}
@@ -300,7 +302,7 @@ def _is_elected(tagged: Copy) -> bool:
     return not tagged.digest.endswith(_OWN_TAG)
 
 
-def _as_follower(copy: Copy, written: dict[str, Any]) -> Wanted:
+def _as_follower(copy: Copy, written: dict[str, Any]) -> WantedInstance:
     more = dict(written)
     body = dict(more.pop("registration"))
     body["tags"] = without_leader_tag(tuple(map(str, body["tags"])))
@@ -309,4 +311,6 @@ def _as_follower(copy: Copy, written: dict[str, Any]) -> Wanted:
     if HELD_BACK_MARK in copy.digest:
         digest += HELD_BACK_MARK
     trouble = copy.trouble or ""
-    return Wanted(copy.service_id, copy.origin, body, trouble, digest, more=more)
+    return WantedInstance(
+        copy.service_id, copy.origin, body, trouble, digest, more=more
+    )

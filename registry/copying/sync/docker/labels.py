@@ -30,7 +30,7 @@ _MIN_SIMILARITY = 0.92
 
 
 @dataclass(frozen=True, slots=True)
-class Service:
+class LabelledService:
     """What one group of labels asks for. An empty text was not given."""
 
     # What its labels begin with.
@@ -100,7 +100,7 @@ def _is_our_prefix(word: str) -> bool:
     return bool(difflib.get_close_matches(word, [PREFIX[:-1]], 1, _MIN_SIMILARITY))
 
 
-def services_of(labels: Mapping[str, str]) -> list[Service]:
+def services_of(labels: Mapping[str, str]) -> list[LabelledService]:
     """Raise ValueError for any wrong label: it may have been meant as the address."""
     groups: dict[str, dict[str, Any]] = {}
     for label in sorted(filter(_is_ours, labels)):
@@ -135,7 +135,7 @@ def _hint(prefix: str, word: str) -> str:
     return f"after {PREFIX} comes one of {', '.join(_FIELDS)}, metadata.KEY"
 
 
-def _service(prefix: str, fields: dict[str, Any]) -> Service:
+def _service(prefix: str, fields: dict[str, Any]) -> LabelledService:
     if "name" not in fields:
         field = next(iter(fields))
         other = f", or did you mean {PREFIX}{field}?" if prefix != PREFIX else ""
@@ -150,4 +150,4 @@ def _service(prefix: str, fields: dict[str, Any]) -> Service:
     fields["health_endpoint"] = endpoint
     fields["check"] = check_of(prefix, kind, endpoint, *times)
     given = {field: value for field, value in fields.items() if value is not None}
-    return Service(prefix, name, port, host, network, given)
+    return LabelledService(prefix, name, port, host, network, given)

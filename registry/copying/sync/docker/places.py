@@ -4,9 +4,9 @@ import socket
 from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 
-from registry.client.presence.hosts import Route, best_host
+from registry.client.presence.hosts import NetworkRoute, best_host
 from registry.copying.sync.docker.answers import Binding, Container, Info, Summary
-from registry.copying.sync.docker.labels import Service
+from registry.copying.sync.docker.labels import LabelledService
 from registry.names.addresses import is_loopback, is_wildcard
 
 
@@ -58,11 +58,11 @@ def machine_of(
     outer = [one for one in own if not is_loopback(one) and one not in internal]
     if not outer:
         return Machine(doubt=f"the sync reaches the registry only from {own[0]}")
-    return Machine(best_host(map(Route, outer)))
+    return Machine(best_host(map(NetworkRoute, outer)))
 
 
 def place_of(
-    service: Service, container: Container, machine: Machine, network: str
+    service: LabelledService, container: Container, machine: Machine, network: str
 ) -> tuple[str, int]:
     """Return the host and the port to list. Raises ValueError."""
     exposed = container.config.exposed_ports
@@ -87,7 +87,7 @@ def place_of(
     return _published(published[port], service, machine)
 
 
-def _port(service: Service, ports: Collection[str], verb: str) -> str:
+def _port(service: LabelledService, ports: Collection[str], verb: str) -> str:
     if service.port:
         return service.port
     if len(set(map(_number, ports))) != 1:
@@ -113,7 +113,7 @@ def _address_in(network: str, container: Container) -> str:
 
 
 def _published(
-    bindings: Sequence[Binding], service: Service, machine: Machine
+    bindings: Sequence[Binding], service: LabelledService, machine: Machine
 ) -> tuple[str, int]:
     host = service.host or machine.host
 

@@ -32,7 +32,11 @@ from registry.copying.sync.docker.runs import KILL, TERM, PodmanRun, Run
 from registry.copying.sync.docker.sharing import join_owner
 from registry.copying.sync.own_machine import own_address
 from registry.copying.sync.source import Source
-from registry.copying.sync.source_listing import SourceListing, Wanted, unique_name
+from registry.copying.sync.source_listing import (
+    SourceListing,
+    WantedInstance,
+    unique_name,
+)
 from registry.wire.syncs import Copy
 
 ROUND_S = 30.0
@@ -298,7 +302,7 @@ class DockerSource(Source):
             self.changed()
 
     def listing(self) -> SourceListing:
-        wanted: list[Wanted] = []
+        wanted: list[WantedInstance] = []
         warnings: list[str] = []
         problems = [
             f"container {one[:12]} cannot be inspected; its copies stay: {cause}"
@@ -329,7 +333,7 @@ class DockerSource(Source):
                     host, port = place_of(one, container, self._machine, self._network)
                 except ValueError as error:
                     last = placed.get(one.prefix) or self._recalled.get(
-                        Wanted.of(self.name, key, origin, {}).service_id
+                        WantedInstance.of(self.name, key, origin, {}).service_id
                     )
                     if not (unplugged and last):
                         cause = unplugged or error
@@ -343,7 +347,7 @@ class DockerSource(Source):
                     host, port = last
                 placed[one.prefix] = host, port
                 body = {"name": one.name, "host": host, "port": port, **one.fields}
-                copy = Wanted.of(self.name, key, origin, body, health_problem)
+                copy = WantedInstance.of(self.name, key, origin, body, health_problem)
                 wanted.append(copy.on(self._machine_address, self._engine_name))
         if wanted and not self._machine_address:
             warnings.append(

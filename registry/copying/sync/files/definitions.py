@@ -22,7 +22,7 @@ from registry.copying.sync.files.formats import (
     letters,
     place_of,
 )
-from registry.copying.sync.source_listing import Wanted, stored
+from registry.copying.sync.source_listing import WantedInstance, stored
 from registry.errors import InvalidField, InvalidJson
 from registry.fields import kind_of
 from registry.http.warnings import Warn, bounded
@@ -72,10 +72,10 @@ class _Definition:
 
 
 @dataclass(slots=True)
-class Found:
+class DefinedServices:
     """What some files define."""
 
-    wanted: list[Wanted] = field(default_factory=list)
+    wanted: list[WantedInstance] = field(default_factory=list)
     problems: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
     # The files whose copies must stay as they are.
@@ -97,7 +97,7 @@ class File:
         self._remark = ""
         # It is probably none of ours. But if it has copies, they stay.
         self._is_skipped = False
-        self._cached: tuple[object, Found] = (None, Found())
+        self._cached: tuple[object, DefinedServices] = (None, DefinedServices())
 
     @classmethod
     def unread(cls, name: str, cause: str) -> Self:
@@ -199,24 +199,26 @@ class File:
                 raise Mistake(_TARGETS, *at, "targets")
             yield _Definition(self.name, text, at, item)
 
-    def found(self, sync: str, machine: str, checks: "_Checks") -> Found:
+    def found(self, sync: str, machine: str, checks: "_Checks") -> DefinedServices:
         """Return what it defines, given the top-level checks of its folder."""
         if (basis := (sync, machine, checks)) != self._cached[0]:
             try:
                 found = self._translate(sync, machine, checks)
             except _Broken as broken:
-                found = Found(problems=[str(broken)], unknown={self.name})
+                found = DefinedServices(problems=[str(broken)], unknown={self.name})
             self._cached = (basis, found)
         return self._cached[1]
 
-    def _translate(self, sync: str, machine: str, checks: "_Checks") -> Found:
+    def _translate(self, sync: str, machine: str, checks: "_Checks") -> DefinedServices:
         if self.problem:
             raise _Broken(self.problem)
         origin, warnings = origin_of(self.name), list[str]()
-        wanted: dict[str, Wanted] = {}
+        wanted: dict[str, WantedInstance] = {}
 
         def add(definition: _Definition, body: Body, *key: str) -> None:
-            new = Wanted.of(sync, (*key, canonical_host(body["host"])), origin, body)
+            new = WantedInstance.of(
+                sync, (*key, canonical_host(body["host"])), origin, body
+            )
             # Only our own definitions have `host`. The source adds the machine's names.
             new = new if _has(definition.fields, "host") else new.on()
             if wanted.setdefault(new.service_id, new) != new:
@@ -236,7 +238,9 @@ class File:
         if self._remark:
             warnings.append(f"{origin}: {self._remark}")
         unknown = {self.name} if self._is_skipped else set()
-        return Found(list(wanted.values()), [], list(bounded(warnings)), unknown)
+        return DefinedServices(
+            list(wanted.values()), [], list(bounded(warnings)), unknown
+        )
 
 
 # By the id of their service. Those of the machine have the empty id.
@@ -265,12 +269,12 @@ def _of_consul(
         return bodies.checked(consul.body_of(request, more), machine, warn)
 
 
-def combine(files: Sequence[File], sync: str, machine: str) -> Found:
+def combine(files: Sequence[File], sync: str, machine: str) -> DefinedServices:
     """Return what all files define. ``machine`` is the value of --host."""
     folders: dict[str, list[File]] = defaultdict(list)
     for file in files:
         folders[dirname(file.name)].append(file)
-    total = Found()
+    total = DefinedServices()
     for neighbours in folders.values():
         for found in _of_folder(neighbours, sync, machine):
             total.wanted += found.wanted
@@ -280,7 +284,7 @@ def combine(files: Sequence[File], sync: str, machine: str) -> Found:
     return total
 
 
-def _of_folder(files: list[File], sync: str, machine: str) -> Iterator[Found]:
+def _of_folder(files: list[File], sync: str, machine: str) -> Iterator[DefinedServices]:
     ids = {consul.id_of(one.fields) for file in files for one in file.consul_services}
     doubtful = [file.name for file in files if file.may_hide_checks]
     checks: _Checks = {}
@@ -290,7 +294,7 @@ def _of_folder(files: list[File], sync: str, machine: str) -> Iterator[Found]:
         if not doubtful and not (owner in ids if owner else ids):
             cause = "this check belongs to none of Consul's services in its folder"
             doubtful.append(check.file_name)
-            yield Found(
+            yield DefinedServices(
                 problems=[check.problem(cause, "service_id")], unknown={*doubtful}
             )
     waiting = set()
@@ -302,4 +306,6 @@ def _of_folder(files: list[File], sync: str, machine: str) -> Iterator[Found]:
             yield found
     if waiting:
         cause = "may hold checks, so Consul's definitions in its folder wait for it"
-        yield Found(problems=[f"{origin_of(doubtful[0])}: {cause}"], unknown=waiting)
+        yield DefinedServices(
+            problems=[f"{origin_of(doubtful[0])}: {cause}"], unknown=waiting
+        )

@@ -19,8 +19,8 @@ import structlog
 from registry.client.watching.mirror import HELD_S
 from registry.copying.sync.kubernetes import slices
 from registry.copying.sync.kubernetes.api import Api, ApiError, path_of
-from registry.copying.sync.kubernetes.instances import Instances
-from registry.copying.sync.kubernetes.objects import Key, Service, Slice
+from registry.copying.sync.kubernetes.instances import OtherInstances
+from registry.copying.sync.kubernetes.objects import Key, KubernetesService, Slice
 from registry.copying.sync.kubernetes.pods import Joined
 from registry.copying.sync.kubernetes.slices import Backend, Write, family_of
 from registry.copying.sync.target_registry import TargetRegistry
@@ -70,7 +70,7 @@ def _ours(joined: Joined) -> dict[str, Slice]:
 
 
 async def needed_writes(
-    joined: Joined, instances: Instances, resolver: Resolver
+    joined: Joined, instances: OtherInstances, resolver: Resolver
 ) -> tuple[list[Write], list[str]]:
     """Return the writes that a Service needs now, and its problems."""
     service, settings, present = joined.service, joined.settings, _ours(joined)
@@ -108,7 +108,7 @@ async def needed_writes(
 
 
 def _backends(
-    service: Service,
+    service: KubernetesService,
     zones: Mapping[tuple[str, int], str],
     resolved: Mapping[str, list[str]],
     present: Mapping[str, Slice],
@@ -198,7 +198,7 @@ class Exporter:
 
     async def _keep(self, export: _Export, target: TargetRegistry) -> None:
         while True:
-            instances = Instances(export.name, self._sync, export.updated.set)
+            instances = OtherInstances(export.name, self._sync, export.updated.set)
             try:
                 async with asyncio.TaskGroup() as group:
                     if export.name:
@@ -212,7 +212,7 @@ class Exporter:
                 )
             await asyncio.sleep(RETRY_S)
 
-    async def _rounds(self, export: _Export, instances: Instances) -> None:
+    async def _rounds(self, export: _Export, instances: OtherInstances) -> None:
         resolver, conflicts = Resolver(), 0
         while self._exports.get(export.key) is export:
             export.updated.clear()
@@ -234,7 +234,7 @@ class Exporter:
                     await export.updated.wait()
 
     async def _round(
-        self, export: _Export, instances: Instances, resolver: Resolver
+        self, export: _Export, instances: OtherInstances, resolver: Resolver
     ) -> None:
         writes, problems = await needed_writes(export.joined, instances, resolver)
         path = path_of("endpointslices", export.key[0])

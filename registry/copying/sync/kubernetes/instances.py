@@ -39,7 +39,7 @@ class _Data(msgspec.Struct):
     age_ms: int = 0
 
 
-class Instances:
+class OtherInstances:
     """The instances of a service, without the copies of one sync."""
 
     def __init__(self, name: str, sync: str, on_change: Callable[[], None]) -> None:

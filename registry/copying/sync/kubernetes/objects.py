@@ -69,7 +69,7 @@ class Spec(_Fields):
     ip_families: tuple[str, ...] = ("IPv4",)
 
 
-class Service(_Fields):
+class KubernetesService(_Fields):
     """A Service."""
 
     metadata: Metadata

@@ -17,11 +17,17 @@ from dataclasses import dataclass, field
 from typing import Protocol
 
 from registry.copying.sync.kubernetes.lives import Lives, Pod, pods_in
-from registry.copying.sync.kubernetes.objects import PREFIX, Key, Port, Service, Slice
+from registry.copying.sync.kubernetes.objects import (
+    PREFIX,
+    Key,
+    KubernetesService,
+    Port,
+    Slice,
+)
 from registry.copying.sync.kubernetes.pod_labels import UNKNOWN, Labels
 from registry.copying.sync.kubernetes.schemes import scheme_of, serves_grpc
-from registry.copying.sync.kubernetes.settings import Reading, Settings, read
-from registry.copying.sync.source_listing import Wanted, stored
+from registry.copying.sync.kubernetes.settings import Reading, ServiceSettings, read
+from registry.copying.sync.source_listing import WantedInstance, stored
 from registry.names.addresses import AppProtocol
 from registry.wire.syncs import Copy
 
@@ -43,7 +49,7 @@ class LabelSource(Protocol):
 class Copies:
     """What one Service adds to the list."""
 
-    wanted: dict[Pod, Wanted] = field(default_factory=dict)
+    wanted: dict[Pod, WantedInstance] = field(default_factory=dict)
     # The origins whose copies stay as they are.
     kept: set[str] = field(default_factory=set)
     # The origins of the wanted copies that lack their pods' labels.
@@ -63,13 +69,13 @@ class Joined:
         self._labels: dict[str, Labels] = {}
         # By uid: until when a pod waits for its labels.
         self._waiting: dict[str, float] = {}
-        self.service: Service | None = None
+        self.service: KubernetesService | None = None
         self.lives = Lives(self._origin)
         self.slices = self.lives.slices
         self.reading = Reading()
-        self._last_valid: Settings | None = None
+        self._last_valid: ServiceSettings | None = None
         # The settings in force.
-        self.settings: Settings | None = None
+        self.settings: ServiceSettings | None = None
         self._copies = Copies()
         self._is_current = True
 
@@ -83,7 +89,7 @@ class Joined:
         about = self.service.metadata
         return (about.labels | about.annotations).get(f"{PREFIX}name") or about.name
 
-    def set_service(self, service: Service | None) -> None:
+    def set_service(self, service: KubernetesService | None) -> None:
         """Take the new state of the Service."""
         self.service, self.reading = service, read(service) if service else Reading()
         has_selector = service is not None and bool(service.spec.selector)
@@ -146,7 +152,7 @@ class Joined:
             self._copies, self._is_current = self._make(self.service), True
         return self._copies
 
-    def _make(self, service: Service) -> Copies:
+    def _make(self, service: KubernetesService) -> Copies:
         made, settings = Copies(), self.settings
         port_name = settings.port if settings else None
         by_address: dict[tuple[str, int], Pod] = {}
@@ -198,14 +204,18 @@ class Joined:
                 made.wanted[pod] = known or self._wanted(settings, fields, pod, port)
         return made
 
-    def _labels_of(self, service: Service, pod: Pod) -> Labels | None:
+    def _labels_of(self, service: KubernetesService, pod: Pod) -> Labels | None:
         if self._pods is None:
             return _NO_LABELS
         return self._pods.labels(service.metadata.namespace, pod)
 
     def _wanted(
-        self, settings: Settings, fields: Mapping[str, object], pod: Pod, port: int
-    ) -> Wanted:
+        self,
+        settings: ServiceSettings,
+        fields: Mapping[str, object],
+        pod: Pod,
+        port: int,
+    ) -> WantedInstance:
         service = self.service
         assert service is not None
         metadata = {"namespace": service.metadata.namespace, "pod": pod.name}
@@ -226,7 +236,7 @@ class Joined:
             **fields,
         }
         key = (pod.name, pod.uid, *service.metadata.key, settings.name, str(port))
-        return Wanted.of(self._sync, key, self._origin(pod), body, pod.problem)
+        return WantedInstance.of(self._sync, key, self._origin(pod), body, pod.problem)
 
     def _origin(self, pod: Pod) -> str:
         """It has the address, as a StatefulSet uses the names of ended pods again."""
@@ -235,7 +245,7 @@ class Joined:
         return stored(f"pod {namespace}/{pod.name} at {pod.host} of Service {name}")
 
 
-def _port(service: Service, settings: Settings, pod: Pod) -> Port:
+def _port(service: KubernetesService, settings: ServiceSettings, pod: Pod) -> Port:
     """Return the listed port. After a mistake, only the slice may still have it."""
     in_slice = (Port(name, app_protocol=protocol) for name, _, protocol in pod.ports)
     ports = (*service.spec.ports, *in_slice)

@@ -9,7 +9,11 @@ import msgspec
 
 from registry.catalog import limits
 from registry.catalog.outages.declarations import EXPECT, OWNER, RUNBOOK
-from registry.copying.sync.kubernetes.objects import LIKE_PREFIX, PREFIX, Service
+from registry.copying.sync.kubernetes.objects import (
+    LIKE_PREFIX,
+    PREFIX,
+    KubernetesService,
+)
 from registry.parsing.scalars import flag, whole_number
 from registry.parsing.spelling import Names
 
@@ -34,7 +38,7 @@ T = TypeVar("T", bound=Sized)
 
 
 @dataclass(frozen=True, slots=True)
-class Settings:
+class ServiceSettings:
     """The valid settings of a Service that takes part."""
 
     # The name in the registry.
@@ -53,14 +57,14 @@ class Reading:
     """The result of reading a Service."""
 
     # After a mistake: the valid ones, unless the name or the port is in doubt.
-    settings: Settings | None = None
+    settings: ServiceSettings | None = None
     # True if it seems to take part, but has a mistake.
     is_broken: bool = False
     problems: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
 
 
-def read(service: Service) -> Reading:
+def read(service: KubernetesService) -> Reading:
     """Return the settings of a Service, or its mistakes."""
     reading, given, meant = Reading(), dict[str, str](), set[str | None]()
     about = service.metadata
@@ -92,7 +96,9 @@ def read(service: Service) -> Reading:
     return reading
 
 
-def _settings(service: Service, given: dict[str, str], reading: Reading) -> Settings:
+def _settings(
+    service: KubernetesService, given: dict[str, str], reading: Reading
+) -> ServiceSettings:
     def wrong(key: str, rule: str) -> ValueError:
         return ValueError(f"{PREFIX}{key} {given[key][:80]!r} {rule}")
 
@@ -131,7 +137,7 @@ def _settings(service: Service, given: dict[str, str], reading: Reading) -> Sett
                 fields[key] = field_of(key, given[key])
         except ValueError as rule:
             reading.problems.append(str(wrong(key, str(rule))))
-    return Settings(name, port, gets_slices, fields, metadata)
+    return ServiceSettings(name, port, gets_slices, fields, metadata)
 
 
 def field_of(key: str, text: str) -> object:
@@ -179,7 +185,7 @@ def _tags(text: str) -> list[str]:
         raise ValueError('must be written as a,b or ["a", "b"]') from None
 
 
-def _port(service: Service, given: str | None) -> str | None:
+def _port(service: KubernetesService, given: str | None) -> str | None:
     ports = service.spec.ports
     found = [one for one in ports if given in (None, one.name, str(one.port))]
     found += [one for one in ports if given == str(one.target_port)]

@@ -14,12 +14,12 @@ from registry.copying.sync.kubernetes.objects import (
     SERVICE_NAME,
     Conditions,
     Endpoint,
+    KubernetesService,
     Metadata,
     Port,
-    Service,
     Slice,
 )
-from registry.copying.sync.kubernetes.settings import Settings
+from registry.copying.sync.kubernetes.settings import ServiceSettings
 from registry.copying.sync.source_listing import unique_name
 
 MAX_ENDPOINTS = 100
@@ -74,7 +74,7 @@ def resolved_in(slices: Iterable[Slice], host: str) -> list[str]:
 
 
 def left_over(
-    service: Service, present: Mapping[str, Slice], *, is_filled: bool
+    service: KubernetesService, present: Mapping[str, Slice], *, is_filled: bool
 ) -> list[str]:
     """Return the problem of a Service that has lost its selector, if it has one.
 
@@ -105,8 +105,8 @@ def left_over(
 
 
 def plan(
-    service: Service,
-    settings: Settings,
+    service: KubernetesService,
+    settings: ServiceSettings,
     registry: str,
     backends: Iterable[Backend],
     present: Mapping[str, Slice],
@@ -168,7 +168,9 @@ def _spread(
     return [(name, backends) for name, backends in members.items() if backends]
 
 
-def _ports(service: Service, settings: Settings, registered: int) -> Iterator[Port]:
+def _ports(
+    service: KubernetesService, settings: ServiceSettings, registered: int
+) -> Iterator[Port]:
     """The chosen port leads to the instance's port, the others to their targetPort."""
     for one in service.spec.ports:
         target = one.target_port if isinstance(one.target_port, int) else 0
@@ -176,7 +178,7 @@ def _ports(service: Service, settings: Settings, registered: int) -> Iterator[Po
         yield Port(one.name, number, one.protocol, one.app_protocol)
 
 
-def _write(service: Service, new: Slice, former: Slice | None) -> Write:
+def _write(service: KubernetesService, new: Slice, former: Slice | None) -> Write:
     about = service.metadata
     owner = {"apiVersion": "v1", "kind": "Service", "controller": True}
     body = msgspec.to_builtins(new)

@@ -11,14 +11,19 @@ from registry.copying.sync.kubernetes.api import Api, path_of
 from registry.copying.sync.kubernetes.exporter import Exporter
 from registry.copying.sync.kubernetes.gaps import Gaps
 from registry.copying.sync.kubernetes.names import Names
-from registry.copying.sync.kubernetes.objects import PREFIX, Key, Service, Slice
+from registry.copying.sync.kubernetes.objects import (
+    PREFIX,
+    Key,
+    KubernetesService,
+    Slice,
+)
 from registry.copying.sync.kubernetes.pod_watch import PodWatch
 from registry.copying.sync.kubernetes.pods import Joined, service_in
 from registry.copying.sync.kubernetes.settings import Reading
 from registry.copying.sync.kubernetes.slices import left_over
 from registry.copying.sync.kubernetes.watch import Watch
 from registry.copying.sync.source import NOT_READ, Source
-from registry.copying.sync.source_listing import SourceListing, Wanted
+from registry.copying.sync.source_listing import SourceListing, WantedInstance
 from registry.copying.sync.target_registry import TargetRegistry
 from registry.wire.syncs import Copy
 
@@ -46,7 +51,7 @@ class KubernetesSource(Source):
         self._writable = writable
         self._joined: dict[Key, Joined] = {}
         # The Services among them that have a label or an annotation of ours.
-        self._marked: dict[Key, Service] = {}
+        self._marked: dict[Key, KubernetesService] = {}
         # The registry's copies by their Services, until their namespace can be read.
         self._recalled: dict[Key, list[Copy]] = {}
         self._names = Names(name, self.reserved)
@@ -61,11 +66,15 @@ class KubernetesSource(Source):
         )
         self._exporter = Exporter(api, name, self._is_readable, self._announce)
 
-    def _watches_of(self, namespace: str) -> tuple[Watch[Service], Watch[Slice]]:
+    def _watches_of(
+        self, namespace: str
+    ) -> tuple[Watch[KubernetesService], Watch[Slice]]:
         services = path_of("services", namespace)
         slices = path_of("endpointslices", namespace)
         return (
-            Watch(self._api, services, Service, self._on_service, self._on_state),
+            Watch(
+                self._api, services, KubernetesService, self._on_service, self._on_state
+            ),
             Watch(self._api, slices, Slice, self._on_slice, self._on_state),
         )
 
@@ -116,7 +125,9 @@ class KubernetesSource(Source):
         copies = self.reserved.copies if gaps else ()
         return [copy for copy in copies if service_in(copy.origin) in gaps]
 
-    def _decide_names(self, services: list[Service], errors: Collection[str]) -> None:
+    def _decide_names(
+        self, services: list[KubernetesService], errors: Collection[str]
+    ) -> None:
         asking: dict[str, dict[str, list[Joined]]] = {}
         for service in services:
             joined = self._joined[key := service.metadata.key]
@@ -141,7 +152,7 @@ class KubernetesSource(Source):
             f"namespace {name}: its copies may be outdated: {error}"
             for name, error in errors.items()
         ]
-        wanted, warnings, kept = list[Wanted](), list[str](), set[str]()
+        wanted, warnings, kept = list[WantedInstance](), list[str](), set[str]()
         partial: set[str] = set()
         problems += self._pods.problems() if self._pods else []
         losses: dict[str, str] = {}
@@ -230,7 +241,9 @@ class KubernetesSource(Source):
         if not self.error:
             self.changed()
 
-    def _on_service(self, former: Service | None, new: Service | None) -> None:
+    def _on_service(
+        self, former: KubernetesService | None, new: KubernetesService | None
+    ) -> None:
         service = new or former
         assert service is not None
         key = service.metadata.key
@@ -292,5 +305,5 @@ def _by_service(copies: Iterable[Copy]) -> dict[Key, list[Copy]]:
     return found
 
 
-def _age(service: Service) -> tuple[str, Key]:
+def _age(service: KubernetesService) -> tuple[str, Key]:
     return service.metadata.creation_timestamp or "", service.metadata.key

@@ -16,7 +16,7 @@ from registry.copying.sync.kubernetes.api import (
     extend,
     whole,
 )
-from registry.copying.sync.kubernetes.objects import Key, Service, Slice
+from registry.copying.sync.kubernetes.objects import Key, KubernetesService, Slice
 from registry.copying.sync.kubernetes.pod_labels import LabelledPod
 from registry.copying.sync.source import NOT_READ
 
@@ -27,7 +27,7 @@ MIN_PAUSE_S, MAX_PAUSE_S = 0.1, 5.0
 # a quiet watch from a dead connection.
 WATCH_SHARE = 0.75
 
-T = TypeVar("T", Service, Slice, LabelledPod)
+T = TypeVar("T", KubernetesService, Slice, LabelledPod)
 
 
 class _Position(msgspec.Struct):

@@ -57,7 +57,7 @@ class Confirmation(Struct):
     names: list[str]
 
 
-class Wanted(Struct, frozen=True):
+class TokenPageQuery(Struct, frozen=True):
     """One page of the list."""
 
     limit: int
@@ -101,7 +101,7 @@ class TokenSurvey:
         names = await self._covering(entries, self._gate.cluster.grants_of_account)
         return sorted(names)[:MAX_NAMES]
 
-    async def page(self, wanted: Wanted) -> TokenList:
+    async def page(self, wanted: TokenPageQuery) -> TokenList:
         """Merge a page of the cluster and one of each file, up to the earliest end."""
         answers = await self._ask(_LIST, wanted, _Page)
         files = {member: page for member, page in answers.items() if page}
@@ -193,11 +193,11 @@ class TokenSurvey:
         return names
 
     async def _list_file(self, question: bytes) -> bytes:
-        file, wanted = self._gate.tokens, decode(question, type=Wanted)
+        file, wanted = self._gate.tokens, decode(question, type=TokenPageQuery)
         return encode(await self._page(wanted, file.entries if file else ()))
 
     async def _page(
-        self, wanted: Wanted, tokens: Iterable[StoredToken | TokenEntry]
+        self, wanted: TokenPageQuery, tokens: Iterable[StoredToken | TokenEntry]
     ) -> _Page:
         after, search = wanted.after.rpartition(":")[::2], wanted.search.lower()
         found = defaultdict(list)

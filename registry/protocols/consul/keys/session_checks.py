@@ -16,7 +16,7 @@ from registry.names.prefix_patterns import matches
 from registry.protocols.consul import nodes
 from registry.protocols.consul.writing import ids
 from registry.protocols.consul.writing.checks import ID_PREFIX
-from registry.protocols.consul.writing.ids import Client, Found, has_check
+from registry.protocols.consul.writing.ids import Client, IdLookup, has_check
 from registry.protocols.scope import Scope
 from registry.wording.visible import visible
 
@@ -56,7 +56,7 @@ def _ties(
             yield Tie(owner.service_id)
 
 
-def _own(found: Found, client: Client) -> Registration | None:
+def _own(found: IdLookup, client: Client) -> Registration | None:
     """Return what was found, if the client has registered it, or runs at its host."""
     owner = found.registration
     if owner is None or client.owns(owner):

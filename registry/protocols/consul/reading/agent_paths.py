@@ -37,7 +37,7 @@ from registry.protocols.consul.reading.live_query import PIECE
 from registry.protocols.consul.reading.query_cache import ANSWER_WITHIN_S
 from registry.protocols.consul.writing.ids import (
     Client,
-    Found,
+    IdLookup,
     find_service,
     has_ended,
     own_registrations,
@@ -227,11 +227,11 @@ class AgentPaths:
         client = client_of(request, self._context.config)
         own = self._scope(request, Right.DISCOVER, Right.REGISTER)
         found = find_service(own, consul_id, client)
-        if found == Found() and not has_ended(own, consul_id, client):
+        if found == IdLookup() and not has_ended(own, consul_id, client):
             found = find_service(
                 self._scope(request, Right.DISCOVER), consul_id, client
             )
-        if found == Found():
+        if found == IdLookup():
             seen = self._scope(request, Right.DISCOVER)
             meant = await self._context.short_ids.meant(consul_id, seen.covers)
             if meant and meant != consul_id:

@@ -29,7 +29,7 @@ from registry.protocols.consul import annotations
 from registry.protocols.consul.writing.checks import is_made_up
 from registry.protocols.consul.writing.definitions import without_definition
 from registry.protocols.consul.writing.ids import Chosen, Client
-from registry.protocols.consul.writing.services import Service
+from registry.protocols.consul.writing.services import SentService
 from registry.protocols.scope import annotations_for
 
 # Enough for the machines of a rolling move that have not stopped yet.
@@ -57,7 +57,7 @@ class Former(msgspec.Struct, frozen=True):
 
 
 def registered(
-    service: Service,
+    service: SentService,
     chosen: Chosen,
     client: Client,
     former: Former | None,
@@ -193,7 +193,7 @@ def _kept_checks(
     return [check for check in before.checks if check.is_reported or not has_moved]
 
 
-def _not_renamed(kept: list[NamedCheck], service: Service) -> list[NamedCheck]:
+def _not_renamed(kept: list[NamedCheck], service: SentService) -> list[NamedCheck]:
     """Drop ``service:ID`` if it became ``service:ID:1``: no client would report it."""
     new_ids = {check.id for check in service.request.checks}
     if not new_ids:

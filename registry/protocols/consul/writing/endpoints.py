@@ -336,7 +336,7 @@ def _maintenance(request: Request) -> tuple[bool, str]:
     return is_on, _text_option(request, "reason", limits.MAX_REASON_LENGTH)
 
 
-def _describe(request: Request, service: services.Service) -> None:
+def _describe(request: Request, service: services.SentService) -> None:
     """Tell the audit log and the log of refusals what a request is about."""
     request[parse.SUBJECT] = {
         "name": service.request.name,

@@ -34,7 +34,7 @@ from registry.model import Registration, ServiceId
 from registry.names.addresses import canonical_host
 from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.writing.checks import ID_PREFIX
-from registry.protocols.consul.writing.services import Service
+from registry.protocols.consul.writing.services import SentService
 from registry.protocols.scope import Scope, wanted_id
 
 # Clients find their registrations by derived ids, so none of this can ever change.
@@ -79,7 +79,7 @@ class Client(Struct, frozen=True, gc=False):
         return nodes.annotated(catalog, annotations.ORIGIN, self.origin)
 
 
-class Found(Struct, frozen=True, gc=False):
+class IdLookup(Struct, frozen=True, gc=False):
     """The result of a look-up."""
 
     registration: Registration | None = None
@@ -117,7 +117,7 @@ def _derived(consul_id: str, scope: str) -> ServiceId:
     return ServiceId(f"{readable}~{digest}")
 
 
-def id_to_register(scope: Scope, service: Service, client: Client) -> Chosen:
+def id_to_register(scope: Scope, service: SentService, client: Client) -> Chosen:
     """Return the id for a registration, which replaces any holder of that id."""
     consul_id = service.consul_id
     known = next(iter(own_registrations(scope, consul_id, client)), None)
@@ -141,7 +141,7 @@ def id_to_register(scope: Scope, service: Service, client: Client) -> Chosen:
 
 
 def _at_its_address(
-    scope: Scope, service: Service, client: Client
+    scope: Scope, service: SentService, client: Client
 ) -> Registration | None:
     """Find the node's registration by its address, as it may have a private id."""
     catalog, request = scope.catalog, service.request
@@ -155,7 +155,7 @@ def _at_its_address(
     return None
 
 
-def _gives_way(holder: Registration, service: Service, client: Client) -> bool:
+def _gives_way(holder: Registration, service: SentService, client: Client) -> bool:
     """True if another client's registration counts as an earlier run of the service."""
     request = service.request
     if holder.name != request.name or client.is_alone:
@@ -183,10 +183,10 @@ def own_registrations(
     return own
 
 
-def find_service(scope: Scope, consul_id: str, client: Client) -> Found:
+def find_service(scope: Scope, consul_id: str, client: Client) -> IdLookup:
     """Return the registration that a client means by the id of a service."""
     if own := own_registrations(scope, consul_id, client):
-        return Found(own[0], is_certain=True)
+        return IdLookup(own[0], is_certain=True)
     plain = scope.exact(plain_id(consul_id))
     if client.node:
         is_derived = scope.catalog.instances.annotated.of(annotations.ID, consul_id)
@@ -196,9 +196,9 @@ def find_service(scope: Scope, consul_id: str, client: Client) -> Found:
             if annotations.consul_id(each) == consul_id and scope.covers(each.name)
         )
     if client.has_own_agent or has_ended(scope, consul_id, client):
-        return Found()
+        return IdLookup()
     if plain is not None and annotations.consul_id(plain) != consul_id:
-        return Found(plain, is_certain=True)  # The client sent a derived id.
+        return IdLookup(plain, is_certain=True)  # The client sent a derived id.
     named = nodes.annotated(scope.catalog, annotations.ID, consul_id)
     derived = (each for each in named if each is not plain)
     return _of_others(
@@ -207,21 +207,21 @@ def find_service(scope: Scope, consul_id: str, client: Client) -> Found:
     )
 
 
-def find_check(scope: Scope, check_id: str, client: Client) -> Found:
+def find_check(scope: Scope, check_id: str, client: Client) -> IdLookup:
     """Return the registration that has the check which a client means."""
     owners = iter(scope.catalog.results.owners(check_id))
     only = scope.exact(next(owners, ""))
     # Nearly every report ends here, and needs no private id.
     if only and only.name and client.owns(only) and next(owners, None) is None:
-        return Found(only, is_certain=True)
+        return IdLookup(only, is_certain=True)
     for consul_id in _services_named_in(check_id):
         for own in own_registrations(scope, consul_id, client):
             if has_check(own, check_id):
-                return Found(own, is_certain=True)
+                return IdLookup(own, is_certain=True)
     if (newest := own_with_check(scope, check_id, client)) is not None:
-        return Found(newest, is_certain=True)
+        return IdLookup(newest, is_certain=True)
     if client.is_alone:
-        return Found()
+        return IdLookup()
     here = nodes.at_host(scope.catalog, client.origin)
     found = _of_others(
         filter(None, _owners(scope, check_id)),
@@ -231,7 +231,7 @@ def find_check(scope: Scope, check_id: str, client: Client) -> Found:
         consul_id = annotations.consul_id(found.registration)
         has_own = own_registrations(scope, consul_id, client)
         if has_own or has_ended(scope, consul_id, client):
-            return Found()
+            return IdLookup()
     return found
 
 
@@ -264,7 +264,7 @@ def has_check(owner: Registration, check_id: str) -> bool:
     return place_of(owner, check_id) is not None
 
 
-def find_displaced(scope: Scope, check_id: str, client: Client) -> Found:
+def find_displaced(scope: Scope, check_id: str, client: Client) -> IdLookup:
     """Return the registration with this TTL check that has lost its address.
 
     It is certain if it is the client's own.
@@ -272,9 +272,9 @@ def find_displaced(scope: Scope, check_id: str, client: Client) -> Found:
     replaced = scope.catalog.tombstones.replaced_with(check_id)
     owners = [r for r in replaced if scope.covers(r.name)]
     if owned := [owner for owner in owners if client.owns(owner)]:
-        return Found(max(owned, key=lambda owner: owner.generation), is_certain=True)
+        return IdLookup(max(owned, key=lambda owner: owner.generation), is_certain=True)
     if client.is_alone:
-        return Found()
+        return IdLookup()
     here = (r for r in owners if canonical_host(r.host) == client.origin)
     return _of_others(owners, here)
 
@@ -335,7 +335,7 @@ def _namesakes(
 
 def _of_others(
     candidates: Iterable[Registration], at_its_host: Iterable[Registration]
-) -> Found:
+) -> IdLookup:
     """Choose the only candidate, or the only candidate at the client's host."""
     found = _only(candidates)
     if found.is_ambiguous and (near := _only(at_its_host)).registration:
@@ -343,6 +343,6 @@ def _of_others(
     return found
 
 
-def _only(candidates: Iterable[Registration]) -> Found:
+def _only(candidates: Iterable[Registration]) -> IdLookup:
     some = list(islice(candidates, 2))
-    return Found(some[0]) if len(some) == 1 else Found(is_ambiguous=bool(some))
+    return IdLookup(some[0]) if len(some) == 1 else IdLookup(is_ambiguous=bool(some))

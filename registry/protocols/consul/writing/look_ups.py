@@ -14,7 +14,7 @@ from registry.model import Registration
 from registry.names.prefix_patterns import matches
 from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.writing import ids
-from registry.protocols.consul.writing.ids import Found, has_check
+from registry.protocols.consul.writing.ids import IdLookup, has_check
 from registry.protocols.consul.writing.writer import Writer
 from registry.protocols.plain_errors import shown
 
@@ -94,35 +94,35 @@ def _is_elsewhere(writer: Writer, check_id: str) -> bool:
     )
 
 
-def _find_check(writer: Writer, check_id: str) -> Found:
+def _find_check(writer: Writer, check_id: str) -> IdLookup:
     """As on an agent, the id belongs to the check that was registered last."""
     if (record := record_with(writer, check_id)) is not None:
         guest = ids.own_with_check(writer.scope, check_id, writer.client)
         if guest is None or guest.generation < record.generation:
-            return Found(record, is_certain=True)
+            return IdLookup(record, is_certain=True)
     return ids.find_check(writer.scope, check_id, writer.client)
 
 
-async def _revived(writer: Writer, check_id: str, present: Found) -> Found:
+async def _revived(writer: Writer, check_id: str, present: IdLookup) -> IdLookup:
     """Revive the check's registration if another service has taken its address.
 
     Another client's is revived only if no ``present`` registration can be meant.
     """
     found = ids.find_displaced(writer.scope, check_id, writer.client)
-    if found.registration is None or not (found.is_certain or present == Found()):
+    if found.registration is None or not (found.is_certain or present == IdLookup()):
         return present
     try:
         await writer.registrar.heartbeat(
             found.registration.service_id, deadline_s=writer.deadline_s
         )
     except UnknownServiceId:
-        return Found()
+        return IdLookup()
     return found
 
 
 async def _look_up(
-    writer: Writer, find: Callable[[], Found], *, must_be_recent: bool = False
-) -> Found:
+    writer: Writer, find: Callable[[], IdLookup], *, must_be_recent: bool = False
+) -> IdLookup:
     """Find a registration that the client may change."""
     writer.rights.permit_any()
     found = find()
@@ -132,7 +132,7 @@ async def _look_up(
     return found
 
 
-def _why_not(writer: Writer, found: Found) -> str:
+def _why_not(writer: Writer, found: IdLookup) -> str:
     if found.is_ambiguous:
         return _AMBIGUOUS
     narrow = "" if writer.rights.covers_all() else _NARROW

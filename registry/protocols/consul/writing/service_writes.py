@@ -10,7 +10,7 @@ from registry.model import COPY_MARK, Registration, RegistrationRequest, Status
 from registry.names.addresses import canonical_host
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing import changes, check_writes, ids, look_ups
-from registry.protocols.consul.writing.services import EXCLUSIVE_KEY, Service
+from registry.protocols.consul.writing.services import EXCLUSIVE_KEY, SentService
 from registry.protocols.consul.writing.writer import FINALIZE, Writer
 from registry.protocols.writes import repeated
 from registry.wire.explanations import ClientTrouble
@@ -20,7 +20,7 @@ _OR_AGENTS = ", or a check, or set SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE=tru
 
 
 async def register(
-    writer: Writer, service: Service, *, keeps_checks: bool = True
+    writer: Writer, service: SentService, *, keeps_checks: bool = True
 ) -> None:
     """Make or replace a registration."""
     writer.rights.permit(service.request.name)
@@ -28,7 +28,7 @@ async def register(
     await finish_registering(writer, service)
 
 
-async def finish_registering(writer: Writer, service: Service) -> None:
+async def finish_registering(writer: Writer, service: SentService) -> None:
     """End older registrations with this id, and take its checks' ids from the node."""
     # This replica has caught up by now, and may see an older registration.
     own = ids.own_registrations(writer.scope, service.consul_id, writer.client)
@@ -40,7 +40,11 @@ async def finish_registering(writer: Writer, service: Service) -> None:
 
 
 async def try_to_register(
-    writer: Writer, service: Service, keeps_checks: bool, *, must_be_new: bool = False
+    writer: Writer,
+    service: SentService,
+    keeps_checks: bool,
+    *,
+    must_be_new: bool = False,
 ) -> None:
     """Try once. A lost race raises RegistrationChanged or ServiceIdTaken."""
     chosen = ids.id_to_register(writer.scope, service, writer.client)

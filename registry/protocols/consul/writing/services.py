@@ -38,7 +38,7 @@ _NO_MESH = "is not supported, as this registry has no service mesh"
 _ANNOTATED = key_set(("EnableTagOverride", "Ports", "TaggedAddresses", "Weights"))
 
 
-class Service(Struct, frozen=True, gc=False):
+class SentService(Struct, frozen=True, gc=False):
     """What a client wants to register."""
 
     # The id by which the client knows the service.
@@ -78,17 +78,17 @@ class CatalogEntry(Struct, frozen=True, gc=False):
     """The body of ``catalog/register``."""
 
     node: Node
-    service: Service | None
+    service: SentService | None
     checks: tuple[CatalogCheck, ...]
 
 
-def of_agent(body: Document, default_host: str) -> Service:
+def of_agent(body: Document, default_host: str) -> SentService:
     """Read ``agent/service/register``; ``default_host`` stands in for ``Address``."""
     service = _service(body, "Name", _host(body) or default_host)
     request = service.request
     address = Address(request.host, request.port)
     named = checks.of_service(body, service.consul_id, address)
-    return Service(service.consul_id, replace(request, checks=named))
+    return SentService(service.consul_id, replace(request, checks=named))
 
 
 def of_catalog(body: Document, known_address: str = "") -> CatalogEntry:
@@ -161,7 +161,7 @@ def _are_addresses(tagged: dict[str, object]) -> bool:
     return len(tagged) <= MAX_NODE_ADDRESSES and all(map(_is_short_text, texts))
 
 
-def _on_node(sent: Document, node: Node, known_address: str) -> Service:
+def _on_node(sent: Document, node: Node, known_address: str) -> SentService:
     node_address = node.address
     if known_address and (node.skips_update or not node_address):
         node_address = known_address
@@ -178,10 +178,10 @@ def _on_node(sent: Document, node: Node, known_address: str) -> Service:
         annotations.SPELLING: annotations.spelling_of(own_host),
     }
     pairs = request.annotations + tuple(pair for pair in more.items() if pair[1])
-    return Service(service.consul_id, replace(request, annotations=pairs))
+    return SentService(service.consul_id, replace(request, annotations=pairs))
 
 
-def _service(sent: Document, name_key: str, host: str) -> Service:
+def _service(sent: Document, name_key: str, host: str) -> SentService:
     if sent.free_text("Kind") not in ("", "typical"):
         raise sent.invalid("Kind", _NO_MESH)
     # An empty object asks for a sidecar with all defaults.
@@ -211,7 +211,7 @@ def _service(sent: Document, name_key: str, host: str) -> Service:
         ttl_seconds=0.0,
     )
     consul_id = sent.text("ID" if sent.get("ID") else name_key, MAX_ID_LENGTH)
-    return Service(consul_id, request)
+    return SentService(consul_id, request)
 
 
 def _by_our_rule(field: str, sent: Document, key: str) -> Any:

@@ -16,9 +16,9 @@ from registry.model import Registration
 from registry.names.labels import labels_of
 from registry.protocols.eureka.reading.entries import Mirrored, described
 from registry.protocols.eureka.reading.lists import (
-    Action,
     Application,
     ApplicationList,
+    DeltaAction,
     Run,
     parts,
 )
@@ -50,7 +50,7 @@ class Format(Protocol):
 
     def instance(self, entry: Mirrored, heartbeat_ms: int) -> bytes: ...
     def kept(self, entry: Mirrored) -> bytes: ...
-    def instance_end(self, action: Action) -> bytes: ...
+    def instance_end(self, action: DeltaAction) -> bytes: ...
     def application(self, app: str) -> bytes: ...
     def applications(self, version: int, hashcode: str) -> bytes: ...
     def root(self, name: str) -> tuple[bytes, bytes]: ...
@@ -70,7 +70,7 @@ class _Json:
             entry.json = self.instance(entry, entry.sighting.instance.last_heartbeat_ms)
         return entry.json
 
-    def instance_end(self, action: Action) -> bytes:
+    def instance_end(self, action: DeltaAction) -> bytes:
         return f',"actionType":"{action}"}}'.encode()
 
     def application(self, app: str) -> bytes:
@@ -101,7 +101,7 @@ class _Xml:
             entry.xml = self.instance(entry, entry.sighting.instance.last_heartbeat_ms)
         return entry.xml
 
-    def instance_end(self, action: Action) -> bytes:
+    def instance_end(self, action: DeltaAction) -> bytes:
         return f"<actionType>{action}</actionType></instance>".encode()
 
     def application(self, app: str) -> bytes:
@@ -125,7 +125,7 @@ def instance_document(form: Format, entry: Mirrored, heartbeat_ms: int) -> bytes
     """Return the answer about one instance."""
     start, end = form.root("instance")
     text = form.instance(entry, heartbeat_ms)
-    return start + text + form.instance_end(Action.ADDED) + end
+    return start + text + form.instance_end(DeltaAction.ADDED) + end
 
 
 def application_document(form: Format, application: Application) -> Iterator[bytes]:

@@ -24,7 +24,7 @@ MayRead = Callable[[str], bool]
 ByApp = dict[str, list[Mirrored]]
 
 
-class Action(StrEnum):
+class DeltaAction(StrEnum):
     """What a client does with an instance of a delta."""
 
     ADDED = "ADDED"
@@ -33,7 +33,7 @@ class Action(StrEnum):
 
 
 # Instances of one application, with one action.
-Run = tuple[Action, list[Mirrored]]
+Run = tuple[DeltaAction, list[Mirrored]]
 Application = tuple[str, list[Run]]
 
 
@@ -76,7 +76,7 @@ def whole(state: State, may_read: MayRead) -> Steps[ApplicationList]:
     shown, _ = yield from _shown(state.entries, may_read)
     hashcode = yield from _hashcode(shown)
     by_app = yield from _by_app(shown)
-    return ApplicationList(state.version, hashcode, _sorted(Action.ADDED, by_app))
+    return ApplicationList(state.version, hashcode, _sorted(DeltaAction.ADDED, by_app))
 
 
 def delta(state: State, may_read: MayRead) -> Steps[ApplicationList]:
@@ -118,7 +118,12 @@ def delta(state: State, may_read: MayRead) -> Steps[ApplicationList]:
             else:
                 (added if is_new else modified).append(entry)
         yield
-    actions = (Action.ADDED, Action.MODIFIED, Action.DELETED, Action.MODIFIED)
+    actions = (
+        DeltaAction.ADDED,
+        DeltaAction.MODIFIED,
+        DeltaAction.DELETED,
+        DeltaAction.MODIFIED,
+    )
     applications = ((app, list(zip(actions, runs[app], strict=True))) for app in runs)
     return ApplicationList(state.version, hashcode, applications)
 
@@ -157,7 +162,9 @@ def replacing_delta(state: State, may_read: MayRead) -> Steps[ApplicationList]:
         if neighbours := [e for e in present[app] if e.names.address in vacated]:
             added[app] = neighbours
         yield
-    applications = chain(_sorted(Action.DELETED, former), _sorted(Action.ADDED, added))
+    applications = chain(
+        _sorted(DeltaAction.DELETED, former), _sorted(DeltaAction.ADDED, added)
+    )
     return ApplicationList(state.version, hashcode, applications)
 
 
@@ -224,7 +231,7 @@ def _by_app(entries: list[Mirrored]) -> Steps[ByApp]:
     return found
 
 
-def _sorted(action: Action, by_app: ByApp) -> Iterator[Application]:
+def _sorted(action: DeltaAction, by_app: ByApp) -> Iterator[Application]:
     for app, entries in by_app.items():
         yield app, [(action, sorted(entries, key=attrgetter("names.address")))]
 

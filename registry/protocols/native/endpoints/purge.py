@@ -119,7 +119,7 @@ class PurgeApi(Endpoints):
                     return struct_response(Purged(removed, more=True))
         return struct_response(Purged(removed + await self._remove(batch), more=False))
 
-    async def _wanted(self, request: web.Request) -> options.Wanted:
+    async def _wanted(self, request: web.Request) -> options.PurgeRequest:
         """Parse and permit a request, and wait for all acknowledged writes."""
         wanted = options.wanted(request)
         request[SUBJECT] = {"match": wanted.match}
@@ -142,7 +142,7 @@ class PurgeApi(Endpoints):
         return wanted
 
     async def _matching(
-        self, request: web.Request, wanted: options.Wanted, index: int
+        self, request: web.Request, wanted: options.PurgeRequest, index: int
     ) -> AsyncIterator[_Thing]:
         patterns, is_of_services = (wanted.match,), wanted.kind in _OF_SERVICES
         async for some in self._lane.slices(self._things(request, wanted.kind)):
@@ -283,7 +283,7 @@ class PurgeApi(Endpoints):
         return done
 
 
-def _is_numbered(name: str, wanted: options.Wanted) -> bool:
+def _is_numbered(name: str, wanted: options.PurgeRequest) -> bool:
     """True if the part after the prefix has a number, as generated names do."""
     prefix = prefix_of(wanted.match)
     return prefix is None or _NUMBERED.match(name, len(prefix)) is not None

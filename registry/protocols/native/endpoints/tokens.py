@@ -10,7 +10,7 @@ from registry.fields import Table
 from registry.http.access.gate import demand
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.managing.manager import Author, TokenManager
-from registry.http.access.managing.survey import Wanted
+from registry.http.access.managing.survey import TokenPageQuery
 from registry.http.access.token_file import digest_of, mint
 from registry.http.answers import INDEX_HEADER, fast_struct_response, read_headers
 from registry.http.guard import grant_of
@@ -34,7 +34,7 @@ class TokensApi(Endpoints):
     @handles("GET /tokens")
     async def page(self, request: web.Request) -> web.Response:
         given = parameters.values(tokens.PAGE, request.query)
-        wanted = Wanted(given.pop("limit", options.MAX_PAGE), **given)
+        wanted = TokenPageQuery(given.pop("limit", options.MAX_PAGE), **given)
         provenance = await self._context.reach(options.consistency(request.rel_url))
         headers = read_headers(self._context.catalog.index, provenance)
         page = await self._manager.survey.page(wanted)

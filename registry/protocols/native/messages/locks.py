@@ -84,7 +84,7 @@ _NEVER_WAITS = (
 )
 
 
-class Wanted(NamedTuple):
+class LockRequest(NamedTuple):
     """The body of a request for a lock."""
 
     ttl_seconds: float = DEFAULT_TTL_S
@@ -123,7 +123,7 @@ def _misplaced(query: Query) -> str:
     return next(meant, "")[:MAX_SHOWN_CHARS]
 
 
-def wanted(name: str, query: Query, body: bytes) -> Wanted:
+def wanted(name: str, query: Query, body: bytes) -> LockRequest:
     """Parse a request for the lock with this name. Its body is optional.
 
     It ignores no field: a holder that is wrong about its TTL works on without the lock.
@@ -142,7 +142,7 @@ def wanted(name: str, query: Query, body: bytes) -> Wanted:
             raise invalid(field[:MAX_SHOWN_CHARS], rule)
         if value != fields[meant]:
             raise invalid(meant, "was sent twice, with different values")
-    found = Wanted(**Reading(fields).values(_TERMS))
+    found = LockRequest(**Reading(fields).values(_TERMS))
     if (service := elected_service(name)) and not found.service_id:
         raise invalid("service_id", f"is missing: only an instance can lead {service}")
     if found.service_id and not service:

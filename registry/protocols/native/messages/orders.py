@@ -22,7 +22,7 @@ from registry.http.reading.json_body import optional_object
 from registry.http.reading.known_fields import KnownFields
 from registry.http.warnings import Warn, ignore
 from registry.registration.drains import DrainRequest
-from registry.routing.breakers.control import Action, Order
+from registry.routing.breakers.control import BreakerAction, Order
 from registry.wire.traffic import MAX_PCT, MIN_PCT
 
 MIN_SECONDS = 1.0
@@ -128,11 +128,11 @@ def maintenance(body: bytes, warn: Warn = ignore) -> str:
     return wanted.reason
 
 
-def breaker(action: Action, body: bytes, warn: Warn = ignore) -> Order:
+def breaker(action: BreakerAction, body: bytes, warn: Warn = ignore) -> Order:
     """Parse the body of an order to a breaker. Only a reset needs no body."""
     reading = _reading(body, _KNOWN_OF_BREAKER, warn)
     reason = reading.values([_REASON]).get("reason", "")
-    if action is Action.RESET:
+    if action is BreakerAction.RESET:
         return Order(action, reason)
     if not reason:
         raise invalid("reason", "is missing: it tells other people why")

@@ -36,7 +36,7 @@ from registry.locks.state.limits import ELECTION_PREFIX, elected_service
 from registry.model import ServiceId, ServiceName
 from registry.names.remote_names import DATACENTER_PATTERN
 from registry.protocols.native.messages import report_rules
-from registry.routing.breakers.control import Action
+from registry.routing.breakers.control import BreakerAction
 from registry.wire.leaks import PurgeKind
 
 Query = MultiMapping[str]
@@ -210,7 +210,7 @@ CONTENDER = InPath(
     "An id that the client has made for this one grant, such as a UUID",
 )
 TOKEN = InPath("token_name", fields.any_text(100), "The name of the token")
-ACTION = InPath("action", one_of(Action), "The new state of the breaker")
+ACTION = InPath("action", one_of(BreakerAction), "The new state of the breaker")
 NODE_ID = InPath(
     "node_id", Kind(_node_id, text(63, 1).schema), "The name of the replica"
 )

@@ -26,7 +26,7 @@ SELECTION = (MATCH, FORCE, NUMBERED)
 
 
 @dataclass(frozen=True, slots=True)
-class Wanted:
+class PurgeRequest:
     """What a client wants to remove."""
 
     kind: str
@@ -35,12 +35,14 @@ class Wanted:
     numbered: bool
 
 
-def wanted(request: Request) -> Wanted:
+def wanted(request: Request) -> PurgeRequest:
     """Raises InvalidField, also for a pattern that matches everything."""
     kind, query = parameters.PURGE_KIND.read(request), request.query
     if (match := MATCH.read(query) or "") in ("", "*"):
         raise invalid(MATCH.name, "must be a name, or a prefix that is not empty and *")
-    return Wanted(kind, match, bool(FORCE.read(query)), bool(NUMBERED.read(query)))
+    return PurgeRequest(
+        kind, match, bool(FORCE.read(query)), bool(NUMBERED.read(query))
+    )
 
 
 def index(request: Request) -> int:

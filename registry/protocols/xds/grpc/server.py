@@ -13,7 +13,7 @@ import structlog
 from registry.config.settings import Address
 from registry.errors import RegistryError, TooManyWatchers
 from registry.http.access.certificates import Certificates, Pem
-from registry.http.request import Caller
+from registry.http.request import ConnectionPeer
 from registry.names.addresses import canonical_host
 from registry.protocols import listening
 from registry.protocols.frontend import CannotListen
@@ -192,12 +192,12 @@ class Server:
             context.set_details("the registry failed; its log says why")
 
 
-def _caller(context: Any) -> Caller:
+def _caller(context: Any) -> ConnectionPeer:
     """A peer is written as ``ipv4:10.0.0.1:4711`` or ``ipv6:%5B::1%5D:4711``."""
     host = unquote(context.peer()).partition(":")[2].rpartition(":")[0]
     known = context.auth_context()
     names = [*known.get("peer_dns", ()), *known.get("peer_uri", ())]
-    return Caller(
+    return ConnectionPeer(
         canonical_host(host), names=[name.decode(errors="replace") for name in names]
     )
 

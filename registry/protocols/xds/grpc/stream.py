@@ -35,7 +35,7 @@ from registry.errors import (
 from registry.http.access.gate import LOCAL
 from registry.http.access.grants import EVERY, Grant, Right
 from registry.http.fillers import Filler
-from registry.http.request import Caller
+from registry.http.request import ConnectionPeer
 from registry.protocols.frontend import Context
 from registry.protocols.xds import resources
 from registry.protocols.xds.endpoints import without_endpoints
@@ -120,7 +120,7 @@ class Call:
     is_delta: bool
     # None: ADS, where each request names its type.
     kind: ResourceType | None
-    caller: Caller
+    caller: ConnectionPeer
     # The client's address and port.
     peer: str
     authorization: str = field(repr=False)
@@ -152,7 +152,7 @@ class Shared:
         ] = {}
 
     async def listed(
-        self, kind: ResourceType, client: Client, caller: resources.Caller
+        self, kind: ResourceType, client: Client, caller: resources.ClientContext
     ) -> frozenset[str]:
         """Return what a wildcard stands for. The streams share this set."""
         names = await self.cache.names(kind, client, caller)
@@ -493,7 +493,7 @@ class Stream:
         if only := node.metadata.fields.get(SERVICES_KEY):
             self._bound(len(only.list_value.values))
             self._only = frozenset(name.string_value for name in only.list_value.values)
-        self._caller = resources.Caller(
+        self._caller = resources.ClientContext(
             zone=node.locality.zone[:_SHOWN_CHARS],
             wants_stable_names=_is_set(node, STABLE_NAMES_KEY),
             wants_remote_services=_is_set(node, REMOTE_SERVICES_KEY),

@@ -18,7 +18,7 @@ from registry.client import (
     Unavailable,
 )
 from registry.client.asking.asker import Asker
-from registry.client.asking.caller import Caller
+from registry.client.asking.caller import CallerName
 from registry.client.asking.transport import HttpTransport
 from registry.client.locking.locks import Locks
 from registry.client.presence.registrations import Registrations
@@ -169,7 +169,7 @@ async def test_unresolvable_replica_does_not_prevent_registration() -> None:
             random=lambda: 0.0,
         )
         registrations = Registrations(
-            asker, Caller(), timeout_s=5.0, locks=Locks(asker)
+            asker, CallerName(), timeout_s=5.0, locks=Locks(asker)
         )
         me = await registrations.prepare("web", host="", port=80, drain_s=0, details={})
         await registrations.begin(me)

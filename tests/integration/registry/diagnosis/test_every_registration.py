@@ -7,7 +7,7 @@ import pytest
 
 from registry.catalog.commands import SCHEMA
 from registry.catalog.rules import SchemaOf
-from registry.registration.registrar import Settings
+from registry.registration.registrar import RegistrationDefaults
 from tests.support.api.crowds import DB, SLOW, fail, read, run, separate, serving
 from tests.support.api.harness import Harness
 from tests.support.api.tokens import SHOP, by, gate_of
@@ -256,7 +256,7 @@ async def test_advice_says_why_no_body_is_kept(check_id: str) -> None:
 async def test_advice_promises_a_revival_only_if_a_heartbeat_revives(
     schema: int,
 ) -> None:
-    settings = Settings(ttl_seconds=300, exclusive=True)
+    settings = RegistrationDefaults(ttl_seconds=300, exclusive=True)
     async with serving(schema=schema, settings=settings) as harness:
         await harness.register(SHOP)
         await harness.register(SHOP | {"name": "cafe", "service_id": "cafe-1"})

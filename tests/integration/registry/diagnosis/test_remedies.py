@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from registry.model import REPORTED_KIND, NamedCheck
-from registry.registration.registrar import Settings
+from registry.registration.registrar import RegistrationDefaults
 from tests.integration.registry.protocols.consul.writing.machines import (
     TTL,
     B,
@@ -18,7 +18,7 @@ from tests.support.api.crowds import run, separate, serving
 from tests.support.api.harness import Answer, Harness
 from tests.support.api.tokens import by, gate_of
 
-EXCLUSIVE = Settings(300.0, exclusive=True)
+EXCLUSIVE = RegistrationDefaults(300.0, exclusive=True)
 WEB = {"Name": "web", "Address": "10.0.0.5", "Port": 80}
 QUEUE = NamedCheck(id="queue", kind=REPORTED_KIND)
 META = '"Meta": {"registry-exclusive": "false"}'

@@ -9,7 +9,7 @@ from aiohttp import ClientSession, UnixConnector
 
 from registry.catalog.rules import SchemaOf
 from registry.model import FROM_ELSEWHERE, NamedCheck, Registration, Status
-from registry.registration.registrar import Settings
+from registry.registration.registrar import RegistrationDefaults
 from tests.support.api.harness import LOOPBACK, Answer, Harness, running
 from tests.support.api.tokens import SHOP, by, gate_of
 
@@ -210,7 +210,9 @@ async def test_starting_instance_waits_for_its_checks(
 ) -> None:
     first = Status.STARTING if by_setting else Status.HEALTHY
     fields = {"separate": separate, "initialStatus": None if by_setting else "starting"}
-    async with running(settings=Settings(300.0, initial_status=first)) as api:
+    async with running(
+        settings=RegistrationDefaults(300.0, initial_status=first)
+    ) as api:
         assert not warnings(await api.register(SHOP | {"checks": [REPORTED]} | fields))
         assert await shown(api) == ("starting", "waiting: db: no report yet")
         await beat(api, check="db", status="healthy")
@@ -258,7 +260,7 @@ async def test_origin_is_kept_only_for_http_checks(
 
 
 async def test_token_reports_only_for_its_own_service() -> None:
-    settings = Settings(300.0, exclusive=True)
+    settings = RegistrationDefaults(300.0, exclusive=True)
     async with running(gate=gate_of("shop", "guest"), settings=settings) as api:
         headers = by("shop") | {"Via": "proxy"}
         answer = await api.register(

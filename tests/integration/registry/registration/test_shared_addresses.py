@@ -3,7 +3,7 @@
 from typing import Any
 
 from registry.client import AsyncRegistry
-from registry.registration.registrar import Settings
+from registry.registration.registrar import RegistrationDefaults
 from tests.support.api.harness import Harness, running
 from tests.support.api.streams import watching
 from tests.support.oracles.event_picture import EventPicture
@@ -11,7 +11,7 @@ from tests.support.until import until
 
 HERE = {"host": "10.0.0.1", "port": 5432}
 KEY = ("pg", *HERE.values())
-REPLACE = Settings(300.0, exclusive=True)
+REPLACE = RegistrationDefaults(300.0, exclusive=True)
 
 
 async def two_roles(api: Harness) -> None:

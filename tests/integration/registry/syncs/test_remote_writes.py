@@ -5,7 +5,7 @@ import pytest
 
 from registry.protocols.eureka import stored
 from registry.protocols.eureka.frontend import EurekaFrontend
-from registry.registration.registrar import Settings
+from registry.registration.registrar import RegistrationDefaults
 from tests.support.api.harness import running
 from tests.support.api.key_tokens import entry, gate_with
 from tests.support.api.links import Link
@@ -74,7 +74,7 @@ async def test_short_id_never_means_a_remote_instance():
 
 
 async def test_hosts_machines_and_exclusive_addresses_are_only_ours():
-    async with running(settings=Settings(60, exclusive=True)) as api:
+    async with running(settings=RegistrationDefaults(60, exclusive=True)) as api:
         west = await Link(api).report(failover=["*"])
         copy = await west.put("10.0.0.1")
 

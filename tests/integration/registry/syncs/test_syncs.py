@@ -9,9 +9,9 @@ from registry.catalog.commands import SCHEMA, EndSync, SetStatus
 from registry.catalog.rules import SchemaOf
 from registry.client import Refused
 from registry.copying.sync.following import Follower
-from registry.copying.sync.source_listing import SourceListing, Wanted
+from registry.copying.sync.source_listing import SourceListing, WantedInstance
 from registry.model import Status
-from registry.registration.registrar import Settings
+from registry.registration.registrar import RegistrationDefaults
 from tests.support.api.syncs import pod, registry
 from tests.support.api.tokens import by, gate_of
 
@@ -84,7 +84,9 @@ async def test_a_copy_gives_way_while_the_instance_has_registered_itself(
 
 
 async def test_a_sync_neither_takes_nor_ends_the_ids_of_others():
-    async with registry(settings=Settings(ttl_seconds=60.0, exclusive=True)) as bed:
+    async with registry(
+        settings=RegistrationDefaults(ttl_seconds=60.0, exclusive=True)
+    ) as bed:
         await bed.api.register({**pod(1).body, "service_id": "own"})
         east, west = bed.process(), bed.process("west")
         await west.has(pod(2, service_id="theirs"))
@@ -363,7 +365,7 @@ async def test_why_finds_a_pod_by_its_name_and_shows_only_problems_that_concern_
 
 def in_file(file, number, **more):
     body = pod(number, **more).body
-    return Wanted.of("east", (str(number),), f"file {file}", body)
+    return WantedInstance.of("east", (str(number),), f"file {file}", body)
 
 
 async def test_a_refused_definition_keeps_no_other_service_of_its_file():

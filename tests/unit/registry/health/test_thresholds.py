@@ -4,7 +4,7 @@ import itertools
 
 import msgspec
 
-from registry.health.thresholds import Action, Judgement
+from registry.health.thresholds import Judgement, ProbeAction
 from registry.leases.check_plan import Plan
 from registry.model import Status
 from registry.ports import ProbeResult
@@ -34,7 +34,11 @@ def test_suspect_after_enough_failures_in_a_row() -> None:
 
     steps = [judgement.observe(BROKEN, 30.0 * n) for n in range(3)]
 
-    assert [s.action for s in steps] == [Action.NOTHING, Action.NOTHING, Action.SUSPECT]
+    assert [s.action for s in steps] == [
+        ProbeAction.NOTHING,
+        ProbeAction.NOTHING,
+        ProbeAction.SUSPECT,
+    ]
     assert steps[-1].cause == "check_failed: 503 (3 of 3)"
 
 
@@ -44,7 +48,7 @@ def test_one_success_resets_the_count_of_failures() -> None:
 
     actions = {judgement.observe(r, 0.0).action for r in results}
 
-    assert actions == {Action.NOTHING}
+    assert actions == {ProbeAction.NOTHING}
 
 
 def test_each_failure_suspects_again_until_the_others_were_asked() -> None:
@@ -52,11 +56,11 @@ def test_each_failure_suspects_again_until_the_others_were_asked() -> None:
     for n in range(3):
         judgement.observe(BROKEN, 30.0 * n)
 
-    assert judgement.observe(BROKEN, 90.0).action is Action.SUSPECT
+    assert judgement.observe(BROKEN, 90.0).action is ProbeAction.SUSPECT
     judgement.others_disagreed(90.0)
-    assert judgement.observe(BROKEN, 120.0).action is Action.NOTHING
-    assert judgement.observe(BROKEN, 150.0).action is Action.NOTHING
-    assert judgement.observe(BROKEN, 180.0).action is Action.SUSPECT
+    assert judgement.observe(BROKEN, 120.0).action is ProbeAction.NOTHING
+    assert judgement.observe(BROKEN, 150.0).action is ProbeAction.NOTHING
+    assert judgement.observe(BROKEN, 180.0).action is ProbeAction.SUSPECT
 
 
 def test_others_are_asked_more_often_about_a_short_lease() -> None:
@@ -65,7 +69,7 @@ def test_others_are_asked_more_often_about_a_short_lease() -> None:
         judgement.observe(BROKEN, 30.0 * n)
     judgement.others_disagreed(60.0)
 
-    assert judgement.observe(BROKEN, 90.0).action is Action.SUSPECT
+    assert judgement.observe(BROKEN, 90.0).action is ProbeAction.SUSPECT
 
 
 def test_late_failure_suspects_early_if_the_lease_would_end() -> None:
@@ -77,7 +81,7 @@ def test_late_failure_suspects_early_if_the_lease_would_end() -> None:
 
     step = judgement.observe(BROKEN, 55.0)
 
-    assert step.action is Action.SUSPECT
+    assert step.action is ProbeAction.SUSPECT
     assert step.cause == "check_failed: 503 (1 of 3)"
 
 
@@ -87,13 +91,17 @@ def test_no_early_suspicion_while_probes_are_on_time() -> None:
 
     steps = [judgement.observe(BROKEN, 30.0 * n + 5.0) for n in (1, 2, 3)]
 
-    assert [s.action for s in steps] == [Action.NOTHING, Action.NOTHING, Action.SUSPECT]
+    assert [s.action for s in steps] == [
+        ProbeAction.NOTHING,
+        ProbeAction.NOTHING,
+        ProbeAction.SUSPECT,
+    ]
 
 
 def test_no_early_suspicion_of_a_permanent_registration() -> None:
     judgement = Judgement(_plan(lease_s=0.0), HEALTHY)
 
-    assert judgement.observe(BROKEN, 1e6).action is Action.NOTHING
+    assert judgement.observe(BROKEN, 1e6).action is ProbeAction.NOTHING
 
 
 def test_failures_of_the_registry_itself_do_not_count() -> None:
@@ -103,7 +111,7 @@ def test_failures_of_the_registry_itself_do_not_count() -> None:
     steps = [judgement.observe(r, 10.0 * n) for n, r in enumerate(results)]
 
     actions = [s.action for s in steps]
-    assert actions == [Action.NOTHING] * 4 + [Action.SUSPECT]
+    assert actions == [ProbeAction.NOTHING] * 4 + [ProbeAction.SUSPECT]
     assert steps[2].delay_s == 10.0
 
 
@@ -112,7 +120,7 @@ def test_others_are_asked_if_the_leader_cannot_probe() -> None:
     judgement.observe(PASSED, 0.0)
     actions = [judgement.observe(OURS, 10.0 * n).action for n in range(1, 8)]
 
-    assert actions == [Action.NOTHING] * 6 + [Action.SUSPECT]
+    assert actions == [ProbeAction.NOTHING] * 6 + [ProbeAction.SUSPECT]
 
 
 def test_enough_successes_in_a_row_turn_it_healthy() -> None:
@@ -121,20 +129,20 @@ def test_enough_successes_in_a_row_turn_it_healthy() -> None:
     first = judgement.observe(PASSED, 0.0)
     second = judgement.observe(PASSED, 1.0)
 
-    assert (first.action, first.delay_s) == (Action.NOTHING, 1.0)
-    assert (second.action, second.cause) == (Action.PASS, "check_passed")
+    assert (first.action, first.delay_s) == (ProbeAction.NOTHING, 1.0)
+    assert (second.action, second.cause) == (ProbeAction.PASS, "check_passed")
 
 
 def test_starting_instance_passes_or_becomes_suspect() -> None:
-    assert Judgement(_plan(), STARTING).observe(PASSED, 0.0).action is Action.PASS
+    assert Judgement(_plan(), STARTING).observe(PASSED, 0.0).action is ProbeAction.PASS
     failing = Judgement(_plan(failures=1), STARTING)
-    assert failing.observe(BROKEN, 0.0).action is Action.SUSPECT
+    assert failing.observe(BROKEN, 0.0).action is ProbeAction.SUSPECT
 
 
 def test_expired_instance_passes_whatever_its_status() -> None:
     judgement = Judgement(_plan(), HEALTHY, is_expired=True)
 
-    assert judgement.observe(PASSED, 0.0).action is Action.PASS
+    assert judgement.observe(PASSED, 0.0).action is ProbeAction.PASS
 
 
 def test_refused_connection_is_probed_each_second_until_the_last_failure() -> None:
@@ -210,13 +218,13 @@ def test_flapping_instance_must_pass_for_a_whole_interval() -> None:
     judgement = _flapping()
 
     step = judgement.observe(PASSED, 50.0)
-    assert step.action is Action.HOLD
+    assert step.action is ProbeAction.HOLD
     assert step.cause == "flapping: 5 changes in 150 s; must pass for 30 s"
     assert 80.0 <= _passed_s(judgement, 50.0 + step.delay_s) <= 81.0
 
 
 def _passed_s(judgement: Judgement, at_s: float) -> float:
-    while (step := judgement.observe(PASSED, at_s)).action is not Action.PASS:
+    while (step := judgement.observe(PASSED, at_s)).action is not ProbeAction.PASS:
         at_s += step.delay_s
     return at_s
 
@@ -228,12 +236,12 @@ def test_failure_restarts_the_interval_of_a_flapping_instance() -> None:
 
     judgement.observe(PASSED, 70.0)
 
-    assert judgement.observe(PASSED, 90.0).action is Action.HOLD
-    assert judgement.observe(PASSED, 100.0).action is Action.PASS
+    assert judgement.observe(PASSED, 90.0).action is ProbeAction.HOLD
+    assert judgement.observe(PASSED, 100.0).action is ProbeAction.PASS
 
 
 def test_old_changes_do_not_count_as_flapping() -> None:
-    assert _flapping().observe(PASSED, 500.0).action is Action.PASS
+    assert _flapping().observe(PASSED, 500.0).action is ProbeAction.PASS
 
 
 def test_new_registrations_do_not_reset_the_flapping() -> None:
@@ -247,5 +255,5 @@ def test_new_registrations_do_not_reset_the_flapping() -> None:
 
     step = judgement.observe(PASSED, 61.0)
 
-    assert step.action is Action.HOLD
+    assert step.action is ProbeAction.HOLD
     assert step.cause.startswith("flapping: 7 changes")

@@ -26,7 +26,7 @@ from registry.model import (
 from registry.registration.registrar import (
     CheckRules,
     Registrar,
-    Settings,
+    RegistrationDefaults,
     StatusReport,
 )
 from registry.replication.proposals import encode
@@ -57,7 +57,7 @@ class Busy(World):
             self.context,
             renewer=self.batcher,
             new_id=str,
-            settings=Settings(ttl_seconds=30.0),
+            settings=RegistrationDefaults(ttl_seconds=30.0),
             checks=CheckRules({}, str),
         )
 

@@ -19,10 +19,10 @@ from registry.config.settings import (
 )
 from registry.errors import UnknownToken
 from registry.http.access import token_file
-from registry.http.request import Caller
+from registry.http.request import ConnectionPeer
 from registry.node.tls_and_tokens import TLS_INVALID, TOKENS_INVALID, Protection
 
-CALLER = Caller("10.0.0.1")
+CALLER = ConnectionPeer("10.0.0.1")
 
 
 def entry(name: str) -> tuple[str, str]:

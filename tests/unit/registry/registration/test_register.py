@@ -19,7 +19,7 @@ from registry.errors import (
     UnknownServiceId,
 )
 from registry.model import Check, RegistrationRequest, ServiceId, ServiceName, Status
-from registry.registration.registrar import SHARED_WARNING_S, Settings
+from registry.registration.registrar import SHARED_WARNING_S, RegistrationDefaults
 from tests.support.api.use_cases import DENIED_HOST, UseCases
 
 WEB = RegistrationRequest(name=ServiceName("web"), host="10.0.0.1", port=80)
@@ -143,7 +143,9 @@ async def test_deregistering_an_unknown_id_is_told() -> None:
 async def test_the_first_status_is_the_settings_only_where_a_check_would_change_it(
     changes: dict[str, object], status: Status
 ) -> None:
-    cases = UseCases(settings=Settings(300.0, initial_status=Status.STARTING))
+    cases = UseCases(
+        settings=RegistrationDefaults(300.0, initial_status=Status.STARTING)
+    )
     request = msgspec.structs.replace(WEB, **changes)
 
     service_id, _ = await cases.registrar.register(request, deadline_s=cases.now_s)
@@ -198,7 +200,7 @@ async def test_two_services_at_one_address_are_warned_of_once_in_a_while() -> No
 
 
 async def test_an_exclusive_address_takes_the_other_services_entry_with_it() -> None:
-    cases = UseCases(settings=Settings(300.0, exclusive=True))
+    cases = UseCases(settings=RegistrationDefaults(300.0, exclusive=True))
 
     await cases.register("web")
     await cases.register("api")

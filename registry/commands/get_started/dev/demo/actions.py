@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from registry.commands.asking.replicas import ask
-from registry.commands.change.canary.asking import Service
+from registry.commands.change.canary.asking import CanaryClient
 from registry.commands.failures import CommandFailed
 from registry.commands.get_started.dev.cluster import DevCluster, MemberState
 from registry.commands.get_started.dev.demo import layout
@@ -28,7 +28,7 @@ from registry.commands.get_started.dev.demo.layout import (
     WITH_CANARY,
     Command,
     Customers,
-    Instance,
+    DemoInstance,
     Program,
 )
 from registry.commands.get_started.dev.demo.processes import Processes
@@ -74,7 +74,7 @@ class Demo:
         self._instances = layout.instances(self._hosts)
         self._releases = 0
         # The bad version and the command that releases it, until `r` stops them.
-        self._bad: Instance | None = None
+        self._bad: DemoInstance | None = None
         self._release: Command | None = None
 
     def look(self) -> None:
@@ -258,7 +258,7 @@ class Demo:
     def _is_running(self, program: Program) -> bool:
         return self._processes.is_running(program)
 
-    def _running(self) -> list[Instance]:
+    def _running(self) -> list[DemoInstance]:
         every = filter(None, (*self._instances, self._bad))
         return [one for one in every if self._is_running(one)]
 
@@ -281,7 +281,7 @@ class Demo:
 
     def _has_set_policies(self) -> bool:
         urls = [member.url for member in self._cluster.members]
-        service = Service(urls, WITH_CANARY)
+        service = CanaryClient(urls, WITH_CANARY)
         with suppress(CommandFailed):
             for name in layout.SERVICES:
                 ask(urls, "PUT", f"/services/{name}/policy", POLICY, has="service_name")

@@ -22,7 +22,11 @@ from typing import NoReturn
 import msgspec
 
 from registry.commands.get_started.dev.demo import programs
-from registry.commands.get_started.dev.demo.layout import Customers, Instance, Program
+from registry.commands.get_started.dev.demo.layout import (
+    Customers,
+    DemoInstance,
+    Program,
+)
 from registry.commands.get_started.dev.demo.processes import Order, Running
 from registry.commands.operate.serve import watch_parent
 from registry.commands.root import root
@@ -79,7 +83,7 @@ class Launcher:
             os._exit(0)  # A fork must never return into the launcher's loop.
 
     def _run(self, program: Program) -> None:
-        if isinstance(program, Instance):
+        if isinstance(program, DemoInstance):
             asyncio.run(programs.serve(program, lambda: bool(self._hangs[0])))
         elif isinstance(program, Customers):
             asyncio.run(programs.shop(self._count))

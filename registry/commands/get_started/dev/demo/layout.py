@@ -22,7 +22,7 @@ _ADDRESSES = ("127.0.0.11", "127.0.0.12", "127.0.0.13")
 _NAMES = ("host-1.localhost", "host-2.localhost", "host-3.localhost")
 
 
-class Service(NamedTuple):
+class DemoService(NamedTuple):
     owner: str
     version: str
     # The hosts of its instances, as positions in ``ZONES``.
@@ -32,25 +32,25 @@ class Service(NamedTuple):
 
 
 SERVICES = {
-    "web": Service(
+    "web": DemoService(
         "team-web", "5.2.0", (0, 1),
         {"/browse": ("registry://shop/",), "/buy": ("registry://checkout/",)},
     ),
-    "shop": Service(
+    "shop": DemoService(
         "team-shop", "2.0.4", (0, 2),
         {"/": ("registry://catalog/", "registry://stock/")},
     ),
-    "catalog": Service("team-shop", "1.4.0", (1, 2), {"/": ()}),
-    "stock": Service("team-logistics", "3.1.1", (0, 1), {"/": ()}),
-    "checkout": Service(
+    "catalog": DemoService("team-shop", "1.4.0", (1, 2), {"/": ()}),
+    "stock": DemoService("team-logistics", "3.1.1", (0, 1), {"/": ()}),
+    "checkout": DemoService(
         "team-payments", "1.9.0", (0, 2),
         {"/": ("registry://stock/", "registry://payments/")},
     ),
     # It has one instance, so the loss of the last host is an outage.
-    "payments": Service(
+    "payments": DemoService(
         "team-payments", "4.0.2", (2,), {"/": ("registry://ledger;tag=leader/",)}
     ),
-    "ledger": Service("team-finance", "1.1.0", (0, 1), {"/": ()}),
+    "ledger": DemoService("team-finance", "1.1.0", (0, 1), {"/": ()}),
 }  # fmt: skip
 # The policy of every service.
 POLICY = {"balancing": {"policy": "adaptive"}}
@@ -65,7 +65,7 @@ WITH_BAD_VERSION, BAD_FAILURE_RATIO = "catalog", 0.3
 HANGING = "stock"
 
 
-class Instance(Struct, frozen=True, tag=True):
+class DemoInstance(Struct, frozen=True, tag=True):
     """One process of a service. The system chooses its port."""
 
     service: str
@@ -98,7 +98,7 @@ class Command(Struct, frozen=True, tag=True):
         return " ".join(("registry", *self.arguments))
 
 
-Program = Instance | Customers | Command
+Program = DemoInstance | Customers | Command
 
 
 def choose_hosts() -> tuple[str, ...]:
@@ -122,17 +122,19 @@ def address_of(host: str) -> str:
     return LOOPBACK if host in _NAMES else host
 
 
-def instances(hosts: tuple[str, ...]) -> list[Instance]:
+def instances(hosts: tuple[str, ...]) -> list[DemoInstance]:
     """Return the instances of the undisturbed shop."""
     regular = [
-        Instance(name, service.version, hosts[at], ZONES[at])
+        DemoInstance(name, service.version, hosts[at], ZONES[at])
         for name, service in SERVICES.items()
         for at in service.hosts
     ]
-    return [*regular, Instance(WITH_CANARY, CANARY_VERSION, hosts[1], ZONES[1])]
+    return [*regular, DemoInstance(WITH_CANARY, CANARY_VERSION, hosts[1], ZONES[1])]
 
 
-def bad_instance(hosts: tuple[str, ...], attempt: int) -> Instance:
+def bad_instance(hosts: tuple[str, ...], attempt: int) -> DemoInstance:
     """Each attempt has a new version, so that it is judged by its own calls."""
     version = f"1.5.{attempt}"
-    return Instance(WITH_BAD_VERSION, version, hosts[0], ZONES[0], BAD_FAILURE_RATIO)
+    return DemoInstance(
+        WITH_BAD_VERSION, version, hosts[0], ZONES[0], BAD_FAILURE_RATIO
+    )

@@ -23,7 +23,7 @@ from registry.commands.get_started.dev.demo.layout import (
     LEASE_S,
     SERVICES,
     WITH_CANARY,
-    Instance,
+    DemoInstance,
     address_of,
 )
 from registry.outbound import client_tls
@@ -65,7 +65,10 @@ class _Server:
     """Answers a request by calling the services that its path needs."""
 
     def __init__(
-        self, instance: Instance, services: ServiceSession, hangs: Callable[[], bool]
+        self,
+        instance: DemoInstance,
+        services: ServiceSession,
+        hangs: Callable[[], bool],
     ) -> None:
         self._instance = instance
         self._hangs = hangs
@@ -98,7 +101,7 @@ class _Server:
         return HTTPStatus.OK
 
 
-async def serve(instance: Instance, hangs: Callable[[], bool]) -> None:
+async def serve(instance: DemoInstance, hangs: Callable[[], bool]) -> None:
     """Run an instance until its process ends. ``hangs`` tells if `s` was pressed."""
     service = SERVICES[instance.service]
     expected = len(service.hosts) + (instance.service == WITH_CANARY)

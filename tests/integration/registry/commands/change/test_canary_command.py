@@ -16,7 +16,7 @@ from bench.launchers.http import ask
 from bench.launchers.replica import environment
 from bench.launchers.waiting import MAX_WAIT_S, wait_until
 from registry.catalog.commands import NoteVersions, ServiceCounts, VersionCounts
-from registry.commands.change.canary.asking import Service
+from registry.commands.change.canary.asking import CanaryClient
 from registry.commands.change.canary.rollout import Schedule
 from registry.commands.change.canary.steps import Steps
 from registry.commands.failures import Unavailable
@@ -94,7 +94,7 @@ class Shop:
             clock.advance(seconds)
             meanwhile()
 
-        service = service or Service([self.url], "shop")
+        service = service or CanaryClient([self.url], "shop")
         return Steps(
             service, schedule, as_json=as_json, now_s=clock.now_s, sleep=sleep
         ).run()
@@ -292,7 +292,7 @@ def test_the_replica_that_knows_most_calls_is_kept():
         web_server(lambda *_: answer(calls["a"])) as a,
         web_server(lambda *_: answer(calls["b"])) as b,
     ):
-        service = Service([unused_url(), a, b], "shop")
+        service = CanaryClient([unused_url(), a, b], "shop")
         assert service.read().calls == 500
         calls.update(a=3, b=600)  # A restart.
         assert service.read().calls == 600
@@ -305,14 +305,14 @@ def test_the_replica_that_knows_most_calls_is_kept():
 @pytest.fixture
 def before_write(monkeypatch):
     """Run one of these between each read and write of the command."""
-    changes, write = [], Service._write
+    changes, write = [], CanaryClient._write
 
     def late(*arguments):
         if changes:
             changes.pop(0)()
         return write(*arguments)
 
-    monkeypatch.setattr(Service, "_write", late)
+    monkeypatch.setattr(CanaryClient, "_write", late)
     return changes
 
 
@@ -343,7 +343,7 @@ def test_steps_end_in_a_promotion_although_the_policy_changes(
     assert "earlier" in again.stdout
 
 
-class LosesAnswers(Service):
+class LosesAnswers(CanaryClient):
     def _write(self, *arguments):
         super()._write(*arguments)
         raise Unavailable("no replica could answer")
@@ -392,7 +392,7 @@ def test_a_signal_rolls_back_and_a_second_one_does_not_stop_that(
 
 
 def test_a_rollback_that_fails_says_what_is_in_force(shop, capsys):
-    class WithoutLeader(Service):
+    class WithoutLeader(CanaryClient):
         def roll_back(self, version):
             raise Unavailable("no leader")
 
@@ -452,14 +452,14 @@ def test_a_change_that_ends_a_release_says_so(
 
 def test_a_release_is_kept_although_its_split_changes(shop, policy, monkeypatch):
     shop.run("shop v2 5")
-    read = Service.read
+    read = CanaryClient.read
 
     def overtaken(service):
         traffic = read(service)
         ask(shop.url, "/services/shop/canary/abort", method="POST", body={})
         return traffic
 
-    monkeypatch.setattr(Service, "read", overtaken)
+    monkeypatch.setattr(CanaryClient, "read", overtaken)
     route = {"match": {"user": "ann"}, "subset": {"version": "v1"}}
     done = policy("set FILE --keep-release", routes=[route], retry={"attempts": 4})
 
@@ -573,7 +573,7 @@ def test_the_preview_of_an_undo_to_an_earlier_step_ends_no_release(shop):
 
 def test_steps_say_what_they_have_unlisted_and_spared(shop, capsys):
     shop.add(4, "v2", tags=["admin"])
-    service = Service([shop.url], "shop", unlists=True)
+    service = CanaryClient([shop.url], "shop", unlists=True)
     assert shop.steps(lambda: shop.called(errors=50), service) == 1
     assert (
         "v2 has 1 unlisted instance, and 1 still listed, as no other version serves"
@@ -653,7 +653,7 @@ def test_steps_say_where_to_look_for_lost_instances(shop, capsys):
 
 @pytest.mark.parametrize("unlists", [False, True])
 def test_steps_suggest_unlist_only_if_it_is_missing(shop, capsys, unlists):
-    class WithDnsCaller(Service):
+    class WithDnsCaller(CanaryClient):
         def share(self, version, pct):
             traffic = super().share(version, pct)
             traffic.callers_without_policies_count = 1

@@ -19,7 +19,7 @@ from registry.copying.importing.following import Run
 from registry.copying.importing.source import Source
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.eureka.frontend import EurekaFrontend
-from registry.registration.registrar import Settings
+from registry.registration.registrar import RegistrationDefaults
 from tests.support.api.harness import Harness
 from tests.support.api.protocols import running_protocol
 
@@ -82,7 +82,7 @@ class Rig:
 @asynccontextmanager
 async def rig_of(
     kind: str,
-    settings_here: Settings | None = None,
+    settings_here: RegistrationDefaults | None = None,
     schema: int = AFTER,
     **options: Any,
 ) -> AsyncIterator[Rig]:

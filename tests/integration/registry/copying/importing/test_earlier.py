@@ -12,7 +12,7 @@ from registry.copying.importing.adapter import ImportEvent, InstanceList
 from registry.copying.importing.earlier import Earlier
 from registry.copying.importing.moving import EarlierMirror
 from registry.model import ServiceId
-from registry.registration.registrar import Settings
+from registry.registration.registrar import RegistrationDefaults
 from tests.integration.registry.copying.importing.rig import (
     AFTER,
     BEFORE,
@@ -27,7 +27,7 @@ from tests.support.fakes.earlier_registry import (
     earlier_registry,
 )
 
-EXCLUSIVE = Settings(ttl_seconds=300.0, exclusive=True)
+EXCLUSIVE = RegistrationDefaults(ttl_seconds=300.0, exclusive=True)
 HOST, NO_PROBE = "10.0.0.1", ("--health-endpoint", "")
 # Longer than the time between two renewals.
 STEP_S = 200.0

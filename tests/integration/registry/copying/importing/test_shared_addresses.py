@@ -9,7 +9,7 @@ import pytest
 from click.testing import Result
 
 from registry.copying.importing.mirror import RETRY_REFUSED_S
-from registry.registration.registrar import Settings
+from registry.registration.registrar import RegistrationDefaults
 from tests.integration.registry.copying.importing.consul_source import (
     A,
     put,
@@ -38,7 +38,7 @@ from tests.support.api.harness import Harness
 from tests.support.api.tokens import TOKENS, gate_of
 from tests.support.fakes.canned_server import canned_server
 
-EXCLUSIVE = Settings(ttl_seconds=300.0, exclusive=True)
+EXCLUSIVE = RegistrationDefaults(ttl_seconds=300.0, exclusive=True)
 FINALIZE = "`registry upgrade finalize`"
 
 

@@ -12,7 +12,7 @@ from msgspec.structs import asdict
 
 from registry.http.access.rules import OPEN
 from registry.http.guard import caller_of
-from registry.http.request import Caller
+from registry.http.request import ConnectionPeer
 from registry.protocols.native.rules import RULES
 from registry.wire.cluster import PartlyReachable
 from tests.support.api.harness import Answer, Harness, running
@@ -318,7 +318,7 @@ class _Wire(asyncio.Transport):
 def test_clients_on_this_machine_are_recognized(remote: str, is_local: bool) -> None:
     request: web.Request = make_mocked_request("GET", "/", transport=_Wire(remote))
 
-    assert caller_of(request) == Caller(remote, is_local=is_local)
+    assert caller_of(request) == ConnectionPeer(remote, is_local=is_local)
 
 
 async def test_addresses_behind_the_registry_are_shown_to_readers_of_all_services() -> (

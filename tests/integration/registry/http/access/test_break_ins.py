@@ -15,7 +15,7 @@ from structlog.testing import capture_logs
 
 from registry.http.access import token_file
 from registry.http.access.grants import Right
-from registry.registration.registrar import Settings
+from registry.registration.registrar import RegistrationDefaults
 from registry.telemetry.log_format import LineRenderer
 from tests.support.api.harness import LOOPBACK, Answer, Harness, running
 from tests.support.api.tokens import BILLING, ENTRIES, SHOP, TOKENS, by, gate_of
@@ -96,7 +96,7 @@ async def test_an_unknown_id_is_refused_before_its_body() -> None:
 
 
 async def test_an_exclusive_registration_ends_only_permitted_services() -> None:
-    settings = Settings(ttl_seconds=300.0, exclusive=True)
+    settings = RegistrationDefaults(ttl_seconds=300.0, exclusive=True)
     async with running(gate=gate_of("shop", "ops"), settings=settings) as harness:
         await ask(harness, "ops", "POST", "/register", BILLING)
         there = SHOP | {"host": BILLING["host"], "port": BILLING["port"]}

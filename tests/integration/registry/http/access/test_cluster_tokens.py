@@ -17,7 +17,7 @@ from registry.http.access import token_file
 from registry.http.access.accounts import Issuer
 from registry.http.access.grants import STRANGER, Right
 from registry.http.access.logins import KeySet, usable_keys
-from registry.http.request import Caller
+from registry.http.request import ConnectionPeer
 from registry.protocols.consul.frontend import ConsulFrontend
 from tests.support.api.harness import running
 from tests.support.api.key_store import gate_with
@@ -32,11 +32,14 @@ class Client:
     """One holder, and what the model knows of it."""
 
     def __init__(self, name, kind):
-        self.kind, self.caller = kind, Caller("192.0.2.1")
+        self.kind, self.caller = kind, ConnectionPeer("192.0.2.1")
         self.secret, sha256 = token_file.mint(for_cluster=kind == "made")
         self.entry = TokenEntry(name, sha256)
         if kind == "certificate":
-            self.secret, self.caller = "", Caller("192.0.2.1", names=(name.upper(),))
+            self.secret, self.caller = (
+                "",
+                ConnectionPeer("192.0.2.1", names=(name.upper(),)),
+            )
             self.entry = TokenEntry(name, certificate=name)
         elif kind == "account":
             self.secret = CLUSTER.token(f"{name}/web", padding=None)
@@ -115,7 +118,7 @@ async def test_a_certificates_first_name_yields_only_to_the_files_admin(right, n
     gate.follow(context := UseCases().context)
     await set_in_cluster(context, "first", TokenEntry("first", certificate="a"))
 
-    assert gate.admit(Caller("192.0.2.1", names=("a", "b")), None).name == name
+    assert gate.admit(ConnectionPeer("192.0.2.1", names=("a", "b")), None).name == name
 
 
 async def test_without_a_leader_only_a_token_that_may_be_new_must_try_again(

@@ -18,7 +18,7 @@ from registry.http.access.accounts import Issuer
 from registry.http.access.gate import Gate
 from registry.http.access.logins import KeySet, usable_keys
 from registry.http.access.managing import edits, survey
-from registry.http.request import Caller
+from registry.http.request import ConnectionPeer
 from tests.support.api.crowds import serving
 from tests.support.api.tokens import bearer, made_in_cluster, set_in_cluster
 
@@ -362,7 +362,9 @@ async def test_imported_clients_keep_their_rights_when_they_leave_the_file():
     clients += [(("web.example",), None)]
 
     def rights():
-        grants = (gate.admit(Caller("a", names=names), s) for names, s in clients)
+        grants = (
+            gate.admit(ConnectionPeer("a", names=names), s) for names, s in clients
+        )
         return [
             (g.name, g.services, g.is_admin, g.rate_limit and g.rate_limit.per_second)
             for g in grants
@@ -402,7 +404,7 @@ async def test_a_refusal_says_where_certificates_and_accounts_are_listed():
         signed = CLUSTER.token("other/web", padding=None)
         for names, token in ((("other",), None), ((), signed)):
             with pytest.raises(Unauthenticated, match=f"{place} has no entry"):
-                gate.admit(Caller("a", names=names), token)
+                gate.admit(ConnectionPeer("a", names=names), token)
 
     async with managed() as admin:
         gate = admin.api.context.gate

@@ -21,7 +21,7 @@ from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.consul.writing.ids import Client, private_id
 from registry.protocols.eureka.frontend import EurekaFrontend
 from registry.protocols.scope import Scope
-from registry.registration.registrar import Settings
+from registry.registration.registrar import RegistrationDefaults
 from tests.support.api.eureka import instance_body
 from tests.support.api.harness import LOOPBACK, Answer, Harness
 from tests.support.api.http_bytes import get
@@ -118,7 +118,7 @@ async def replica() -> AsyncIterator[Harness]:
         for name, rights in RIGHTS.items()
     ]
     gate = Gate(token_file.read("".join(entries)))
-    settings = Settings(300.0, exclusive=True)
+    settings = RegistrationDefaults(300.0, exclusive=True)
     async with running_protocol(
         ConsulFrontend, EurekaFrontend, gate=gate, settings=settings
     ) as api:

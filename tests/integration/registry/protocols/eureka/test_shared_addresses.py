@@ -10,7 +10,7 @@ from registry.catalog.rules import SchemaOf
 from registry.machines.records import record_request
 from registry.model import REPORTED_KIND, CheckFinding, CheckState, NamedCheck
 from registry.protocols import machine_of
-from registry.registration.registrar import Settings
+from registry.registration.registrar import RegistrationDefaults
 from tests.integration.registry.protocols.eureka.reading.asking import read
 from tests.integration.registry.protocols.eureka.reading.replicas import instances_of
 from tests.integration.registry.protocols.eureka.writing.client import (
@@ -22,7 +22,7 @@ from tests.support.api.tokens import by, gate_of
 
 
 def exclusive(**options: Any) -> AbstractAsyncContextManager[Eureka]:
-    return eureka_api(settings=Settings(300.0, exclusive=True), **options)
+    return eureka_api(settings=RegistrationDefaults(300.0, exclusive=True), **options)
 
 
 async def statuses(eureka: Eureka, path: str = "apps") -> dict[str, str]:

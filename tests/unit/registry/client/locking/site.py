@@ -11,7 +11,7 @@ from typing import Any
 from yarl import URL
 
 from registry.client.asking.asker import Asker, now_s
-from registry.client.asking.caller import Caller
+from registry.client.asking.caller import CallerName
 from registry.client.asking.transport import ReplicaResponse
 from registry.client.locking.block import LockBlock
 from registry.client.locking.locks import Locks
@@ -60,7 +60,9 @@ class Site:
         )
 
     async def instance(self) -> Keeper:
-        kept = Registrations(self.asker, Caller("-"), timeout_s=10.0, locks=self.locks)
+        kept = Registrations(
+            self.asker, CallerName("-"), timeout_s=10.0, locks=self.locks
+        )
         me = await kept.prepare("db", host="10.0.0.1", port=1, drain_s=0, details={})
         await kept.begin(me)
         return me

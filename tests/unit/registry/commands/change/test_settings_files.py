@@ -7,8 +7,8 @@ import pytest
 
 from registry.catalog.policies.policy import Policy, Route, Share, Subset
 from registry.commands.change.settings.files import (
+    FileSettings,
     Reader,
-    Settings,
     document_of,
     read_path,
     yaml_of,
@@ -58,7 +58,7 @@ def read(ending, content):
 def test_values_arrive_as_they_were_typed(ending):
     text, values = TYPED[ending]
     for value in values.split():
-        assert read(ending, (text % value).encode()) == Settings(
+        assert read(ending, (text % value).encode()) == FileSettings(
             keys={"a/b": value.encode()}
         )
 
@@ -66,7 +66,7 @@ def test_values_arrive_as_they_were_typed(ending):
 @pytest.mark.parametrize("ending", SAME)
 def test_every_format_gives_the_same_however_it_was_saved(ending):
     policy = Policy(routes=(Route(split=(Share(Subset("1.10"), 100),)),))
-    right = Settings({"split": 0}, {"shop": policy}, {"a/b": "ä = 1\n".encode()})
+    right = FileSettings({"split": 0}, {"shop": policy}, {"a/b": "ä = 1\n".encode()})
 
     assert [read(ending, save(SAME[ending])) for save in SAVED] == [right] * len(SAVED)
 
@@ -116,7 +116,7 @@ def test_a_mistake_has_its_line_and_no_value(text, said):
 def test_json_is_read_wherever_yaml_is(text):
     right = read("json", text.encode())
 
-    assert isinstance(right, Settings)
+    assert isinstance(right, FileSettings)
     assert [read("yaml", save(text)) for save in SAVED] == [right] * len(SAVED)
 
 
@@ -168,7 +168,9 @@ def test_any_keys_are_read_as_they_were_dumped():
     ]
     for _ in range(500):
         name, value = ("".join(dice.choices(pieces, k=dice.randrange(5))) for _ in "12")
-        wanted = Settings(keys={name or "a": value.encode(), "b": dice.randbytes(2)})
+        wanted = FileSettings(
+            keys={name or "a": value.encode(), "b": dice.randbytes(2)}
+        )
         assert read("yaml", yaml_of(document_of(wanted)).encode()) == wanted
 
 
@@ -184,4 +186,4 @@ def test_a_damaged_file_gives_settings_or_mistakes(ending):
             + text[start + dice.randrange(5) :]
         )
         kinds.add(type(read(ending, text.encode())))
-    assert kinds == {Settings, list}
+    assert kinds == {FileSettings, list}

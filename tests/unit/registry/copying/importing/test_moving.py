@@ -21,8 +21,8 @@ from registry.copying.importing.adapter import (
     Registrant,
 )
 from registry.copying.importing.earlier import (
-    Details,
     Earlier,
+    EarlierDetails,
     found_in,
     without_replaced,
 )
@@ -100,7 +100,7 @@ class Transport:
 
 def moving(
     transport: Transport, reported: list[ImportEvent], warnings: list[str] | None = None
-) -> Run[Details]:
+) -> Run[EarlierDetails]:
     """Return a run between them."""
     source = Earlier(EARLIER, transport)
     warn = ([] if warnings is None else warnings).append
@@ -110,12 +110,12 @@ def moving(
     return Run(source, copies, warn, now_s)
 
 
-async def look(run: Run[Details]) -> None:
+async def look(run: Run[EarlierDetails]) -> None:
     await run.read()
     await run.copy()
 
 
-async def following(run: Run[Details]) -> asyncio.Task[int]:
+async def following(run: Run[EarlierDetails]) -> asyncio.Task[int]:
     """Return the task of a run that has made its first copies."""
     task = asyncio.create_task(run.run(is_followed=True))
     await asyncio.sleep(0.1)
@@ -318,7 +318,7 @@ def test_fields_may_be_spelled_as_in_other_languages(fields: dict[str, object]) 
 def test_entry_whose_address_was_taken_over_is_not_copied() -> None:
     date = "Fri, 18 Dec 2026 05:00:00 GMT"
 
-    def listed(name: str, service_id: str, heard: str) -> Registrant[Details]:
+    def listed(name: str, service_id: str, heard: str) -> Registrant[EarlierDetails]:
         fields = {"service_id": service_id, "host": "10.0.0.1", "port": 80}
         return found_in(name, [fields | {"last_heartbeat": heard}], date)[service_id]
 

@@ -13,7 +13,7 @@ from registry.catalog.causes.cause_texts import DISPLACED, REPLACED, REVIVED
 from registry.client import Refused, RegistryError, Unavailable
 from registry.client.asking.transport import ReplicaResponse
 from registry.copying.importing.adapter import InstanceList, Registrant
-from registry.copying.importing.earlier import Details
+from registry.copying.importing.earlier import EarlierDetails
 from registry.copying.importing.mirror import MarkedMirror
 from registry.copying.importing.moving import EarlierMirror
 from registry.copying.importing.transitions import (
@@ -57,7 +57,7 @@ class RandomSides:
             service_id=service_id,
             host="h",
             port=port,
-            details=Details({}, True, self.chance(80), False),
+            details=EarlierDetails({}, True, self.chance(80), False),
             stamp=self.pick("1112"),
             copy_mark="source" if self.chance(75) else "",
             lease_s=90.0,

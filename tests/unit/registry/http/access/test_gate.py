@@ -8,7 +8,7 @@ from registry.errors import LocalOnly, NotPermitted, TokenRequired, UnknownToken
 from registry.http.access import token_file
 from registry.http.access.gate import LOCAL, Gate, demand, token_of
 from registry.http.access.grants import Right
-from registry.http.request import Caller
+from registry.http.request import ConnectionPeer
 
 TOKEN, DIGEST = token_file.mint()
 FILE = f"""
@@ -22,8 +22,8 @@ name = "ops"
 certificate = "ops.example.com"
 admin = true
 """
-ELSEWHERE = Caller("10.0.0.9")
-HERE = Caller("127.0.0.1", is_local=True)
+ELSEWHERE = ConnectionPeer("10.0.0.9")
+HERE = ConnectionPeer("127.0.0.1", is_local=True)
 
 
 def test_without_tokens_only_this_machine_may_change_policies() -> None:
@@ -48,12 +48,12 @@ def test_with_tokens_every_client_needs_one() -> None:
 def test_the_socket_in_the_data_directory_needs_no_token() -> None:
     gate = Gate(token_file.read(FILE))
 
-    assert gate.admit(Caller("", is_by_socket=True), None) is LOCAL
+    assert gate.admit(ConnectionPeer("", is_by_socket=True), None) is LOCAL
 
 
 def test_a_certificate_replaces_a_token() -> None:
     gate = Gate(token_file.read(FILE))
-    caller = Caller("10.0.0.9", names=["x.example.com", "ops.example.com"])
+    caller = ConnectionPeer("10.0.0.9", names=["x.example.com", "ops.example.com"])
 
     found = gate.admit(caller, None)
     assert found is not None
@@ -64,7 +64,7 @@ def test_a_certificate_replaces_a_token() -> None:
 def test_a_certificate_counts_beside_a_header_for_others(header: str | None) -> None:
     gate = Gate(token_file.read(FILE.replace('"ops.ex', '"DNS:Ops.ex')))
 
-    found = gate.admit(Caller("10.0.0.9", names=["OPS.Example.com."]), header)
+    found = gate.admit(ConnectionPeer("10.0.0.9", names=["OPS.Example.com."]), header)
     assert found is not None
     assert found.name == "ops"
 
@@ -73,7 +73,7 @@ def test_an_unknown_certificate_is_named() -> None:
     gate = Gate(token_file.read(FILE))
 
     with pytest.raises(TokenRequired, match=r"your certificate \(x\.example\.com\)"):
-        gate.admit(Caller("10.0.0.9", names=["x.example.com"]), None)
+        gate.admit(ConnectionPeer("10.0.0.9", names=["x.example.com"]), None)
     with pytest.raises(UnknownToken, match="has no token: send a token as"):
         gate.admit(ELSEWHERE, "Digest x")
 

@@ -6,7 +6,7 @@ from registry.catalog.tokens.entries import TokenEntry
 from registry.catalog.tokens.expiry import DAY_MS, HOUR_MS
 from registry.errors import Overloaded, UnknownToken
 from registry.http.access import last_use
-from registry.http.request import Caller
+from registry.http.request import ConnectionPeer
 from tests.support.api.differential import both
 from tests.support.api.http_bytes import get
 from tests.support.api.surface import context_of
@@ -31,7 +31,7 @@ class Replica:
 
 
 async def test_a_first_use_is_written_at_once_and_a_wrong_token_never():
-    replica, caller = Replica(), Caller("10.0.0.1")
+    replica, caller = Replica(), ConnectionPeer("10.0.0.1")
     with pytest.raises(UnknownToken):
         replica.gate.admit(caller, "wrong")
     await replica.use()

@@ -11,8 +11,8 @@ from registry.model import ServiceId, ServiceName
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.xds.resource_cache import MAX_CACHED_BYTES, ResourceCache
 from registry.protocols.xds.resources import (
-    Caller,
     Client,
+    ClientContext,
     Document,
     Resource,
     ResourceType,
@@ -61,7 +61,7 @@ class Bed:
         client: Client = Client.ENVOY,
         zone: str = "",
     ) -> Resource:
-        resource = await self.cache.get(kind, name, client, Caller(zone))
+        resource = await self.cache.get(kind, name, client, ClientContext(zone))
         assert resource is not None
         return resource
 

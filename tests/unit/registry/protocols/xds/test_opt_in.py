@@ -4,13 +4,18 @@ import json
 
 import pytest
 
-from registry.protocols.xds.resources import Caller, Client, Document, ResourceType
+from registry.protocols.xds.resources import (
+    Client,
+    ClientContext,
+    Document,
+    ResourceType,
+)
 from tests.support.pages import TOP
 from tests.unit.registry.protocols.xds.bed import Bed, addresses_in, running_bed
 
 # What 0.4.0 sent for each policy. Never record it again.
 RELEASED = TOP / "tests/formats/xds_0_4.json"
-OPTED_IN = Caller(has_opted_in=True)
+OPTED_IN = ClientContext(has_opted_in=True)
 
 
 async def get(bed: Bed, kind: ResourceType, name: str = "shop") -> Document:

@@ -5,7 +5,12 @@ import pytest
 from registry.balancing import NAMES
 from registry.config.settings import Config, LoadBalancingConfig
 from registry.model import Check
-from registry.protocols.xds.resources import Caller, Client, Document, ResourceType
+from registry.protocols.xds.resources import (
+    Client,
+    ClientContext,
+    Document,
+    ResourceType,
+)
 from tests.unit.registry.protocols.xds.bed import Bed, running_bed
 
 
@@ -112,9 +117,9 @@ async def test_grpc_check_changes_only_clusters_of_an_envoy_that_asks() -> None:
         bed.add("shop", 1, check=Check(kind="grpc"))
         bed.add("shop", 2)
         for caller in (
-            Caller(),
-            Caller(has_opted_in=True),
-            Caller(has_opted_in=True, passes_http2=True),
+            ClientContext(),
+            ClientContext(has_opted_in=True),
+            ClientContext(has_opted_in=True, passes_http2=True),
         ):
             got = await bed.cache.get(
                 ResourceType.CLUSTER, "shop", Client.ENVOY, caller
@@ -179,7 +184,7 @@ async def test_the_protocol_does_not_depend_on_which_instance_speaks() -> None:
 
 
 async def opted_in(bed: Bed, kind: ResourceType) -> Document:
-    caller = Caller(has_opted_in=True)
+    caller = ClientContext(has_opted_in=True)
     return (await bed.cache.get(kind, "shop", Client.ENVOY, caller)).document
 
 
@@ -246,7 +251,7 @@ async def test_envoy_ejects_dead_instances_only_without_retries(
         bed.set_policy("shop", **policy)
         found = (await opted_in(bed, ResourceType.CLUSTER))["outlier_detection"]
         assert found["enforcing_consecutive_local_origin_failure"] == enforced
-        gateway = Caller(has_opted_in=True, is_gateway=True)
+        gateway = ClientContext(has_opted_in=True, is_gateway=True)
         made = await bed.cache.get(ResourceType.CLUSTER, "shop", Client.ENVOY, gateway)
         assert "health_checks" in made.document or not enforced
         assert "health_checks" not in await opted_in(bed, ResourceType.CLUSTER)
@@ -268,7 +273,7 @@ async def test_envoy_ejects_dead_instances_if_hashed_calls_must_leave_its_zone()
         ):
             if own:
                 bed.add("shop", port, zone=zone)
-            caller = Caller(own, has_opted_in=True)
+            caller = ClientContext(own, has_opted_in=True)
             made = await bed.cache.get(
                 ResourceType.CLUSTER, "shop", Client.ENVOY, caller
             )

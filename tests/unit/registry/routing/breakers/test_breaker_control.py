@@ -18,7 +18,7 @@ from registry.errors import (
 from registry.model import Breaker, BreakerState, ServiceId, ServiceName
 from registry.routing.breakers.control import (
     TRIES,
-    Action,
+    BreakerAction,
     BreakerControl,
     BreakerWanted,
     Order,
@@ -29,9 +29,9 @@ from tests.support.registrations import register_command
 
 WEB = ServiceName("web")
 ADDRESS = "10.0.0.1:80"
-OPEN = Order(Action.FORCE_OPEN, "it burns", 60.0)
-CLOSED = Order(Action.FORCE_CLOSED, "trust me")
-RESET = Order(Action.RESET)
+OPEN = Order(BreakerAction.FORCE_OPEN, "it burns", 60.0)
+CLOSED = Order(BreakerAction.FORCE_CLOSED, "trust me")
+RESET = Order(BreakerAction.RESET)
 
 
 class World:
@@ -122,7 +122,7 @@ async def test_forcing_closed_disables_it_and_keeps_its_ejections(world: World) 
 
 async def test_a_reset_clears_the_ejections(world: World) -> None:
     await world.cases.propose(world.verdict(BreakerState.HALF_OPEN))
-    await world.order(Order(Action.RESET, "mended", limit_seconds=60.0))
+    await world.order(Order(BreakerAction.RESET, "mended", limit_seconds=60.0))
 
     breaker = world.breaker()
     assert breaker is not None
@@ -156,7 +156,7 @@ async def test_a_repeated_order_replaces_the_reason_and_the_time_limit(
     world: World,
 ) -> None:
     await world.order(OPEN)
-    await world.order(Order(Action.FORCE_OPEN, "it still burns", 120.0))
+    await world.order(Order(BreakerAction.FORCE_OPEN, "it still burns", 120.0))
 
     breaker = world.breaker()
     assert breaker is not None

@@ -8,7 +8,13 @@ import pytest
 
 from registry.telemetry.sinks.entry import read
 from registry.telemetry.sinks.odata import judge, judge_batch, writes
-from registry.telemetry.sinks.odata_batch import JSON, MULTIPART, Reply, decode, encode
+from registry.telemetry.sinks.odata_batch import (
+    JSON,
+    MULTIPART,
+    BatchResponse,
+    decode,
+    encode,
+)
 from registry.telemetry.sinks.odata_model import parse
 from registry.telemetry.sinks.sink import (
     Destination,
@@ -142,7 +148,7 @@ def test_a_multipart_answer_is_read_whole_or_as_one_refusal() -> None:
     kind = f"{MULTIPART}; boundary=b"
 
     assert [reply.status for reply in decode(kind, whole)] == [201, 204]
-    assert decode(kind, refused) == [Reply(400, b'{"error":1}')]
+    assert decode(kind, refused) == [BatchResponse(400, b'{"error":1}')]
     with pytest.raises(ValueError, match="status"):
         decode(kind, whole.replace(b"HTTP/1.1 ", b""))
 

@@ -10,7 +10,11 @@ from aiohttp import web
 
 from bench.launchers.ports import LOOPBACK, reserved_port
 from registry.copying.sync.kubernetes.api import Api, path_of
-from registry.copying.sync.kubernetes.objects import PREFIX, SERVICE_NAME, Service
+from registry.copying.sync.kubernetes.objects import (
+    PREFIX,
+    SERVICE_NAME,
+    KubernetesService,
+)
 from registry.copying.sync.kubernetes.pods import Joined
 from registry.copying.sync.kubernetes.source import KubernetesSource
 
@@ -36,7 +40,7 @@ def service(notes=None, namespace="shop", created="2026", **spec):
 
 def joined_with(notes=None, joined=None, **spec):
     joined = joined or Joined("kubernetes-prod")
-    joined.set_service(msgspec.convert(service(notes, **spec), Service))
+    joined.set_service(msgspec.convert(service(notes, **spec), KubernetesService))
     return joined
 
 

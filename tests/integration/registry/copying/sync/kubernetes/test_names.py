@@ -14,7 +14,11 @@ from registry.catalog.syncs.syncs import TAKE_OVER_S
 from registry.client import Refused
 from registry.copying.sync.kubernetes.api import Api
 from registry.copying.sync.kubernetes.gaps import GAP_S
-from registry.copying.sync.kubernetes.objects import MANAGED_BY, Service, Slice
+from registry.copying.sync.kubernetes.objects import (
+    MANAGED_BY,
+    KubernetesService,
+    Slice,
+)
 from registry.copying.sync.kubernetes.slices import MIRRORED, SELECTED
 from registry.copying.sync.kubernetes.source import KubernetesSource
 from registry.copying.sync.reconciler import Reconciler
@@ -44,7 +48,7 @@ class Cluster:
         source = KubernetesSource(Api("http://localhost"), "east", tuple(HOSTS))
         source._is_following = True
         for namespace, watches in source._watches.items():
-            for watch, kind in zip(watches, (Service, Slice), strict=True):
+            for watch, kind in zip(watches, (KubernetesService, Slice), strict=True):
                 if namespace not in forbidden and (namespace, kind) in self.objects:
                     watch._set((namespace, ""), self.objects[namespace, kind])
                 watch._set_error("403" if namespace in forbidden else "")
@@ -70,12 +74,12 @@ class Cluster:
 
     def create(self, namespace, **conditions):
         created = "2020" if namespace == "staging" else "2026"
-        self.put(namespace, Service, fake.service({}, namespace, created))
+        self.put(namespace, KubernetesService, fake.service({}, namespace, created))
         pods = fake.pod(HOSTS[namespace], **conditions)
         self.put(namespace, Slice, fake.slice_of(pods, namespace=namespace))
 
     def delete(self, namespace):
-        self.put(namespace, Service, None)
+        self.put(namespace, KubernetesService, None)
         self.put(namespace, Slice, None)
 
     async def later(self, seconds=GAP_S):
@@ -317,7 +321,7 @@ async def test_a_service_that_a_deploy_makes_again_stays_listed(restarts):
         if restarts:
             await cluster.start()
         assert await cluster.later(GAP_S / 2) == [PROD]
-        cluster.put("prod", Service, fake.service({}, "prod"))
+        cluster.put("prod", KubernetesService, fake.service({}, "prod"))
         assert await cluster.later(1) == [PROD]
         cluster.create("prod")
         assert (await cluster.later(1), cluster.removed()) == ([PROD], [])
@@ -338,7 +342,9 @@ async def test_a_service_that_a_deploy_makes_again_stays_listed(restarts):
 )
 async def test_slices_that_outlast_a_selector_are_named(notes, managers, objects):
     source = KubernetesSource(Api("http://localhost"), "east", (), ["shop"])
-    source._on_service(None, msgspec.convert(fake.service(notes, selector={}), Service))
+    source._on_service(
+        None, msgspec.convert(fake.service(notes, selector={}), KubernetesService)
+    )
     for number, manager in enumerate(managers):
         one = fake.slice_of(fake.pod(fake.A), name=f"web-{number}")
         one["metadata"]["labels"][MANAGED_BY] = manager

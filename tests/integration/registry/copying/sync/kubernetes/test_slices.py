@@ -10,7 +10,7 @@ from aiohttp.test_utils import RawTestServer
 
 from registry.client.watching.mirror import HELD_S
 from registry.copying.sync.kubernetes.exporter import Resolver, needed_writes
-from registry.copying.sync.kubernetes.instances import Instances
+from registry.copying.sync.kubernetes.instances import OtherInstances
 from registry.copying.sync.kubernetes.objects import Slice
 from registry.copying.sync.target_registry import TargetRegistry
 from tests.integration.registry.copying.sync.kubernetes.fake import A, B, joined_with
@@ -24,7 +24,7 @@ def filled_service(**spec):
 
 
 def listing(*hosts, registry="one", since_s=None):
-    made = Instances("db", "kubernetes-prod", lambda: None)
+    made = OtherInstances("db", "kubernetes-prod", lambda: None)
     made.zones = {(host, 5432): "" for host in hosts}
     made.is_current, made.registry, made.known_since_s = True, registry, since_s
     return made
@@ -94,7 +94,7 @@ async def test_replica_without_a_leader_changes_nothing():
         age = 'event: age\ndata: {"age_ms": 4000}\n\n'
         return web.Response(text=age + "event: reset\ndata: {}\nid: one-1\n\n")
 
-    joined, instances = filled_service(), Instances("db", "a", lambda: None)
+    joined, instances = filled_service(), OtherInstances("db", "a", lambda: None)
     await apply(joined, listing(A))
     async with RawTestServer(events) as server, asyncio.TaskGroup() as group:
         target = TargetRegistry([f"http://{server.host}:{server.port}"], None, None)
@@ -110,7 +110,7 @@ async def test_slices_follow_a_failover_whose_link_is_not_current():
         cut = {"source_error": "no answer", "source_age_seconds": 5}
         west = await Link(api).report(failover=["*"], **cut)
         await west.put(A, name="db")
-        instances, streams = Instances("db", "kubernetes-prod", lambda: None), []
+        instances, streams = OtherInstances("db", "kubernetes-prod", lambda: None), []
         target = TargetRegistry([api.url], None, None)
         stream = target.transport.stream
         target.transport.stream = lambda *a, **k: streams.append(a) or stream(*a, **k)

@@ -8,7 +8,7 @@ import pytest
 from registry.catalog.syncs.syncs import START_S
 from registry.copying.sync.kubernetes.api import Api
 from registry.copying.sync.kubernetes.lives import DELETED, LINGER_S
-from registry.copying.sync.kubernetes.objects import Service, Slice
+from registry.copying.sync.kubernetes.objects import KubernetesService, Slice
 from registry.copying.sync.kubernetes.source import KubernetesSource
 from registry.copying.sync.reconciler import Reconciler
 from tests.integration.registry.copying.sync.kubernetes import fake
@@ -38,7 +38,7 @@ class Cluster:
         self.source = source = KubernetesSource(Api("http://localhost"), "prod", ())
         for watch in source._watches[""]:
             watch.error = ""
-        source._on_service(None, msgspec.convert(self.service, Service))
+        source._on_service(None, msgspec.convert(self.service, KubernetesService))
         self.joined = source._joined["shop", "web"]
         self.reconciler = Reconciler(source, self.at.target(), repr, ttl_s=60)
         self._tell()
@@ -63,7 +63,9 @@ class Cluster:
             self.source._on_service(self.joined.service, None)
         elif word == "create":
             self.source._on_slice(self.joined.slices["a"], None)
-            self.source._on_service(None, msgspec.convert(self.service, Service))
+            self.source._on_service(
+                None, msgspec.convert(self.service, KubernetesService)
+            )
             self.joined = self.source._joined["shop", "web"]
             self._tell()
         elif word in WAITS_S:

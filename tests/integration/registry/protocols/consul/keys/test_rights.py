@@ -20,7 +20,7 @@ from registry.errors import UnknownToken
 from registry.http.access import token_file
 from registry.http.access.gate import END_EARLY_S, Gate
 from registry.http.access.grants import STRANGER, Right
-from registry.http.request import Caller
+from registry.http.request import ConnectionPeer
 from tests.support.api.consul import running_consul
 from tests.support.api.harness import Answer, Harness
 from tests.support.api.key_tokens import (
@@ -238,7 +238,7 @@ def test_a_certificate_has_rights_for_keys_but_hides_no_expired_token() -> None:
     )
 
     def admit(name: str, token: str | None = None) -> Any:
-        caller = Caller("192.0.2.1", names=(name,))
+        caller = ConnectionPeer("192.0.2.1", names=(name,))
         return gate.admit_optional(caller, token, Right.READ_KEYS)
 
     assert admit("db.invalid").allows(Right.WRITE_KEYS, "db/leader")

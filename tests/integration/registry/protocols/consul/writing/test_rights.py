@@ -6,7 +6,7 @@ from structlog.testing import capture_logs
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
-from registry.registration.registrar import Settings
+from registry.registration.registrar import RegistrationDefaults
 from tests.integration.registry.protocols.consul.writing.machines import (
     TTL,
     A,
@@ -63,7 +63,10 @@ async def test_each_write_needs_the_right_for_its_service() -> None:
 
 
 async def test_a_token_ends_no_other_service_by_id_address_or_node() -> None:
-    gate, exclusive = gate_of("shop", "ops"), Settings(300.0, exclusive=True)
+    gate, exclusive = (
+        gate_of("shop", "ops"),
+        RegistrationDefaults(300.0, exclusive=True),
+    )
     async with consul_api(gate=gate, settings=exclusive) as consul:
         await consul.register(headers=OPS, Name="billing")
         await consul.register(headers=SHOP, Name="shop")

@@ -11,7 +11,7 @@ from registry.protocols.consul import annotations
 from registry.protocols.consul.writing import checks
 from registry.protocols.consul.writing.document import Document
 from registry.protocols.probe_urls import Address
-from registry.registration.registrar import Settings
+from registry.registration.registrar import RegistrationDefaults
 from tests.integration.registry.protocols.consul.writing.machines import (
     TTL,
     A,
@@ -297,7 +297,9 @@ async def test_the_operator_is_told_to_finalize_the_upgrade() -> None:
 
 
 async def test_an_exclusive_address_ends_others_but_not_without_a_port() -> None:
-    async with consul_api(settings=Settings(300.0, exclusive=True)) as consul:
+    async with consul_api(
+        settings=RegistrationDefaults(300.0, exclusive=True)
+    ) as consul:
         for name, port in (("old", 80), ("new", 80), ("job", 0), ("cron", 0)):
             await consul.register(Name=name, Port=port)
 

@@ -2,7 +2,7 @@
 
 import pytest
 
-from registry.registration.registrar import Settings
+from registry.registration.registrar import RegistrationDefaults
 from tests.integration.registry.protocols.consul.writing.machines import (
     TTL,
     A,
@@ -13,7 +13,7 @@ from tests.integration.registry.protocols.consul.writing.machines import (
 from tests.support.api.consul import finalize
 from tests.support.api.tokens import by, gate_of
 
-EXCLUSIVE = Settings(300.0, exclusive=True)
+EXCLUSIVE = RegistrationDefaults(300.0, exclusive=True)
 UP = {**TTL, "Status": "passing"}
 
 

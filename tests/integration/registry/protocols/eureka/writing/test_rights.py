@@ -5,7 +5,7 @@ from base64 import b64encode
 import pytest
 from structlog.testing import capture_logs
 
-from registry.registration.registrar import Settings
+from registry.registration.registrar import RegistrationDefaults
 from tests.integration.registry.protocols.eureka.writing.client import APP, eureka_api
 from tests.support.api.eureka import instance_body
 from tests.support.api.tokens import TOKENS, by, gate_of
@@ -64,7 +64,10 @@ async def test_a_token_must_cover_each_name_under_which_callers_find_it() -> Non
 
 
 async def test_a_token_ends_no_other_service_by_id_or_address() -> None:
-    gate, exclusive = gate_of("shop", "ops"), Settings(300.0, exclusive=True)
+    gate, exclusive = (
+        gate_of("shop", "ops"),
+        RegistrationDefaults(300.0, exclusive=True),
+    )
     async with eureka_api(gate=gate, settings=exclusive) as eureka:
         await eureka.register(OPS, vipAddress="billing")
 
