@@ -11,6 +11,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from registry.advice import ADVICE, finding
+from registry.bounded_map import BoundedMap
 from registry.wire.explanations import ClientTrouble, TroubleCode
 from registry.wire.findings import Finding
 from registry.wording.enumerations import listed
@@ -62,8 +63,8 @@ class ClientTroubles:
 
     def __init__(self) -> None:
         # By code: each trouble with its count and its last time, the newest last.
-        self._seen: dict[str, dict[ClientTrouble, tuple[int, float]]] = {
-            code: {} for code in FORGOTTEN_AFTER_S
+        self._seen: dict[str, BoundedMap[ClientTrouble, tuple[int, float]]] = {
+            code: BoundedMap(KEPT) for code in FORGOTTEN_AFTER_S
         }
 
     def note(self, trouble: ClientTrouble, now_s: float) -> None:
@@ -71,9 +72,7 @@ class ClientTroubles:
         seen = self._seen[trouble.code]
         count, last_s = seen.pop(trouble, (0, now_s))
         is_recent = now_s - last_s < FORGOTTEN_AFTER_S[trouble.code]
-        seen[trouble] = (count + 1 if is_recent else 1, now_s)
-        if len(seen) > KEPT:
-            del seen[next(iter(seen))]
+        seen.put(trouble, (count + 1 if is_recent else 1, now_s))
 
     def recent(self, now_s: float) -> list[ClientTrouble]:
         """Return the troubles that are not forgotten yet, with their counts."""

@@ -12,6 +12,7 @@ from typing import TypeVar
 
 import msgspec
 
+from registry.bounded_map import BoundedMap
 from registry.diagnosis.client_troubles import ClientTroubles
 from registry.diagnosis.refused_tokens import TokenRefusals
 from registry.names.addresses import canonical_host
@@ -60,7 +61,7 @@ class Refusals:
     def __init__(self) -> None:
         self._kept: deque[Refusal] = deque(maxlen=KEPT)
         # The time when each warning was last seen; the newest is at the end.
-        self._warned: dict[Warned, int] = {}
+        self._warned = BoundedMap[Warned, int](KEPT)
         self.troubles = ClientTroubles()
         self.tokens = TokenRefusals()
 
@@ -92,9 +93,7 @@ class Refusals:
         """Keep a warning; return False if it was known already."""
         short = cut(warned)
         is_new = self._warned.pop(short, None) is None
-        self._warned[short] = at_ms
-        if len(self._warned) > KEPT:
-            del self._warned[next(iter(self._warned))]
+        self._warned.put(short, at_ms)
         return is_new
 
     def warnings(

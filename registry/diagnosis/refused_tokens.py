@@ -5,11 +5,11 @@ instance moves. Each replica counts the refusals that it has sent, and the comma
 asks all replicas. Unknown tokens never get here, so strangers can push nothing out.
 """
 
-from collections import OrderedDict
 from collections.abc import Iterable, Iterator, Mapping
-from typing import NamedTuple, TypeVar, get_args
+from typing import NamedTuple, get_args
 
 from registry.advice import finding
+from registry.bounded_map import BoundedMap
 from registry.discovery.hidden_names import Sees
 from registry.wire.explanations import EndReason, RefusedToken, RefusedTokens
 from registry.wire.findings import Finding
@@ -27,9 +27,6 @@ MAX_NAMED = 10
 # The parts of a path that say what a heartbeat renews, in any protocol.
 _RENEWED = ("service_id", "instance_id", "check_id", "sync")
 _ENDED = {"removed": "was removed", "expired": "has expired"}
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 
 class FormerToken(NamedTuple):
@@ -49,16 +46,16 @@ class TokenRefusals:
     def __init__(self) -> None:
         self.totals: dict[str, float] = dict.fromkeys(get_args(EndReason), 0)
         # When each address last sent a token.
-        self._clients: OrderedDict[FormerToken, OrderedDict[str, float]] = OrderedDict()
+        self._clients = BoundedMap[FormerToken, BoundedMap[str, float]](MAX_TOKENS)
         # By the id that was sent: the token and wall time of the last refusal.
-        self._heartbeats: OrderedDict[str, tuple[FormerToken, int]] = OrderedDict()
+        self._heartbeats = BoundedMap[str, tuple[FormerToken, int]](MAX_HEARTBEATS)
 
     def note(self, token: FormerToken, address: str, now_s: float) -> None:
         """Count one refusal."""
         self.totals[token.reason] += 1
-        clients = self._clients.get(token) or OrderedDict()
-        _put(clients, address, now_s, MAX_CLIENTS)
-        _put(self._clients, token, clients, MAX_TOKENS)
+        clients = self._clients.get(token) or BoundedMap(MAX_CLIENTS)
+        clients.put(address, now_s)
+        self._clients.put(token, clients)
 
     def note_heartbeat(
         self, token: FormerToken, path_parts: Mapping[str, str], at_ms: int
@@ -66,7 +63,7 @@ class TokenRefusals:
         """Remember what a refused heartbeat would have renewed."""
         for sent_id in filter(None, map(path_parts.get, _RENEWED)):
             key = sent_id.strip()[:MAX_ID_CHARS]
-            _put(self._heartbeats, key, (token, at_ms), MAX_HEARTBEATS)
+            self._heartbeats.put(key, (token, at_ms))
 
     def of_heartbeats(self, ids: Iterable[str], after_ms: int) -> FormerToken | None:
         """Return the token of a heartbeat for one of these ids, if it came later."""
@@ -105,10 +102,3 @@ def findings_about(answers: Iterable[RefusedTokens]) -> Iterator[Finding]:
     if texts:
         text = f"clients were refused in the last {RECENT_S} s, and get no updates"
         yield finding(TOKEN_REFUSED, f"{text}: {'; '.join(texts)}")
-
-
-def _put(entries: OrderedDict[K, V], key: K, value: V, most: int) -> None:
-    entries[key] = value
-    entries.move_to_end(key)
-    if len(entries) > most:
-        entries.popitem(last=False)

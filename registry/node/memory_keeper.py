@@ -10,6 +10,7 @@ from pathlib import Path
 
 import structlog
 
+from registry.bounded_map import BoundedMap
 from registry.budgets.memory_budget import Figures, MemoryBudget, Worth
 from registry.canaries.verdicts.comparisons import is_running
 from registry.node.check_memory import CheckMemory
@@ -157,7 +158,10 @@ class MemoryKeeper:
 
     def counters(self) -> dict[str, float]:
         """Return the metrics without labels."""
-        return {"registry_memory_limit_bytes": self.budget.limit_bytes}
+        return {
+            "registry_memory_limit_bytes": self.budget.limit_bytes,
+            "registry_table_evictions_total": BoundedMap.evictions,
+        }
 
     def families(self) -> dict[str, dict[str, int]]:
         """Return the metrics by kind."""

@@ -7,7 +7,6 @@ about an unknown outcome always names the id.
 
 import asyncio
 import os
-from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, nullcontext, suppress
 from dataclasses import dataclass, field
@@ -16,6 +15,7 @@ from math import inf
 import msgspec
 import structlog
 
+from registry.bounded_map import BoundedMap
 from registry.catalog import limits
 from registry.catalog.causes import cause_texts
 from registry.catalog.causes.cause_kinds import SAID, kind_of
@@ -164,7 +164,7 @@ class SharedAddresses:
     def __init__(self, catalog: Catalog, clock: Clock) -> None:
         self._catalog = catalog
         self._clock = clock
-        self._warned_s: OrderedDict[tuple[str, int], float] = OrderedDict()
+        self._warned_s = BoundedMap[tuple[str, int], float](SHARED_WARNED)
 
     def warn_if_shared(self, host: str, port: int) -> None:
         """Log a warning if other services have the address of a new registration."""
@@ -175,10 +175,7 @@ class SharedAddresses:
         warned_s = self._warned_s.get((host, port))
         if warned_s is not None and now_s - warned_s < SHARED_WARNING_S:
             return
-        self._warned_s[host, port] = now_s
-        self._warned_s.move_to_end((host, port))
-        if len(self._warned_s) > SHARED_WARNED:
-            self._warned_s.popitem(last=False)
+        self._warned_s.put((host, port), now_s)
         _log.warning(
             "Address shared by several services",
             host=host,

@@ -421,6 +421,8 @@ GROUPS: dict[str, dict[str, Row]] = {
             " the traffic metrics", "kind"),
         "registry_memory_evictions_total": (COUNTER, "Entries dropped for lack of"
             " memory", "kind"),
+        "registry_table_evictions_total": (COUNTER, "Entries dropped from small"
+            " internal tables that were full, such as that of recent refusals"),
         "process_start_time_seconds": (GAUGE, "Start time of the process since unix"
             " epoch in seconds."),
         "process_cpu_seconds_total": (COUNTER, "Total user and system CPU time spent in"

@@ -43,7 +43,7 @@ ROOMS = (
     ("catalog",),
     ("certificates", "kubernetes", "names", "ports"),
     ("balancing", "errors", "model", "outbound", "parsing", "wording"),
-    ("version",),
+    ("backoff", "bounded_map", "version"),
 )
 LINE = {room: number for number, rooms in enumerate(ROOMS) for room in rooms}
 
@@ -108,6 +108,8 @@ CLUSTER_USERS = (
 CLIENT = "registry/client/"
 CLIENT_USERS = ("registry/commands/", "registry/copying/", "registry/proxy/")
 CLIENT_LIBRARIES = (
+    "registry.backoff",
+    "registry.bounded_map",
     "registry.names.addresses",
     "registry.balancing",
     "registry.catalog.limits",

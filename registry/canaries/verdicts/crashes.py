@@ -20,6 +20,7 @@ from math import inf, log
 from statistics import fmean
 from typing import NamedTuple
 
+from registry.bounded_map import BoundedMap
 from registry.catalog.outages.setbacks import CRASHES, InstanceFailure
 from registry.catalog.views import Catalog
 from registry.model import ServiceName
@@ -62,7 +63,7 @@ class VersionCrashes:
     def __init__(self, catalog: Catalog) -> None:
         self._catalog = catalog
         # The service with the oldest last crash comes first.
-        self._crashes: dict[str, list[_Crash]] = {}
+        self._crashes = BoundedMap[str, list[_Crash]](MAX_SERVICES)
         self._sizes: dict[str, Counter[str]] = {}
         self._counted_ms = 0
 
@@ -83,9 +84,8 @@ class VersionCrashes:
                 self._sizes[name] = Counter(self._versions(name, failed).values())
             if len(sizes := self._sizes[name]) <= MAX_VERSIONS:
                 new = [_Crash(one, sizes) for one in failed]
-                self._crashes[name] = (self._crashes.pop(name, []) + new)[-MAX_CRASHES:]
-            if len(self._crashes) > MAX_SERVICES:
-                del self._crashes[next(iter(self._crashes))]
+                crashes = self._crashes.get(name, []) + new
+                self._crashes.put(name, crashes[-MAX_CRASHES:])
 
     def objection(
         self, name: str, canary: str, since_ms: int, now_ms: int

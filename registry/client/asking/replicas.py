@@ -21,6 +21,8 @@ in advance.
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from registry.backoff import Backoff
+
 FIRST_PAUSE_S = 0.1
 # This is short, because heartbeats must get through soon after a replica has returned.
 LONGEST_PAUSE_S = 1.0
@@ -32,14 +34,13 @@ LONGEST_BUSY_S = 15.0
 # others.
 STALE_S = 30.0
 LOOK_AHEAD_EVERY_S = 1.0
-_MAX_DOUBLED = 16
 
 
 @dataclass(slots=True)
 class _Pause:
     """The pause of a replica that has failed."""
 
-    failures: int
+    backoff: Backoff
     until_s: float
 
 
@@ -128,18 +129,13 @@ class Replicas:
         """
         if url not in self.urls:
             return
-        pause = self._pauses.setdefault((url, busy_with), _Pause(0, now_s))
+        backoff = Backoff(FIRST_PAUSE_S, LONGEST_PAUSE_S, self._random)
+        if busy_with:
+            backoff = Backoff(FIRST_BUSY_S, LONGEST_BUSY_S, self._random)
+        pause = self._pauses.setdefault((url, busy_with), _Pause(backoff, now_s))
         self._tell_if_all_failed(now_s)
-        if now_s < pause.until_s:
-            return
-        first_s, longest_s = (
-            (FIRST_BUSY_S, LONGEST_BUSY_S)
-            if busy_with
-            else (FIRST_PAUSE_S, LONGEST_PAUSE_S)
-        )
-        pause_s = min(longest_s, first_s * 2**pause.failures)
-        pause.failures = min(pause.failures + 1, _MAX_DOUBLED)
-        pause.until_s = now_s + pause_s * (0.5 + self._random() / 2)
+        if now_s >= pause.until_s:
+            pause.until_s = now_s + pause.backoff.next_s()
 
     def mark_stale(self, url: str, now_s: float) -> bool:
         """Record that a replica has no leader; return True if another may have one."""

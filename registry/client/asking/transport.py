@@ -11,6 +11,7 @@ from typing import Protocol, cast
 import aiohttp
 import msgspec
 
+from registry.bounded_map import BoundedMap
 from registry.client.asking.caller import CALLER_HEADER, CallerName, policies_header
 from registry.client.asking.connector import Connector
 from registry.client.asking.learning import LEARN_SETTING, Learning, Memory, NotInUse
@@ -327,7 +328,7 @@ class WarningLog:
     """
 
     def __init__(self) -> None:
-        self._logged: dict[str, None] = {}
+        self._logged = BoundedMap[str, None](MAX_REMEMBERED)
 
     def note(
         self, method: str, path: str, headers: Mapping[str, str], body: bytes = b""
@@ -339,9 +340,7 @@ class WarningLog:
         for text in texts:
             if text in self._logged:
                 continue
-            self._logged[text] = None
-            if len(self._logged) > MAX_REMEMBERED:
-                del self._logged[next(iter(self._logged))]
+            self._logged.put(text, None)
             # Log only the first segment: the rest of the path can be an id, which does
             # not help the reader.
             place = "/".join(path.partition("?")[0].split("/")[:2])

@@ -14,6 +14,7 @@ from contextlib import contextmanager, nullcontext
 from functools import partial
 from typing import Any, TypedDict, TypeVar, Unpack
 
+from registry.bounded_map import BoundedMap
 from registry.client.asking.queries import Words, tags_of
 from registry.client.calling.bodies import Bodies
 from registry.client.calling.call_state import CallState
@@ -130,7 +131,7 @@ class Calls:
         # For each name in a URL: the registered name, and when to look it up again if
         # the service has no instance.
         self._found: dict[UrlName, tuple[str, float]] = {}
-        self._refused: dict[UrlName, tuple[Refused, float]] = {}
+        self._refused = BoundedMap[UrlName, tuple[Refused, float]](MAX_VIEWS)
         self._beginning: dict[object, asyncio.Task[View]] = {}
         self._lookups = asyncio.Semaphore(MAX_LOOKUPS)
         self._kept: set[str] = set()
@@ -311,10 +312,8 @@ class Calls:
 
     def _remember_refusal(self, wanted: UrlName, error: Refused) -> None:
         self._found.pop(wanted, None)
-        if not self._refused.pop(wanted, None) and len(self._refused) >= MAX_VIEWS:
-            del self._refused[next(iter(self._refused))]
         for_s = UNKNOWN_AGAIN_S if isinstance(error, NoInstance) else LOOK_AGAIN_S
-        self._refused[wanted] = error, time.monotonic() + for_s
+        self._refused.put(wanted, (error, time.monotonic() + for_s))
 
     async def _view_of(self, wanted: UrlName, *, is_repeated: bool) -> View:
         """Look up a name. Ignore a port in the URL, unless it is part of the name."""

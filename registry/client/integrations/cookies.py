@@ -10,6 +10,8 @@ service. Three of their rules for hosts are wrong for services:
 
 import threading
 
+from registry.bounded_map import BoundedMap
+
 # The most recent cookies are remembered, up to this number for all services together.
 MAX_COOKIES = 1_000
 
@@ -20,7 +22,7 @@ class ServiceCookies:
     def __init__(self) -> None:
         self._lock = threading.Lock()
         # For each ``name=value`` the services that set it, and whether it is Secure.
-        self._owners: dict[str, dict[str, bool]] = {}
+        self._owners = BoundedMap[str, dict[str, bool]](MAX_COOKIES)
 
     def sent(self, service: str, header: str, *, is_https: bool) -> str:
         """Return the Cookie header without the cookies that are not for the service."""
@@ -41,9 +43,7 @@ class ServiceCookies:
         with self._lock:
             owners = self._owners.pop(cookie.strip(), {})
             owners[service] = "secure" in names
-            self._owners[cookie.strip()] = owners
-            if len(self._owners) > MAX_COOKIES:
-                del self._owners[next(iter(self._owners))]
+            self._owners.put(cookie.strip(), owners)
         kept = [
             one
             for one, name in zip(attributes, names, strict=True)

@@ -28,6 +28,7 @@ from urllib.parse import quote, urlencode, urlsplit
 
 import msgspec
 
+from registry.backoff import Backoff
 from registry.client.asking.asker import Asker, now_s
 from registry.client.asking.caller import unnoted
 from registry.client.decoding import UNREADABLE, decode
@@ -160,11 +161,12 @@ class Renewal:
         self.interval_s = ttl_s * SHARE if ttl_s else PERMANENT_S
         self._expires = bool(ttl_s)
         self._random = random
-        self._failures = 0
+        longest_s = min(MAX_PAUSE_S, self.interval_s)
+        self._backoff = Backoff(FIRST_PAUSE_S, longest_s, random)
 
     def acknowledged(self, sent_s: float) -> float:
         """Return when the next heartbeat is due, by the clock of ``sent_s``."""
-        self._failures = 0
+        self._backoff.reset()
         return sent_s + self.interval_s * (1 + JITTER * self._random())
 
     def registered(self, sent_s: float) -> float:
@@ -176,9 +178,7 @@ class Renewal:
         """Return when to try again. A refused heartbeat is not repeated soon."""
         if is_refused:
             return self.acknowledged(now_s)
-        pause_s = min(MAX_PAUSE_S, self.interval_s, FIRST_PAUSE_S * 2.0**self._failures)
-        self._failures = min(self._failures + 1, 16)
-        return now_s + pause_s * (0.5 + self._random() / 2)
+        return now_s + self._backoff.next_s()
 
 
 class Keeper:

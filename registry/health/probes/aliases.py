@@ -8,6 +8,7 @@ The alias comes first. A request that cannot always be repeated begins with the 
 since a check that passes by the address must not fail because of its alias.
 """
 
+from registry.bounded_map import BoundedMap
 from registry.health.probes.causes import ProbeFailure, failure_in
 from registry.ports import ProbeResult, ProbeTarget
 
@@ -27,7 +28,7 @@ class Aliases:
 
     def __init__(self) -> None:
         # The oldest comes first.
-        self._until_s: dict[tuple[str, int, str], float] = {}
+        self._until_s = BoundedMap[tuple[str, int, str], float](MAX_REMEMBERED)
 
     def in_order(self, target: ProbeTarget, now_s: float) -> tuple[str, ...]:
         """Return the aliases to try. The empty one stands for the address."""
@@ -40,9 +41,7 @@ class Aliases:
         """Note the alias that has passed after the other one had failed."""
         self._until_s.pop(_key(target), None)
         if bool(alias) != target.may_be_repeated:
-            if len(self._until_s) >= MAX_REMEMBERED:
-                del self._until_s[next(iter(self._until_s))]
-            self._until_s[_key(target)] = now_s + REMEMBERED_S
+            self._until_s.put(_key(target), now_s + REMEMBERED_S)
 
 
 def may_try_again(

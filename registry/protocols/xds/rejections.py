@@ -1,10 +1,10 @@
 """Logs and counts the configurations that clients reject (NACK)."""
 
-from collections import OrderedDict
 from time import monotonic
 
 import structlog
 
+from registry.bounded_map import BoundedMap
 from registry.protocols.xds.resources import ResourceType
 from registry.wording.visible import visible
 
@@ -23,7 +23,7 @@ class Rejections:
 
     def __init__(self) -> None:
         self._counts = dict.fromkeys(ResourceType, 0)
-        self._seen: OrderedDict[int, None] = OrderedDict()
+        self._seen = BoundedMap[int, None](MAX_REMEMBERED)
         self._second = self._lines = self._left_out = 0
 
     def note(
@@ -39,9 +39,7 @@ class Rejections:
         if key in self._seen:
             self._seen.move_to_end(key)
             return
-        self._seen[key] = None
-        if len(self._seen) > MAX_REMEMBERED:
-            self._seen.popitem(last=False)
+        self._seen.put(key, None)
         self._counts[kind] += 1
         if (second := int(monotonic())) != self._second:
             self._second, self._lines = second, 0

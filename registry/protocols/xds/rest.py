@@ -10,11 +10,11 @@ what an Envoy has, so time gives the order:
 """
 
 import asyncio
-from collections import OrderedDict
 from functools import partial
 
 from aiohttp import web
 
+from registry.bounded_map import BoundedMap
 from registry.callers.lookups import READ, WATCH
 from registry.catalog.outages.callers import EVERYTHING
 from registry.discovery.watch import LATE_WAIT_S
@@ -273,7 +273,7 @@ class Repeats:
 
     def __init__(self) -> None:
         # By subscription: the connection and both versions of its last answers.
-        self._sent: OrderedDict[int, tuple[int, ...]] = OrderedDict()
+        self._sent = BoundedMap[int, tuple[int, ...]](MAX_REMEMBERED)
 
     def is_rejected(
         self, request: web.Request, asked: DiscoveryRequest, answer: RestResponse
@@ -297,9 +297,7 @@ class Repeats:
         if asked.is_envoy:
             subscription = hash((asked.node_id, answer.question))
             sends = (*self._sent.pop(subscription, ()), _send(request, asked, version))
-            self._sent[subscription] = sends[-_SENDS_REMEMBERED:]
-            if len(self._sent) > MAX_REMEMBERED:
-                self._sent.popitem(last=False)
+            self._sent.put(subscription, sends[-_SENDS_REMEMBERED:])
 
 
 def _send(request: web.Request, asked: DiscoveryRequest, version: str) -> int:

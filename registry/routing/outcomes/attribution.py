@@ -7,8 +7,7 @@ the newest tombstones are indexed by address, but only when a report needs one.
 Calls to another datacenter count for no version: they say nothing about ours.
 """
 
-from collections import OrderedDict
-
+from registry.bounded_map import BoundedMap
 from registry.catalog.commands import Key
 from registry.catalog.records import key_of
 from registry.catalog.views import Catalog
@@ -33,9 +32,7 @@ class Attribution:
         self._catalog = catalog
         self._clock = clock
         # By service, canonical host and port: what has ended there, and when.
-        self._ended: OrderedDict[tuple[str, str, int], tuple[Called, int]] = (
-            OrderedDict()
-        )
+        self._ended = BoundedMap[tuple[str, str, int], tuple[Called, int]](MAX_ENDED)
         # The index up to which the tombstones are in ``_ended``.
         self._index = 0
 
@@ -80,8 +77,5 @@ class Attribution:
             if one.datacenter:
                 continue
             key = (one.name, canonical_host(one.host), one.port)
-            self._ended[key] = (key_of(one), one.version), gone.at_ms
-            self._ended.move_to_end(key)
-            if len(self._ended) > MAX_ENDED:
-                self._ended.popitem(last=False)
+            self._ended.put(key, ((key_of(one), one.version), gone.at_ms))
         self._index = self._catalog.index

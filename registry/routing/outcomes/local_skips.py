@@ -6,9 +6,9 @@ its own picks skip the instance. The skip ends with the first call that connects
 any decision of the leader (a newer epoch), or after ``open_ms``.
 """
 
-from collections import OrderedDict
 from dataclasses import dataclass
 
+from registry.bounded_map import BoundedMap
 from registry.catalog.commands import Counts, Key
 from registry.catalog.policies.policy import BreakerMode, BreakerSettings
 
@@ -29,8 +29,7 @@ class _Run:
 
 class LocalSkips:
     def __init__(self, max_skips: int = MAX_SKIPS) -> None:
-        self._max_skips = max_skips
-        self._runs: OrderedDict[Key, _Run] = OrderedDict()
+        self._runs = BoundedMap[Key, _Run](max_skips)
 
     def __len__(self) -> int:
         return len(self._runs)
@@ -57,10 +56,8 @@ class LocalSkips:
             return
         run = self._runs.get(key)
         if run is None or run.epoch != epoch:
-            run = self._runs[key] = _Run(epoch)
-        self._runs.move_to_end(key)
-        if len(self._runs) > self._max_skips:
-            self._runs.popitem(last=False)
+            run = _Run(epoch)
+        self._runs.put(key, run)
         if now_s < run.until_s:
             return  # Not extended, as the leader may have decided to keep the instance.
         run.count += counts.trailing_connect

@@ -6,8 +6,8 @@ called. The failures of that call must not count against our instance.
 """
 
 import math
-from collections import OrderedDict
 
+from registry.bounded_map import BoundedMap
 from registry.catalog.commands import Key
 from registry.catalog.machine import Listener
 from registry.catalog.views import Catalog
@@ -29,7 +29,7 @@ class StandIns(Listener):
         self._clock = clock
         self._present: dict[Key, Instance] = {}
         # The ended stand-ins, each with the time of its end, oldest first.
-        self._former: OrderedDict[Key, tuple[Instance, float]] = OrderedDict()
+        self._former = BoundedMap[Key, tuple[Instance, float]](MAX_FORMER)
         self.restored()
 
     def __bool__(self) -> bool:
@@ -59,6 +59,4 @@ class StandIns(Listener):
                 self._present[key] = shown
                 self._former.pop(key, None)
             elif key in self._present:
-                self._former[key] = self._present.pop(key), self._clock.now_s()
-                if len(self._former) > MAX_FORMER:
-                    self._former.popitem(last=False)
+                self._former.put(key, (self._present.pop(key), self._clock.now_s()))

@@ -25,6 +25,7 @@ import orjson
 import structlog
 from msgspec.structs import asdict
 
+from registry.backoff import Backoff
 from registry.telemetry.sinks.backlog import Backlog
 from registry.telemetry.sinks.entry import LogEntry, read
 from registry.telemetry.sinks.sink import (
@@ -107,7 +108,7 @@ class Delivery:
         self._wall_s = wall_s
         self._random = random
         self._max_entries = FIRST_ENTRIES
-        self._pause_s = FIRST_PAUSE_S
+        self._backoff = Backoff(FIRST_PAUSE_S, MAX_PAUSE_S, self._random)
         # One of the first so many entries was refused; 0 if there is no such refusal.
         self._suspects = 0
         # The sink accepted something since the last refusal.
@@ -187,7 +188,7 @@ class Delivery:
         self.last_success_s = self._wall_s()
         self._accepts_others = True
         self._tried = 0
-        self._pause_s = FIRST_PAUSE_S
+        self._backoff.reset()
 
     def _refused(self, batch: list[LogEntry], error: Rejected) -> Next:
         others_are_accepted, self._accepts_others = self._accepts_others, False
@@ -237,8 +238,7 @@ class Delivery:
             # This line also gives a lone refused entry another one to be compared with.
             log.warning("Log sink takes nothing", reason=self.last_error)
             self._is_logged = True
-        pause_s = self._pause_s
-        self._pause_s = min(MAX_PAUSE_S, pause_s * 2)
+        pause_s = self._backoff.next_s()
         if needs_operator:
-            pause_s = PAUSE_FOR_OPERATOR_S
-        return Next(pause_s * (1 + self._random()) / 2)
+            pause_s = PAUSE_FOR_OPERATOR_S * (1 + self._random()) / 2
+        return Next(pause_s)

@@ -11,6 +11,7 @@ from http import HTTPStatus
 
 import msgspec
 
+from registry.backoff import Backoff
 from registry.client import RegistryError
 from registry.client.asking.addresses import path_of
 from registry.client.asking.asker import now_s
@@ -59,12 +60,11 @@ class OtherInstances:
         """Run until cancelled."""
         # Its own choice of replicas, so that a refused stream delays no other request.
         replicas, pause_s = Replicas(target.asker.replicas.urls, random.random), 0.0
-        failures = 0
+        failures, backoff = 0, Backoff(MIN_PAUSE_S, MAX_PAUSE_S, random.random)
         while True:
             replicas.use(target.asker.replicas.urls)
             url, _ = replicas.choose(now_s())
             await asyncio.sleep(pause_s)
-            pause_s = min(MAX_PAUSE_S, 2 * pause_s or MIN_PAUSE_S)
             try:
                 await self._stream(target, url)
                 cause = ""
@@ -73,10 +73,12 @@ class OtherInstances:
                 cause = reason(error, url)
             failures += 1
             if self.is_current:
-                self.is_current, pause_s, failures = False, MIN_PAUSE_S, 0
+                self.is_current, failures = False, 0
+                backoff.reset()
             elif cause and failures > len(replicas):
                 self.error = f"cannot follow {self.name} at {url}: {cause}"
                 self._on_change()
+            pause_s = backoff.next_s()
 
     async def _stream(self, target: TargetRegistry, url: str) -> None:
         # Consistent, so that a replica that lags does not bring back ended instances.

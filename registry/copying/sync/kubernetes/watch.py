@@ -9,6 +9,7 @@ from typing import Generic, TypeVar
 
 import msgspec
 
+from registry.backoff import Backoff
 from registry.copying.sync.kubernetes.api import (
     Api,
     ApiError,
@@ -69,7 +70,7 @@ class Watch(Generic[T]):
 
     async def run(self) -> None:
         """Run until cancelled."""
-        pause_s, was_gone = 0.0, False
+        backoff, was_gone = Backoff(MIN_PAUSE_S, MAX_PAUSE_S, random.random), False
         while True:
             began_s, retry_after_s = time.monotonic(), 0
             try:
@@ -85,8 +86,11 @@ class Watch(Generic[T]):
                     self._set_error(str(error))
                 was_gone = error.status == HTTPStatus.GONE
             has_lasted = time.monotonic() - began_s > MAX_PAUSE_S
-            pause_s = 0 if has_lasted else min(MAX_PAUSE_S, 2 * pause_s or MIN_PAUSE_S)
-            await asyncio.sleep(max(retry_after_s, pause_s * random.uniform(0.5, 1)))
+            if has_lasted:
+                backoff.reset()
+            await asyncio.sleep(
+                max(retry_after_s, 0 if has_lasted else backoff.next_s())
+            )
 
     def _set_error(self, error: str) -> None:
         if error != self.error:

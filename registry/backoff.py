@@ -1,0 +1,26 @@
+"""Exponential backoff with jitter, for retry loops. Pure.
+
+The package ``cluster`` imports nothing from here, so its dialer has a class of its own.
+"""
+
+from collections.abc import Callable
+
+
+class Backoff:
+    """Pauses that double from ``first_s`` up to ``longest_s``."""
+
+    def __init__(
+        self, first_s: float, longest_s: float, random: Callable[[], float]
+    ) -> None:
+        """``random`` is uniform in [0, 1)."""
+        self._first_s = self._next_s = min(first_s, longest_s)
+        self._longest_s, self._random = longest_s, random
+
+    def reset(self) -> None:
+        """Begin again with the first pause."""
+        self._next_s = self._first_s
+
+    def next_s(self) -> float:
+        """Return the next pause. Jitter takes up to half, so that clients spread."""
+        pause_s, self._next_s = self._next_s, min(self._longest_s, 2 * self._next_s)
+        return pause_s * (1 + self._random()) / 2

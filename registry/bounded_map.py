@@ -1,0 +1,30 @@
+"""A map of limited size, for tables that a client could otherwise grow without end.
+
+The replicated state and hot paths evict by themselves. ``budgets.cache`` is for large
+values, which count in the memory budget.
+"""
+
+from collections import OrderedDict
+from typing import ClassVar, TypeVar
+
+K = TypeVar("K")
+V = TypeVar("V")
+
+
+class BoundedMap(OrderedDict[K, V]):
+    """Keeps the ``most`` entries that were ``put`` last, the oldest first."""
+
+    # Of all maps in this process.
+    evictions: ClassVar[int] = 0
+
+    def __init__(self, most: int) -> None:
+        super().__init__()
+        self._most = most
+
+    def put(self, key: K, value: V) -> None:
+        """Make this the newest entry, and evict the oldest if there are too many."""
+        self[key] = value
+        self.move_to_end(key)
+        if len(self) > self._most:
+            self.popitem(last=False)
+            BoundedMap.evictions += 1
