@@ -34,7 +34,7 @@ from cluster.identity import Identity, Standing
 from cluster.members import Members
 from cluster.ports import Report
 from cluster.raft import library
-from cluster.raft.wire import FoundCluster, FoundQuery, FoundState, Message
+from cluster.raft.wire import Found, FoundQuery, FoundState, Message
 
 ROUND_S = 0.2
 
@@ -170,9 +170,9 @@ class Founding:
             return
         if known <= {me.cluster_id}:
             for name in sorted(n for n, a in answers.items() if not a.cluster_id):
-                self._send(name, FoundCluster(me.cluster_id, list(me.members)))
+                self._send(name, Found(me.cluster_id, list(me.members)))
 
-    def on_found(self, _: str, message: FoundCluster) -> None:
+    def on_found(self, _: str, message: Found) -> None:
         """Become a founding member, if this replica has no cluster yet."""
         me = self._current()
         if (

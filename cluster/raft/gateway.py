@@ -43,7 +43,7 @@ _BEFORE_A_CLUSTER = (
     wire.Condition,
     wire.FoundQuery,
     wire.FoundState,
-    wire.FoundCluster,
+    wire.Found,
     *_QUESTIONS,
 )
 # These messages say what a peer knows, and ask for nothing.
@@ -154,7 +154,7 @@ class Gateway:
             wire.SnapshotAck: node.sender.on_ack,
             wire.FoundQuery: founding.on_query,
             wire.FoundState: founding.on_state,
-            wire.FoundCluster: founding.on_found,
+            wire.Found: founding.on_found,
             wire.LogEnd: self._on_log_end,
             wire.Condition: self._on_condition,
             wire.IndexQuery: node.nearness.on_query,

@@ -177,7 +177,7 @@ class FoundState(Message, frozen=True, gc=False, tag=16):
     term: Count
 
 
-class FoundCluster(Message, frozen=True, gc=False, tag=17):
+class Found(Message, frozen=True, gc=False, tag=17):
     """Makes the receiver a founding member of a cluster."""
 
     cluster_id: Id
@@ -270,7 +270,7 @@ AnyMessage = (
     | SnapshotAck
     | FoundQuery
     | FoundState
-    | FoundCluster
+    | Found
     | LogEnd
     | Condition
     | IndexQuery

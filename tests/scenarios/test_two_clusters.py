@@ -40,7 +40,7 @@ async def _play(*lacking: type) -> Stage:
     stage.clear()
     assert stage.link("b", "c") == ["other_cluster", "other_cluster"]
     assert stage.link("a", "c") == [None, None]
-    stage["c"].node.gateway.put("a", wire.FoundCluster("c2", list("abc")))
+    stage["c"].node.gateway.put("a", wire.Found("c2", list("abc")))
     stage.deliver("c", "a")
     assert stage["a"].node.identity.cluster_id == "c2"
     stage.elect("c", "a")

@@ -146,7 +146,7 @@ _MESSAGES = (
     raft_wire.SnapshotPiece(7, 0, b"piece"),
     raft_wire.Question(7, "audit", b"question"),
     raft_wire.Answer(7, b"answer"),
-    raft_wire.FoundCluster("cafe", ["a", "b", "c"]),
+    raft_wire.Found("cafe", ["a", "b", "c"]),
 )
 _TOKEN = token_file.entry("shop", {Right.REGISTER: ["web-*"]}, admin=False) % (
     hashlib.sha256(b"secret").hexdigest()

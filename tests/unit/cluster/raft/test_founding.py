@@ -5,7 +5,7 @@ import pytest
 from cluster.identity import Identity, Standing
 from cluster.members import Members
 from cluster.raft.founding import ROUND_S, Founding, Seen
-from cluster.raft.wire import FoundCluster, FoundQuery, FoundState, Message
+from cluster.raft.wire import Found, FoundQuery, FoundState, Message
 
 MEMBERS = ("a", "b", "c")
 MEMBER_LIST = Members(4, ("b", "c", "d"))
@@ -225,7 +225,7 @@ def test_a_founder_adds_empty_replicas() -> None:
     replica.founding.on_state("b", FoundState(number, "", 0))
     replica.founding.on_state("c", FoundState(number, "c1", 0))
 
-    assert replica.sent == [("b", FoundCluster("c1", ["a", "b", "c"]))]
+    assert replica.sent == [("b", Found("c1", ["a", "b", "c"]))]
 
 
 def test_a_founder_adds_no_replica_after_an_election() -> None:
@@ -264,7 +264,7 @@ def test_a_founder_does_not_add_a_replica_that_restarted_since_its_answer() -> N
 
 def test_an_empty_replica_accepts_a_founded_message() -> None:
     replica = Replica("b")
-    replica.founding.on_found("a", FoundCluster("c1", ["c", "a", "b"]))
+    replica.founding.on_found("a", Found("c1", ["c", "a", "b"]))
     replica.written()
 
     assert replica.identity == Identity("b", "c1", 1, MEMBERS, Standing.MEMBER)
@@ -273,14 +273,14 @@ def test_an_empty_replica_accepts_a_founded_message() -> None:
 
 def test_it_is_not_founded_into_another_member_list() -> None:
     replica = Replica("b")
-    replica.founding.on_found("a", FoundCluster("c1", ["a", "b"]))
+    replica.founding.on_found("a", Found("c1", ["a", "b"]))
 
     assert replica.pending is None
 
 
 def test_a_member_cannot_be_founded_again() -> None:
     replica = founder()
-    replica.founding.on_found("b", FoundCluster("c2", ["a", "b", "c"]))
+    replica.founding.on_found("b", Found("c2", ["a", "b", "c"]))
     for peer in "bcd":
         replica.founding.on_cluster_seen(peer, Seen("c2", 5, MEMBER_LIST))
 
@@ -289,10 +289,10 @@ def test_a_member_cannot_be_founded_again() -> None:
 
 def test_an_identity_on_its_way_to_the_disk_is_not_changed() -> None:
     replica = Replica("b")
-    replica.founding.on_found("a", FoundCluster("c1", ["a", "b", "c"]))
+    replica.founding.on_found("a", Found("c1", ["a", "b", "c"]))
     for peer in "cd":
         replica.founding.on_cluster_seen(peer, Seen("c1", 1, MEMBER_LIST))
-    replica.founding.on_found("a", FoundCluster("c2", ["a", "b", "c"]))
+    replica.founding.on_found("a", Found("c2", ["a", "b", "c"]))
     replica.written()
 
     assert replica.identity.cluster_id == "c1"

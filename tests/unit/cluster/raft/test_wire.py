@@ -29,7 +29,7 @@ def test_every_message_comes_back_as_it_was() -> None:
         wire.SnapshotAck(1, 2, finished=True),
         wire.FoundQuery(1),
         wire.FoundState(1, "", 0),
-        wire.FoundCluster("c1", ["a", "b"]),
+        wire.Found("c1", ["a", "b"]),
         wire.LogEnd(1, 2, 3),
         wire.Condition("1.2.3", 1234, ["disk_low"]),
         wire.IndexQuery(1),
