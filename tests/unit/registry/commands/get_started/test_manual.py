@@ -174,3 +174,20 @@ def test_a_narrow_terminal_breaks_no_command_and_cuts_no_name() -> None:
 def test_an_installation_without_the_pages_says_so(tmp_path: Path) -> None:
     with pytest.raises(CommandFailed, match="built without the folder docs/"):
         Manual(tmp_path).find("concepts")
+
+
+@pytest.mark.parametrize(
+    ("question", "page"),
+    [
+        ("timeout", "guides/routing.md#set-a-timeout"),
+        ("slow call", "operations/on-call.md#calls-are-slow"),
+        ("restore", "operations/recovery.md"),
+        ("rolling deploy", "guides/deploy.md"),
+        ("tracing", "operations/monitoring.md#tracing"),
+        ("troubleshooting", "operations/on-call.md"),
+        ("federation", "guides/datacenters.md"),
+        ("GitOps", "guides/settings-in-git.md"),
+    ],
+)
+def test_the_trades_word_finds_its_page_first(question, page):
+    assert Search(Manual()).hits(question)[0].citation.startswith(f"docs/{page}")
