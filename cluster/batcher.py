@@ -2,7 +2,7 @@
 
 One batch is in flight at a time. It has a number, and it is proposed again, whole,
 until its outcome is known or no caller waits for it any more. The ledger applies each
-number once (I6), so an election costs the callers time, not an error.
+number only once, so an election costs the callers time, not an error.
 
 An entry costs every replica the same, whatever it contains. So after a large batch the
 next one waits a moment for the clients that were just answered. Otherwise two halves of
@@ -36,8 +36,8 @@ SWEEP_S = 0.05
 # A batch counts as large if the batch and the waiting commands together reach this
 # size: about two registrations or a dozen heartbeats.
 LARGE_BATCH_BYTES = 512
-# The pause after a large batch ends early when the waiting commands reach this share of
-# the size that was measured for LARGE_BATCH_BYTES.
+# The pause after a large batch ends early once the waiting commands reach this fraction
+# of the combined size of that batch and the commands queued behind it.
 ENOUGH_SHARE = 0.9
 # Longest pause after a large batch, as a share of the time that the batch took.
 PAUSE_SHARE = 0.25
@@ -74,12 +74,13 @@ class Waiter(msgspec.Struct):
     deadline_s: float
     # Set only for a group, which gets a list of outcomes. See ``Batcher.propose_all``.
     withdrawn: Withdrawn | None = None
-    # What ``withdrawn`` returned when the commands were last taken into a batch.
+    # The offsets, in ``commands``, of the commands that the caller had withdrawn when
+    # the batch was built. They are not proposed.
     left_out: Collection[int] = ()
 
     @property
     def count(self) -> int:
-        """How many places this caller takes in the queue."""
+        """The queue slots that this caller uses: one per command or barrier."""
         return len(self.commands) or 1
 
     def take(self) -> Sequence[bytes]:
@@ -136,7 +137,7 @@ class CommandQueue:
         self._count, self.size_bytes = count, size_bytes
 
     def put_back(self, waiters: list[Waiter]) -> None:
-        """Put these waiters in front of all others, even beyond the bounds."""
+        """Put waiters back at the front of the queue, even beyond its limits."""
         self._waiters.extendleft(reversed(waiters))
         self._count += sum(waiter.count for waiter in waiters)
         self.size_bytes += sum(waiter.size_bytes for waiter in waiters)
@@ -300,7 +301,7 @@ class Batcher:
         return self._enqueue(commands, deadline_s, withdrawn)
 
     def barrier(self, deadline_s: float) -> "asyncio.Future[Applied[bytes]]":
-        """Return a future that is done when a later entry has been applied."""
+        """Return a future that is done once an entry proposed after now is applied."""
         return self._enqueue((), deadline_s)
 
     def raise_schema(self, schema: int) -> None:

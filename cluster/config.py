@@ -41,7 +41,7 @@ class Timing:
 
     @property
     def near_s(self) -> float:
-        """The largest lag at which a replica still counts as near the leader.
+        """The largest lag at which a follower still counts as up to date ("near").
 
         This is longer than ``attempt_s``, so every replica that can complete a write is
         near.
@@ -58,8 +58,8 @@ class Timing:
 class Limits:
     """Size limits of a replica, and what happens when each is reached."""
 
-    # An entry is applied as a whole; this many commands take 1 to 2 ms. At most 256:
-    # see POSITIONS_PER_INDEX.
+    # The most commands in one log entry. An entry is applied as a whole, and this many
+    # commands take 1 to 2 ms. The value must not exceed POSITIONS_PER_INDEX (256).
     entry_commands: int = 128
     entry_bytes: int = 256 * KIB
     # A larger command is refused with TooLarge.
@@ -68,7 +68,7 @@ class Limits:
     # command that exceeds ``entry_bytes`` gets an entry to itself.
     large_command_bytes: int = 640 * KIB
     waiting_commands: int = 16_384
-    # More waiting proposals are refused with Overloaded.
+    # If the queued commands would exceed this size, proposals fail with Overloaded.
     waiting_bytes: int = 64 * MIB
     segment_bytes: int = 16 * MIB
     # No snapshot is made before this much log was written since the last one.
@@ -94,7 +94,7 @@ class Limits:
 
 
 def none_is_large(_command: bytes, _schema: int) -> bool:
-    """The default of ``ClusterConfig.may_be_large``."""
+    """Allow no oversized command; the default of ``ClusterConfig.may_be_large``."""
     return False
 
 
@@ -104,7 +104,7 @@ class ClusterConfig:
 
     node_id: str
     members: tuple[str, ...]
-    # Where clients reach this replica; peers learn it from the hello.
+    # Where clients reach this replica. Peers learn this address in the handshake.
     advertise: str = ""
     # The newest command schema that this replica's state machine understands.
     schema: int = 1
@@ -118,7 +118,8 @@ class ClusterConfig:
     # member may still have a lower size limit on the wire: that member would close the
     # link.
     may_be_large: Callable[[bytes, int], bool] = none_is_large
-    # Once this schema is agreed, the cluster may grow beyond FORMER_MAX_MEMBERS.
+    # Once the members have agreed on this schema, the cluster may have more than five
+    # members (FORMER_MAX_MEMBERS), which older versions do not support.
     max_members_schema: int = 1
     # ``host:port`` of the members as the settings give them, by node id.
     peer_addresses: Mapping[str, str] = field(default_factory=dict)

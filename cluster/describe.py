@@ -34,7 +34,7 @@ LEADER_SILENT_S = 1.0
 # A disk write that hangs this long is reported as `disk_hangs`. After DISK_HANGS_S it
 # ends the process.
 HANG_REPORTED_S = 3.0
-# How many unapplied entries `may_apply` searches.
+# The most unapplied log entries that `may_apply` searches.
 MAX_SEARCHED_ENTRIES = 64
 
 
@@ -135,7 +135,10 @@ def _may_schema_rise(node: RaftNode) -> bool:
 
 
 def may_apply(node: RaftNode, matches: Callable[[bytes], bool]) -> bool:
-    """False if no unapplied entry in this replica's log matches."""
+    """True if an unapplied entry of our log may satisfy ``matches``.
+
+    Also True if there are too many unapplied entries to search.
+    """
     unapplied = node.journal.last_index - node.ledger.index
     return unapplied > MAX_SEARCHED_ENTRIES or (
         unapplied > 0
@@ -222,7 +225,7 @@ def _waiting_for(node: RaftNode) -> tuple[str, str]:
 
 
 def _is_alone_in_cluster(node: RaftNode) -> bool:
-    """True if no election was held yet, and no majority has this cluster's id."""
+    """True if no election was held yet, and no majority shares our cluster id."""
     peers, cluster_id = node.peers, node.identity.cluster_id
     hellos = [peers[name].hello for name in peers.members]
     others = sum(h is not None and h.cluster_id == cluster_id for h in hellos)
@@ -234,7 +237,8 @@ def _degraded(node: RaftNode) -> tuple[str, ...]:
     # After a removal, peers may not know yet that we, or they, were added again.
     codes -= {REMOVED, "left"}
     codes.discard(OTHER_HISTORY)
-    # Otherwise the peer that has the other history reports the conflict.
+    # A conflict of logs counts as our problem only if we must wait for an operator.
+    # Otherwise the peer with the conflicting log reports it.
     if _stands_aside(node):
         codes.add(OTHER_HISTORY)
     if node.rollback.is_behind:

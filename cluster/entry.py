@@ -1,9 +1,10 @@
 """The kinds of log entries. An entry's first byte is its kind, as in PySyncObj."""
 
-# A batch follows (see `ledger`).
+# The rest of the entry is a batch of commands (see `ledger`).
 REGULAR = b"\x00"
 
-# The entry with which a leader begins its term, and the base of every log.
+# An entry without content. A leader begins its term with such an entry, and every log
+# starts with one.
 NO_OP = b"\x01"
 
 # A list of members follows (see `members`); PySyncObj has no such kind.

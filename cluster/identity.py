@@ -44,7 +44,7 @@ class Standing(StrEnum):
 
 
 class Identity(msgspec.Struct, frozen=True):
-    """A replica's place in its cluster. Addresses are not part of it.
+    """A replica's node id, cluster id and member list, without any addresses.
 
     Invariant: ``cluster_id`` is empty exactly while ``standing`` is ``empty``, and
     ``members`` is sorted and contains ``node_id``. ``joining`` is written only if it is

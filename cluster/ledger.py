@@ -26,8 +26,8 @@ from cluster.state_machine import (
 # The newest format of the ledger's part of a snapshot that this version understands.
 FORMAT = 1
 REMEMBERED_BATCHES = 16
-# Processes remembered per replica: copies of a batch may arrive late, but not after
-# several restarts.
+# For each replica, the ledger remembers the batches of this many process runs
+# (incarnations). A duplicate batch may arrive late, but not several restarts late.
 REMEMBERED_INCARNATIONS = 4
 # The largest chunk of the ledger's own part of a snapshot.
 PIECE_BYTES = 512 * 1024
@@ -86,7 +86,7 @@ def encode_batch(batch: Batch) -> bytes:
 
 
 def raises_schema(entry: bytes) -> bool:
-    """True if a log entry agrees on a newer schema."""
+    """True if a log entry raises the schema that the members have agreed on."""
     return entry[:1] == REGULAR and _batch_decoder.decode(entry[1:]).raise_to > 0
 
 

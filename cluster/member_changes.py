@@ -29,14 +29,14 @@ JOIN_RETRY_S = 5.0
 
 
 class Barrier(Protocol):
-    """``Replica.barrier``."""
+    """The signature of ``Replica.barrier``."""
 
     async def __call__(self, *, deadline_s: float) -> int:
         """Wait until everything acknowledged before now is applied here."""
 
 
 class MemberChanges:
-    """Requests for changes that come from one replica."""
+    """Carries out the requests to add or remove members that this replica receives."""
 
     def __init__(self, node: RaftNode, barrier: Barrier) -> None:
         self._node = node

@@ -45,6 +45,9 @@ class Members(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
     def is_enough_to_hear(self, some: Collection[str], *, me: str) -> bool:
         """True if ``some`` know of every leader that ``me`` may have helped to elect.
 
+        ``some`` are the members that replica ``me`` has heard since it started with
+        an empty or outdated disk.
+
         The next list may be in some logs already, so each majority of every list that
         may follow must contain one of ``some``, too. The list in which ``me`` is the
         only voter is left out: no other member could know of its votes.

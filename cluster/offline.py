@@ -35,8 +35,8 @@ from cluster.storage.snapshot_file import (
 from cluster.storage.snapshots import SnapshotStore
 from cluster.storage.wal import Wal
 
-# No log grows this fast, so an index derived from the wall clock is beyond all former
-# indexes.
+# A restored log starts at an index derived from the wall clock, at this rate. No real
+# log grows so fast, so that index is higher than every index used before.
 INDEXES_PER_MS = 10
 # Added to the state's index if the clock was set back. No cluster has appended this
 # many entries since that state was saved.

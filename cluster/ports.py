@@ -120,7 +120,9 @@ class LinkEvents(Protocol):
         """Return None to accept a peer's authenticated hello, or a short reason."""
 
     def knows_trials(self, peer: str) -> bool:
-        """True if ``peer`` treats a handshake that ends early as a harmless trial.
+        """True if ``peer`` expects trial handshakes, which only test our credentials.
+
+        A trial disconnects before the handshake is complete.
 
         Older versions log such a handshake as a rejected connection.
         """

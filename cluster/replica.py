@@ -137,7 +137,7 @@ class Replica:
         self._waiters.reached(index)
 
     def ticked(self) -> None:
-        """Start or stop the duties, the agreement on a schema, and joining."""
+        """Start or stop leader-only tasks, the schema agreement, and joining."""
         node = self._running()
         leads = node.core.is_leader and node.core.applied_term == node.core.term
         self.leadership.update(is_leading=leads and not self._stopping)
@@ -304,7 +304,10 @@ class Replica:
         return await self._node.questions.ask(topic, body, deadline_s)
 
     async def finalize(self, *, deadline_s: float) -> int:
-        """End an upgrade: see `SchemaAgreement`. Raises as ``propose`` does."""
+        """Finish a rolling upgrade by agreeing on the newest schema, and return it.
+
+        Raises as ``propose`` does. See `SchemaAgreement`.
+        """
         await self.barrier(deadline_s=deadline_s)
         node = self._running()
         if self._ledger.min_schema < self._config.schema:

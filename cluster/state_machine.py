@@ -10,7 +10,8 @@ from typing import Generic, Protocol, TypeVar
 
 import msgspec
 
-# An entry holds at most this many commands: position = index * 256 + place.
+# An entry holds at most this many commands. A command's log position is the entry's
+# index * 256 + the command's offset in the entry.
 POSITIONS_PER_INDEX = 256
 
 # A command's result: the bytes that the state machine returned, or what the application

@@ -14,8 +14,8 @@ OTHER_CLUSTER = "other_cluster"
 # A peer and this replica have acknowledged different writes, so neither log may replace
 # the other (`cluster.raft.history`).
 OTHER_HISTORY = "other_history"
-# In ``ClusterView.degraded``: this replica's disk went back in time, and the log that
-# it has lost is not back yet (`cluster.raft.rollback`).
+# In ``ClusterView.degraded``: this replica's disk was restored from an old image, and
+# the replica has not regained the lost log yet (`cluster.raft.rollback`).
 ROLLED_BACK = "rolled_back"
 # In ``ClusterView.degraded``: this replica has fallen far behind a leader whose
 # messages arrive (`cluster.raft.nearness`).
@@ -69,7 +69,7 @@ class WaitingCode(StrEnum):
     FOUNDING = "founding"
     LEADER = "leader"
     LEADER_LOG = "leader_log"
-    # The last two occur only if the replica's disk was empty.
+    # The next two codes occur only if the replica started with an empty disk.
     MORE_MEMBERS = "more_members"
     LEADER_WITH_LOG = "leader_with_log"
 
@@ -165,7 +165,8 @@ class ClusterView:
     applied_index: int
     commit_index: int
     last_index: int
-    # True once this replica has led, or been near the leader's index, since its start.
+    # True once this replica has led, or has lagged the leader by at most
+    # ``Timing.near_s``, at any time since its start.
     caught_up: bool
     # Seconds since the leader was last heard (0.0 on the leader); None if it never was.
     contact_age_s: float | None
@@ -176,7 +177,8 @@ class ClusterView:
     # Stable codes of the current problems: disk_low, duplicate_id, leader_silent, …
     degraded: tuple[str, ...]
     members: tuple[MemberView, ...]
-    # The `WaitingCode` of ``waiting_for``; empty if ``waiting_for`` is empty.
+    # A stable code (`WaitingCode`) for what this replica waits for before it can serve;
+    # empty if it waits for nothing.
     waiting_code: str = ""
     # True once the disk was read. Before that there is not even an old state to serve.
     recovered: bool = True
@@ -184,11 +186,11 @@ class ClusterView:
     written_schema: int = 1
     # True if entries that are not applied here yet may raise ``written_schema``.
     may_schema_rise: bool = False
-    # How far this replica's state may be behind the leader's; 0.0 while the replica is
-    # near the leader, or the lag is unknown.
+    # How far this replica's state may be behind the leader's; 0.0 while the lag is
+    # within ``Timing.near_s``, or unknown.
     lag_s: float = 0.0
-    # True if this replica reports LAGGING while a majority is known to be near the
-    # leader.
+    # True if this replica lags far behind the leader while a majority of the voters is
+    # known to be up to date.
     lags_behind_majority: bool = False
     # Seconds since this process took part in founding a cluster with an empty state.
     # None if it has joined or restarted, and in a restored cluster.

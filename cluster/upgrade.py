@@ -20,8 +20,8 @@ from cluster.waiters import IndexWaiters
 
 # The schema of a new cluster, before its members have agreed on one.
 NONE_YET = 1
-# The longest time that a command waits for unreachable members. They may be gone for
-# days.
+# The longest time that a command waits for unreachable members to agree on a schema.
+# The wait is short because those members may be gone for days.
 MISSING_FOR_S = 1.0
 
 

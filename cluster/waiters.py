@@ -6,7 +6,7 @@ import asyncio
 import heapq
 
 SWEEP_FROM = 64
-# The most callers that may wait. Further callers get False at once.
+# The most callers that may wait for a log index. Further callers get False at once.
 MAX_WAITERS = 10_000
 
 

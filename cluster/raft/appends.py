@@ -105,7 +105,7 @@ class Appends:
         return self._unanswered_bytes.get(peer, 0) < WINDOW_BYTES
 
     def answered(self, peer: str, next_index: int) -> None:
-        """The peer has all entries before ``next_index``."""
+        """Note that the peer has acknowledged all entries before ``next_index``."""
         queue = self._unanswered.get(peer)
         while queue and queue[0][0] < next_index:
             self._unanswered_bytes[peer] -= queue.popleft()[1]

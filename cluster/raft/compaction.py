@@ -32,9 +32,10 @@ from cluster.storage.snapshot_file import SnapshotMeta
 # the state exceeds ``snapshot_log_max_bytes``), but a tenth of its processor time, as
 # entries must be applied and snapshots only encoded.
 SNAPSHOT_RATIO = 1
-# The log kept for followers, in snapshot intervals. A snapshot may be one interval old
-# when its transfer begins, and a link that is faster than the writes sends it within
-# one more interval. The other two allow for the install and for pauses.
+# A leader keeps this many snapshot intervals of log for slow followers. (An interval is
+# the log written between two snapshots.) A snapshot may be one interval old when its
+# transfer begins, and a link that is faster than the writes sends it within one more.
+# The other two intervals allow for the install and for pauses.
 CATCH_UP_RATIO = 4
 # Pause after a failed snapshot.
 RETRY_S = 10.0

@@ -65,7 +65,7 @@ class RaftCore(LibraryCore):
         self._nodes = nodes
         self._appends = appends
         self._append_period_s = timing.append_period_s
-        # An ack need not be repeated within this time.
+        # A follower does not send an identical ack again within this time.
         self.quiet_s = timing.append_period_s / 2
         self.vote_counts_s = timing.vote_counts_s
         self._apply_entry = apply_entry
@@ -134,7 +134,7 @@ class RaftCore(LibraryCore):
     def queue_proposal(
         self, command: bytes, answer: library.ReplyTo, kind: int | None = None
     ) -> None:
-        """See LibraryCore."""
+        """Queue a proposal of this replica, or one that a follower forwarded."""
         self.has_proposals = True
         super().queue_proposal(command, answer, kind)
 
@@ -197,7 +197,7 @@ class RaftCore(LibraryCore):
         self._sent_index = self._journal.handed_index
 
     def send_appends(self) -> None:
-        """See LibraryCore."""
+        """As leader, send every follower an append; an empty one is a heartbeat."""
         self.next_append_s = library.now_s() + self._append_period_s
         self._sent_commit = self.committed_index
         for node in self.quorum.followers:
@@ -218,7 +218,7 @@ class RaftCore(LibraryCore):
     # -- applying
 
     def apply_committed(self) -> None:
-        """See LibraryCore."""
+        """Apply committed entries, and answer their proposals."""
         journal, commit = self._journal, self.committed_index
         applied = self.applied_index
         if commit <= applied or not self.applying:
@@ -260,11 +260,11 @@ class RaftCore(LibraryCore):
     # -- elections and leadership
 
     def may_start_election(self) -> bool:
-        """See LibraryCore."""
+        """Return False to stop an election that the library is about to begin."""
         return self.may_campaign and super().may_start_election()
 
     def adopt_vote(self, candidate: str) -> None:
-        """Count this term's vote as given, so that this replica gives none in it."""
+        """Record a vote for ``candidate``, so that we cast no other in this term."""
         self.set_term(self.term, candidate)
 
     def hand_over_to(self, peer: str) -> bool:
@@ -311,6 +311,6 @@ class RaftCore(LibraryCore):
         return members.decode(memoryview(command)[1:])
 
     def may_change_members(self, wanted: Members) -> bool:
-        """See LibraryCore."""
+        """Return False to refuse a proposed change of the members."""
         self.denial = self.judge_change(wanted)
         return self.denial is None

@@ -39,8 +39,8 @@ _TEXTS = {
 
 # A replica needs about ten files. Other programs may take the rest within a second.
 MIN_INODES = 100
-# Pause after the reserve was refused, since each attempt may take the last space for a
-# moment.
+# Seconds to wait after the reserve file could not be allocated. Each attempt may fill
+# the disk for a moment, so attempts must be rare.
 ASK_AGAIN_S = 30.0
 
 
@@ -59,7 +59,7 @@ class DiskRoom:
         self.free_bytes: int | None = None
         # None while unknown, and if the file system does not limit inodes.
         self.free_inodes: int | None = None
-        # True while a snapshot is written, perhaps in the space of the reserve.
+        # True while a snapshot is being written. It may use the reserved disk space.
         self.is_making_snapshot = False
         self._store = store
         self._files = surroundings.files
@@ -94,7 +94,8 @@ class DiskRoom:
         causes = []
         if free_inodes is not None and free_inodes < MIN_INODES:
             causes.append(INODES_LOW)
-        # Only on a disk with plenty of room does a refused reserve point to a quota.
+        # A failure to allocate the reserve file indicates a disk quota only if the file
+        # system reports plenty of free space.
         if self._is_reserve_refused and self._has_plenty():
             causes.append(QUOTA_LOW)
         return (DISK_LOW, *causes) if is_low or causes else ()
@@ -140,7 +141,7 @@ class DiskRoom:
             self._report("could not check the free disk space", {"error": str(error)})
 
     def _hold_back(self) -> None:
-        """Take the reserve, or release it if the log cannot be written for space."""
+        """Reserve disk space, or release it if a full disk blocks the log."""
         if self._closed or self.is_making_snapshot:
             return
         lacks = self._log_lacks()

@@ -16,7 +16,7 @@ class Divergence:
         self._ledger = ledger
         self._fatal = fatal
         self._expected: OrderedDict[int, int] = OrderedDict()
-        # Comparisons made, for the metrics: they show that the check happens.
+        # The number of CRC comparisons so far, for the metrics.
         self.compared = 0
 
     def newest(self) -> tuple[int, int]:
@@ -36,7 +36,7 @@ class Divergence:
                 self._expected.popitem(last=False)
 
     def applied(self, index: int) -> None:
-        """Compare if the leader's CRC for ``index`` is known already."""
+        """After applying ``index``, compare our CRC with the leader's, if known."""
         if self._expected:
             crc = self._expected.pop(index, None)
             if crc is not None:

@@ -19,8 +19,8 @@ from cluster.raft.wire import NewerTerm, PreVote, PreVoteGranted
 
 SOON_MIN_S = 0.02
 SOON_SPREAD_S = 0.12
-# For this share of the shortest election timeout after we ask for pre-votes, a peer's
-# request counts as simultaneous with ours.
+# Two replicas are rivals if they ask for pre-votes at about the same time: within this
+# fraction of the shortest election timeout.
 RIVAL_SHARE = 0.2
 
 
@@ -55,8 +55,9 @@ class Election:
         self._granted: set[str] = set()
         self._won = False
         self._asked_s = float("-inf")
-        # True if we let another replica go first since our last round. We do that once
-        # per round, so a peer that never wins cannot hold us up.
+        # True if we have let another candidate campaign first since our last pre-vote
+        # round. We yield only once per round, so a peer that never wins cannot block
+        # us.
         self._has_yielded = False
         self._is_link_down = False
         # Pre-vote rounds begun, for the metrics.

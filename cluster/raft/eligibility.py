@@ -59,7 +59,7 @@ class Eligibility:
         self._unheard_since_s: float | None = None
 
     def may_vote(self) -> bool:
-        """True if this replica's vote counts (see `founding`)."""
+        """True if this replica may vote; a joining one may not (see `founding`)."""
         return self._identity().standing is Standing.MEMBER
 
     def may_campaign(self) -> bool:

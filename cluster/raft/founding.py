@@ -89,7 +89,7 @@ class Founding:
         # cluster.
         self._seen: dict[str, Seen] = {}
         # Peers that belong to a cluster but are not in our settings. While there are
-        # any, we take no part in founding (rule 5).
+        # any, our settings may be outdated, so we take no part in founding a cluster.
         self._unlisted_members: set[str] = set()
 
     def tick(self, now_s: float) -> None:
@@ -144,7 +144,11 @@ class Founding:
         self._adopt(self._becoming)
 
     def on_query(self, peer: str, message: FoundQuery) -> None:
-        """Answer with our cluster and term, unless rule 5 forbids founding."""
+        """Answer with our cluster and term, unless we know of an unlisted member.
+
+        A member that our settings omit means that the settings may be outdated, so this
+        replica must not help to found a cluster (rule 5).
+        """
         if self._unlisted_members and self._becoming is None:
             return
         # Use the new identity even if it is not on disk yet.

@@ -35,8 +35,8 @@ from cluster.status import (
     other_history_text,
 )
 
-# These messages do not depend on the log, so a replica handles them even without a
-# cluster, or after its disk went back in time.
+# These messages do not depend on the log. So a replica handles them even before it has
+# joined a cluster, or after its disk was restored from an old image.
 _QUESTIONS = (wire.Question, wire.Answer)
 _BEFORE_A_CLUSTER = (
     wire.KeepAlive,
@@ -49,8 +49,8 @@ _BEFORE_A_CLUSTER = (
 # These messages say what a peer knows, and ask for nothing.
 _STATUS_MESSAGES = (wire.KeepAlive, wire.LogEnd, wire.Condition)
 _OF_VOTERS = (wire.RequestVote, wire.PreVote)
-# These messages rarely leave work for a turn, so the node is woken only if there is
-# work.
+# These messages rarely give the Raft node more work. So after handling them, a turn of
+# the node is scheduled only if something is due.
 _ROUTINE = (
     wire.Append,
     wire.Ack,
@@ -120,8 +120,9 @@ class Gateway:
         self._next_keep_alive_s = 0.0
         self._dialled = frozenset(node.config.peers)
         self._table: dict[type, _Handler] = {}
-        # By node id, the incarnation of each leader whose entries contradict committed
-        # ones. The leader's next process may have another disk.
+        # The leaders that sent entries which contradict our committed entries: node id
+        # to process id (incarnation). Only that process is refused, since the leader
+        # may restart with another disk.
         self._contradicting: dict[str, bytes] = {}
         self.peers = Peers(
             node.config.peers,
@@ -168,7 +169,7 @@ class Gateway:
     # -- receiving (LinkEvents)
 
     def hello(self) -> bytes:
-        """See LinkEvents."""
+        """Return the encoded hello, which describes this replica in a handshake."""
         node = self._node
         me = node.identity
         return hello.encode(
@@ -205,7 +206,7 @@ class Gateway:
         )
 
     def on_hello(self, peer: str, data: bytes) -> str | None:
-        """See LinkEvents."""
+        """Return None to accept a peer's hello, or the reason to refuse it."""
         node = self._node
         reason = self.peers.judge(node.identity, node.ledger.min_schema, peer, data)
         said = None if reason else self.peers[peer].hello
@@ -247,7 +248,7 @@ class Gateway:
         )
 
     def _on_new_life(self, peer: str) -> None:
-        """The peer's former process has ended, even if its links still look alive."""
+        """Handle a peer's restart, even if its former links still look alive."""
         # Save the high-water marks before the acks are forgotten.
         self._node.note_acks()
         self._node.transport.forget_acks(peer)
@@ -255,7 +256,7 @@ class Gateway:
         self._links.drop(peer)
 
     def on_refused(self, peer: str, reason: str) -> None:
-        """See LinkEvents."""
+        """Note that a peer has refused our hello for this reason."""
         self._refused_by(peer, reason)
         if reason == REMOVED:
             self._node.removal.notified()
@@ -271,12 +272,12 @@ class Gateway:
             self.peers.report_refusal("a peer has another history", peer, text)
 
     def knows_trials(self, peer: str) -> bool:
-        """See LinkEvents."""
+        """True if the peer's version expects handshakes that only test credentials."""
         said = self.peers.find(peer).hello
         return said is not None and said.logs is not None
 
     def on_connected(self, peer: str) -> None:
-        """See LinkEvents."""
+        """Note that frames can now be sent to ``peer``."""
         self.peers.let_in(peer)
         self._node.transport.on_connected(peer)
         self.put(peer, self._keep_alive())
@@ -284,7 +285,7 @@ class Gateway:
         self._node.wake()
 
     def on_disconnected(self, peer: str) -> None:
-        """See LinkEvents."""
+        """Note that frames can no longer be sent to ``peer``."""
         node = self._node
         self.peers[peer].is_connected = False
         node.sender.stop(peer)
@@ -295,7 +296,7 @@ class Gateway:
             node.wake()
 
     def on_frame(self, peer: str, frame: bytes) -> None:
-        """See LinkEvents."""
+        """Decode a peer's frame, and route its message. Raises ValueError."""
         incarnation, message = wire.decode(frame)
         node = self._node
         if node.is_closed or not self.peers.heard(peer, incarnation):
@@ -356,7 +357,7 @@ class Gateway:
         return journal.term_at(index) not in (None, term)
 
     def _stand_aside(self, peer: str) -> None:
-        """Disconnect ``peer``, and refuse its present process: see `history`."""
+        """Disconnect a leader whose log conflicts with ours, until it restarts."""
         said = self.peers[peer].hello
         assert said is not None
         self._contradicting[peer] = said.incarnation

@@ -42,7 +42,8 @@ class Logs(msgspec.Struct, frozen=True, array_like=True):
     commit_index: Count
     # The terms in the sender's log.
     history: tuple[Run, ...]
-    # How far the logs of the other members once reached.
+    # How far the log of each other member once reached, as the sender remembers it. A
+    # member uses this to detect that its disk was restored from an old image.
     marks: dict[str, HighWater]
 
     @property
@@ -68,25 +69,26 @@ class Hello(msgspec.Struct, frozen=True, array_like=True):
     address: str = ""
     # The members that do not vote yet.
     joining: tuple[str, ...] = ()
-    # True if its version supports changes of the members.
+    # True if the sender's version supports adding and removing members.
     knows_changes: bool = False
     # Where the sender reaches its peers, as ``host:port`` by node id, since a name may
     # be outdated for a while. These are only hints: the handshake proves identities.
     peer_addresses: dict[str, str] = {}
-    # None from a version that does not know the message `LogEnd`.
+    # The state of the sender's log. None if the sender's version is too old to know the
+    # message `LogEnd`.
     logs: Logs | None = None
-    # True if its version knows the message `Condition`.
+    # True if the sender's version knows the message `Condition`.
     knows_condition: bool = False
-    # True if its version answers the message `IndexQuery`.
+    # True if the sender's version answers the message `IndexQuery`.
     knows_index_query: bool = False
-    # True if its version answers the message `ReadQuery`.
+    # True if the sender's version answers the message `ReadQuery`.
     knows_read_query: bool = False
-    # True if its version knows the messages `Question` and `Answer`.
+    # True if the sender's version knows the messages `Question` and `Answer`.
     knows_questions: bool = False
 
     @property
     def member_list(self) -> Members:
-        """The newest list that the sender knows to be committed."""
+        """The newest member list that the sender knows to be committed."""
         return Members(self.epoch, self.members, self.joining)
 
 
@@ -131,7 +133,8 @@ def refusal(
         if me.cluster_id != hello.cluster_id:
             return OTHER_CLUSTER
         return _refusal_among_members(me, peer, hello)
-    # The list of a replica without a cluster is from its settings, and does not count.
+    # At least one side has no cluster yet, so its member list only reflects its
+    # settings. If we have a cluster, it does not matter that the peer's list omits us.
     knows_us = me.node_id in hello.members or bool(me.cluster_id)
     if not knows_us or (peer not in me.members and not hello.cluster_id):
         return "not_a_member"

@@ -21,7 +21,8 @@ from cluster.storage import small_file
 
 FILE = "high-water"
 FORMAT = 1
-# In ``ClusterView.degraded``, for this long after a start that found the file damaged.
+# The problem code in ``ClusterView.degraded`` after a start that found the high-water
+# file damaged, and how long that code is shown.
 HIGH_WATER_DAMAGED = "high_water_damaged"
 DAMAGE_SHOWN_S = 3_600.0
 
@@ -50,7 +51,7 @@ class HighWater(NamedTuple):
 
 
 class Remembered(msgspec.Struct, frozen=True, array_like=True):
-    """The content of the file."""
+    """The content of the high-water file: how far the peers' logs once reached."""
 
     format: int
     cluster_id: str
@@ -83,7 +84,7 @@ def write(files: Files, remembered: Remembered) -> None:
 
 
 class HighWaterMarks:
-    """The marks of the other replicas, and their file.
+    """Tracks how far each peer's log has reached (its mark), and saves that.
 
     Invariant: a mark never decreases, so a replica that has lost part of its log cannot
     make its peers forget how far that log once reached.

@@ -22,7 +22,8 @@ from typing import NamedTuple
 from cluster.entry import LogEntry
 from cluster.raft.wire import Count
 
-# The most runs that fit into a hello. Older runs are forgotten, and not compared.
+# The most runs (ranges of entries with the same term) that fit into a hello. Older runs
+# are forgotten, and not compared.
 MAX_RUNS = 64
 
 
@@ -67,7 +68,7 @@ class History:
 
     @property
     def runs(self) -> tuple[Run, ...]:
-        """All runs, also those that are not committed."""
+        """The log's ranges of entries of one term, including uncommitted ones."""
         return tuple(self._runs)
 
     def until(self, index: int) -> tuple[Run, ...]:

@@ -118,7 +118,8 @@ class RaftJournal(Journal):
         self._synced_bytes = self._taken_bytes
         if truncations == self._truncations:
             self.durable_index = last_index
-        # Otherwise the log was truncated during the sync: see invariant 2.
+        # Otherwise the log was truncated during the sync, so ``last_index`` may no
+        # longer exist. The next sync advances the durable index instead.
 
     def _append(self, record: Record) -> None:
         self._pending.append(record)
@@ -196,7 +197,7 @@ class RaftJournal(Journal):
             self._append(Truncate(first_dropped))
 
     def deleteEntriesTo(self, offset: int) -> None:  # noqa: N802
-        """Raise: see ``compact``."""
+        """Raise an error: only ``compact`` may drop old entries."""
         raise RuntimeError("the log is compacted by compact() only")
 
     @overload

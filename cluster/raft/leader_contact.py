@@ -8,12 +8,15 @@ from cluster.raft import library
 from cluster.raft.core import RaftCore
 from cluster.raft.transport import RaftTransport
 
-# After this time, a new cluster serves without a schema: a member may be gone for days.
+# A new cluster that has not agreed on a schema this long after catching up serves
+# requests anyway. Agreement needs all members, and one may be gone for days.
 FIRST_SCHEMA_WITHIN_S = 3.0
 
 
 class LeaderContact:
-    """A replica catches up in two steps. Neither is ever taken back.
+    """Tracks contact with the leader, and whether this replica has caught up.
+
+    A replica catches up in two steps, and neither is ever undone:
 
     1. ``has_leaders_log``: it has all that was committed before its start.
     2. ``caught_up``: it has also led, or been near the leader's index (``is_near()``).

@@ -139,7 +139,7 @@ class LibraryCore(SyncObj):
                 setattr(cls, name, vars(cls)[step])
 
     # The library's constructor reads every attribute of the object before it has set
-    # these, so they need defaults.
+    # the following ones, so they need defaults.
     _SyncObj__newAppendEntriesTime = 0.0
     _SyncObj__commandsLocalCounter = 0
     _SyncObj__commandsWaitingCommit = _SyncObj__commandsWaitingReply = None

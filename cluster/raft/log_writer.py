@@ -45,8 +45,8 @@ class LogWriter:
         self._began_s = self._tried_s = 0.0
         self._is_waiting = False
         self.syncs = 0
-        # Syncs that took longer than an election timeout: each may have ended a
-        # leadership.
+        # The number of syncs that took longer than an election timeout. Each of them
+        # may have made a leader step down.
         self.slow_syncs = 0
         self.last_sync_s = 0.0
 
@@ -85,7 +85,7 @@ class LogWriter:
 
     @property
     def lacks(self) -> str:
-        """The `exhaustion` code of what keeps the log from being written, or ""."""
+        """The code of the disk problem that blocks the log (`exhaustion`), or ""."""
         return "" if self._worker.error is None else lacking(self._worker.error)
 
     def repeat(self) -> None:

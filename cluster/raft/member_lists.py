@@ -35,7 +35,7 @@ class MemberLists:
 
     @property
     def is_settled(self) -> bool:
-        """True if the present list is committed, and applied here."""
+        """True if the newest member list is committed, and applied on this replica."""
         return not self._pending
 
     def added(self, command: bytes, index: int) -> None:

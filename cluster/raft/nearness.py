@@ -26,11 +26,12 @@ from cluster.raft.peers import Peers
 from cluster.raft.transport import RaftTransport
 from cluster.raft.wire import IndexAnswer, IndexQuery, Message
 
-# A replica that is near asks the leader once in this many append periods. Any other
-# replica asks in every period.
+# A follower measures its lag by asking the leader for its commit index. While the lag
+# is at most ``Timing.near_s``, it asks once per this many append periods (heartbeat
+# intervals). With a larger or unknown lag, it asks in every period.
 ASK_EVERY_PERIODS = 5
-# The most answers to keep whose index is not applied yet. When the queue is full, a new
-# answer replaces the newest one.
+# The most answers of the leader to queue until this replica has applied their index.
+# When the queue is full, a new answer replaces the newest one.
 MAX_ANSWERS = 1_024
 
 
@@ -61,11 +62,13 @@ class Nearness:
         self._first_number = first_number
         self._began_s = library.now_s()
         self._asked_s = float("-inf")
-        # When each question was asked, and the leader's index; the oldest first.
+        # The leader's answers whose index is not applied here yet, the oldest first:
+        # (time of our query, the leader's index).
         self._answers: deque[tuple[float, int]] = deque()
         # The state has all writes that were acknowledged before this time.
         self._complete_s: float | None = None
-        # When the first append arrived since this replica was last near.
+        # When an append first arrived while the lag exceeded ``Timing.near_s``. Reset
+        # to None when the lag is within that limit again.
         self._heard_late_s: float | None = None
         self.is_lagging = False
 
@@ -89,7 +92,7 @@ class Nearness:
             self._complete_s = at_s
 
     def check(self) -> bool:
-        """Return True if this replica is near; ask the leader again if that is due.
+        """Return True if the lag is within ``near_s``; query the leader if due.
 
         Called while the replica is catching up.
         """
@@ -132,7 +135,7 @@ class Nearness:
         return lag_s > timing.lagging_s and heard_s - self._heard_late_s > timing.near_s
 
     def is_majority_near(self) -> bool:
-        """True if most voters are known to be near, without counting this replica.
+        """True if a majority of voters is up to date, not counting this replica.
 
         Versions up to 0.3.0 do not report whether they are near. Such a peer counts
         only if it is the leader, which must be alive if another peer is near.
@@ -176,7 +179,8 @@ class Nearness:
         answers = self._answers
         if answers and asked_s <= answers[-1][0]:
             return
-        # A former leader may have named an index that the log will not reach soon.
+        # Drop earlier answers with the same or a higher index: a former leader may have
+        # named an index that the log will not reach soon. Also keep the queue bounded.
         while answers and (answers[-1][1] >= index or len(answers) >= MAX_ANSWERS):
             answers.pop()
         answers.append((asked_s, index))

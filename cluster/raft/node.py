@@ -43,7 +43,8 @@ from cluster.raft.snapshot_sender import SnapshotSender
 from cluster.raft.transport import RaftTransport
 
 HOUSEKEEPING_S = 1.0
-# No log is kept for a follower that has not answered for this long.
+# A leader stops keeping old log entries for a follower that has not answered for this
+# long.
 FOLLOWER_GONE_S = 30.0
 # The timer's shortest wait: the loop's timers are no finer.
 MIN_WAIT_S = 0.001
@@ -450,7 +451,7 @@ class RaftNode:
                 self.high_water.reached(str(peer), mark)
 
     def _to_remember(self, marks: dict[str, HighWater]) -> Remembered:
-        """Return the content of the high-water file: the marks of current members."""
+        """Return the content of the high-water file: how far each member's log got."""
         kept = {peer: marks[peer] for peer in sorted(marks.keys() & self.peers.members)}
         return Remembered(FORMAT, self.identity.cluster_id, kept)
 

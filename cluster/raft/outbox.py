@@ -38,7 +38,7 @@ class Outbox:
 
     @property
     def _is_lone(self) -> bool:
-        """True if there is only one voter, and the others are joining (rule 3)."""
+        """True if there is only one voter, so appends must wait for its disk sync."""
         return self._journal.member_lists.is_lone
 
     def send(self, peer: str, message: Message) -> bool:

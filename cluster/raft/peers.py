@@ -9,7 +9,8 @@ from cluster.raft.hello import Hello, decode, refusal
 from cluster.status import OTHER_HISTORY, Condition, MemberView
 
 REPORT_EVERY_S = 60.0
-# The most refusals to remember: the ids in them come from outside.
+# The most refused handshakes to remember. A limit is needed because the connecting side
+# chooses the node id under which a refusal is stored.
 MAX_REPORTED = 1_000
 # A refusal is shown for this long. That is enough, since a refused replica dials again
 # every second.
@@ -17,7 +18,7 @@ REFUSAL_COUNTS_S = 2.5
 # A peer that was heard within this time is alive; another process with its id is
 # refused.
 LIVE_S = 2.0
-# What a peer says of itself is shown for this long. The peer sends it each second.
+# A peer's health report is shown for this long. The peer sends one each second.
 CONDITION_COUNTS_S = 5.0
 
 
@@ -35,7 +36,7 @@ class Peer:
     # Term and index of the last entry in its log; None from older versions.
     log_end: tuple[int, int] | None = None
     condition: Condition | None = None
-    # True if the peer said that it is near the leader's index.
+    # True if the peer reported that it lags the leader by at most ``Timing.near_s``.
     is_near: bool = False
     # When ``condition`` and ``is_near`` arrived.
     condition_s: float = 0.0
@@ -176,7 +177,7 @@ class Peers:
         known.is_near = is_near
 
     def near(self) -> frozenset[str]:
-        """Ids of the connected peers that recently reported being near the leader."""
+        """Ids of the connected peers that recently reported being up to date."""
         since_s = self._now_s() - CONDITION_COUNTS_S
         return frozenset(
             name
@@ -191,7 +192,7 @@ class Peers:
         )
 
     def ahead_of(self, epoch: int) -> frozenset[str]:
-        """Ids of the peers that know a newer list of members than ``epoch``."""
+        """Ids of the peers whose member list has a version newer than ``epoch``."""
         return frozenset(
             name
             for name, peer in self._peers.items()

@@ -9,8 +9,8 @@ from cluster.ledger import BatchResult
 from cluster.raft.library import FAIL_REASON
 from cluster.raft.node import RaftNode
 
-# Measured: a refused entry was never in the log; about 6 % of the entries with an
-# unknown outcome were.
+# Maps the library's result codes to outcomes. In measurements, a refused entry was
+# never in the log, and about 6 % of the entries with an unknown outcome were.
 _OUTCOMES = {
     FAIL_REASON.SUCCESS: AttemptOutcome.DONE,
     FAIL_REASON.QUEUE_FULL: AttemptOutcome.OVERLOADED,

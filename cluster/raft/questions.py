@@ -53,7 +53,7 @@ class Questions:
     async def ask(
         self, topic: str, body: bytes, deadline_s: float
     ) -> dict[str, bytes | None]:
-        """See ``Replica.ask``."""
+        """Ask every member; return its answer by id, or None if it gave none."""
         if len(body) > MAX_BODY_BYTES:
             raise ValueError(f"a question may have at most {MAX_BODY_BYTES} bytes")
         question = Question(next(self._numbers), topic, body)

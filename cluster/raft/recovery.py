@@ -37,7 +37,8 @@ RESTORE_SLICE_S = 0.002
 # While a snapshot is loaded, the worker reads ahead this many times
 # ``Limits.snapshot_piece_bytes``.
 READ_AHEAD_PIECES = 8
-# A file that exists while `offline` fills an empty directory.
+# The name of a marker file that exists while a restore fills an empty data directory.
+# No replica starts while it exists.
 RESTORING = "restoring"
 
 

@@ -76,16 +76,17 @@ class Rollback:
         now_s = library.now_s()
         self._greeted_by_s = now_s + GREETING_TIMEOUTS * timing.election_max_s
         self._hears_from_s = now_s + timing.vote_counts_s
-        # How far our log once reached, according to the peers; None unless we are
-        # behind.
+        # How far our log once reached, according to the peers. None unless our disk has
+        # lost part of that log.
         self._lost: HighWater | None = None
-        # The terms of the peers that were heard since we found that we are behind (rule
-        # 1).
+        # The Raft term of each peer that we have heard since we found that our disk has
+        # lost data. We follow no leader until every majority contains one of these
+        # peers.
         self._terms: dict[str, int] = {}
         self._is_following = False
         # Term and index of the newest entry that is known to be committed.
         self._committed_end = (0, 0)
-        # How often this replica found that its disk went back, for the metrics.
+        # How often this replica found that its disk had lost data, for the metrics.
         self.found = 0
 
     @property
@@ -95,7 +96,10 @@ class Rollback:
 
     @property
     def is_deaf(self) -> bool:
-        """True while this replica must not follow a leader yet (rule 1)."""
+        """True while this replica has lost data, and may not follow a leader yet.
+
+        It must first learn the term of one member of each majority (rule 1).
+        """
         return self._lost is not None and not self._is_following
 
     def remembered(self, peer: str, mark: HighWater) -> None:
@@ -124,7 +128,7 @@ class Rollback:
         self._committed_end = max(self._committed_end, end)
 
     def compared(self, peer: str, theirs: HighWater) -> None:
-        """Step down if the peer has more entries of our term as leader (rule 7).
+        """As leader, step down if the peer has more entries of our term than we do.
 
         The peer's log must not contradict ours.
         """

@@ -24,8 +24,8 @@ from cluster.raft.wire import (
 
 # ``ForwardAnswer.error`` is this plus a ``Denial`` if a change of members was refused.
 DENIED = 100
-# A follower drops new entries while more than this is unsynced. It is several times
-# what a leader sends without an ack.
+# A follower drops new entries while more than this many bytes wait for a disk sync. The
+# limit is several times what a leader sends without an ack.
 MAX_UNSYNCED_BYTES = 16 * 1024 * 1024
 
 
@@ -203,7 +203,7 @@ class RaftTransport(Transport):
         self._onMessageReceived(self.nodes[peer], {"type": kind, **fields})
 
     def on_ack(self, peer: str, ack: Ack) -> None:
-        """Take a follower's answer to an append of this term (P1)."""
+        """Handle a follower's answer to an append; only the current term counts."""
         core, node = self.core, self.nodes[peer]
         if (
             ack.term != core.term
@@ -249,7 +249,8 @@ class RaftTransport(Transport):
     def forget_acks(self, peer: str) -> None:
         """The peer has restarted, maybe on an empty disk: discard its former acks."""
         self._held_acks.pop(peer, None)
-        # The new process numbers its requests from another base.
+        # The peer's new process numbers its forwarded proposals afresh, so forget the
+        # request ids of the former process.
         self._forwarded.pop(peer, None)
         self._recent_acks.forget(peer)
         node, core = self.nodes[peer], self.core

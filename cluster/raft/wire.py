@@ -27,8 +27,9 @@ MAX_BODY_BYTES = 256 * 1024
 Body = Annotated[bytes, msgspec.Meta(max_length=MAX_BODY_BYTES)]
 
 INCARNATION_BYTES = 8
-# Well above what a batch may hold (256 KiB, or one command of 640 KiB). Version
-# 0.3.0 accepts 512 KiB: see ``ClusterConfig.may_be_large``.
+# The largest entry on the wire. It is well above what a batch may hold (256 KiB, or one
+# command of 640 KiB). Version 0.3.0 accepts only 512 KiB: see
+# ``ClusterConfig.may_be_large``.
 MAX_COMMAND_BYTES = 768 * 1024
 
 
@@ -204,9 +205,9 @@ class Condition(Message, frozen=True, gc=False, tag=19, forbid_unknown_fields=Fa
     # 0 if the sender has not synced anything lately.
     sync_p99_us: Count
     degraded: Annotated[list[Word], msgspec.Meta(max_length=MAX_CODES)]
-    # True if the sender leads, or is near the leader's index. Since 0.4.0.
+    # True if the sender leads, or lags by at most ``Timing.near_s``. Since 0.4.0.
     is_near: bool = False
-    # See ``cluster.status.Condition``. Since 0.5.0.
+    # A digest that is equal on replicas that admit the same clients. Since 0.5.0.
     access_digest: Word = ""
 
 
@@ -224,7 +225,10 @@ class IndexAnswer(Message, frozen=True, gc=False, tag=21):
 
 
 class ReadQuery(Message, frozen=True, gc=False, tag=22):
-    """Begins a round of `read_index`. Goes only to peers that know this message."""
+    """Asks a voter to confirm its term for a linearizable read (`read_index`).
+
+    Sent only to peers whose version knows this message.
+    """
 
     number: Count
 
@@ -239,7 +243,10 @@ class ReadAnswer(Message, frozen=True, gc=False, tag=23):
 
 
 class Question(Message, frozen=True, gc=False, tag=24):
-    """See `questions`. Goes only to peers that know this message."""
+    """An opaque request of the application to a peer (see `questions`).
+
+    Sent only to peers whose version knows this message.
+    """
 
     number: Count
     topic: Word

@@ -50,7 +50,7 @@ class LogState:
         return self._runs[-1][1] if self._runs else 0
 
     def agrees_with(self, header: SegmentHeader) -> bool:
-        """True if a segment with this header can follow."""
+        """True if the segment with this header continues the log from this state."""
         return (
             (header.term, header.voted_for) == (self.term, self.voted_for)
             and header.commit_index == self.commit_index

@@ -56,7 +56,8 @@ class SnapshotStore:
         for name in names:
             if _LEFTOVER.fullmatch(name):
                 files.unlink(name)
-        # The names may not have been synced before a crash.
+        # A process that crashed may have renamed a snapshot without syncing the
+        # directory.
         files.sync_directory()
 
     def newest(self) -> SnapshotMeta | None:

@@ -10,8 +10,9 @@ from cluster.transport.settings import Address
 
 # The most addresses to try for one name.
 MAX_ADDRESSES = 8
-# The most guessed addresses (kinds 2 and 3 of `AddressBook`) to keep for one peer, and
-# the failed attempts after which a guess is dropped (about a minute).
+# The most guessed addresses to keep for one peer, and the number of failed attempts
+# after which a guess is dropped (about a minute). A guess is the host from which the
+# peer connected to us, or an address at which another member reaches it.
 MAX_GUESSES = 4
 MAX_TRIES = 60
 

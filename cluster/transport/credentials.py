@@ -37,7 +37,8 @@ from cluster.transport.verdicts import EXPIRED
 Stamp = tuple[tuple[int, ...], ...]
 
 CERTIFICATE, KEY = "certificate", "key"
-# A flawed certificate is checked again after this long.
+# If peers would refuse our certificate, for example because it is not valid yet, the
+# certificate is checked again after this long.
 RECHECK_FLAW_S = 10.0
 
 
@@ -87,7 +88,7 @@ class _Refused(ConfigError):
 
 
 class Credentials:
-    """Holds the keys and certificates in use, and changed ones that await a trial.
+    """Holds the keys and certificates in use, and new ones not yet tested on peers.
 
     A changed certificate, or another first key, is only offered until a peer has
     accepted it (`trials`): ``ways`` lists the new one first, and the former one next.
@@ -154,12 +155,12 @@ class Credentials:
 
     @property
     def offered(self) -> tuple[str, ...]:
-        """The changed credentials not yet in force: ``certificate`` or ``key``."""
+        """Which new credentials await a peer's acceptance: ``certificate``, ``key``."""
         found = {CERTIFICATE: self._offered, KEY: self._offered_keys}
         return tuple(name for name, offer in found.items() if offer is not None)
 
     def settle(self, name: str) -> None:
-        """Put the offered certificate or key in force, and drop the former one."""
+        """Switch to the new certificate or key, and drop the former one."""
         if name == CERTIFICATE and self._offered is not None:
             self._certificates, self._offered = self._offered.certificates, None
         if name == KEY and self._offered_keys is not None:
@@ -220,7 +221,7 @@ class Credentials:
         return self
 
     def is_changed_unseen(self) -> bool:
-        """True if the files' readability has changed, although their stat has not.
+        """True if the files became readable or unreadable without a change in stat.
 
         For example, an access list or a bad disk can keep a restart from reading the
         files. This check can take a while, so it may be called in a thread.

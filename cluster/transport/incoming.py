@@ -50,8 +50,8 @@ class IncomingLink(Connection):
         return self._responder
 
     def _may_leave(self, exc: Exception | None) -> bool:
-        # A peer may leave after our answer: it only ran a trial (`trials`), or has
-        # reached us at another address.
+        # A peer may disconnect after our answer: it only tested its credentials
+        # (`trials`), or has reached us at another address.
         is_answered = self._responder is not None and self._responder.has_answered
         return exc is None and is_answered
 

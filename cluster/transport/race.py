@@ -32,7 +32,8 @@ NEXT_ATTEMPT_S = 0.2
 # OpenSSL's name for the alert that a peer without certificates sends.
 NO_CERTIFICATE = "ALERT_HANDSHAKE_FAILURE"
 
-# After these failures, no other way to secure the connection is tried.
+# After these failures, we do not retry the address with other credentials, such as the
+# shared key instead of a certificate.
 _FINAL = (
     Reason.OTHER_VERSION,
     Reason.OWN_ID,
@@ -221,7 +222,8 @@ class Race:
                 return False
             problem = await self._secure(attempt, sock, way)
             if problem is None:
-                # If a changed certificate was refused here, `trials` reports that.
+                # A refusal of a new, untested certificate is not reported here. The
+                # test handshakes in `trials` report it.
                 is_by_key = way.context is None
                 self.setback = combined(troubles).text if is_by_key else ""
                 return True

@@ -102,8 +102,8 @@ class TcpLinks:
         self.port = config.bind[1]
         # Why the present files cannot be used; empty if they can.
         self._unusable = ""
-        # Why peers refuse the changed ``certificate`` or ``key``, under that name. The
-        # text is empty if no peer has refused it yet.
+        # Maps ``certificate`` or ``key`` to the reason why peers refuse the new one.
+        # The reason is empty if no peer has refused it yet.
         self._opinions: dict[str, str] = {}
         # This call must come last: if the files have just changed, it calls back into
         # this object.

@@ -36,8 +36,8 @@ from cluster.transport.verdicts import (
     why_untrusted,
 )
 
-# While a certificate or key is refused or untested, the pause between trials doubles up
-# to this limit.
+# A trial is a handshake that only tests our certificate or key. While either is refused
+# or untested, the pause between trials doubles up to this limit.
 RETRY_MAX_S = 5.0
 # Pause before a peer that closed the connection without a reason is tried again: the
 # peer may have stopped, and not refused us.
@@ -77,19 +77,23 @@ class Trials:
         self._judged = judged
         self._report = report
         self._changed = False
-        # Why peers refuse the offered credentials, keyed by ``certificate`` or ``key``,
-        # and then by peer.
+        # Why peers refuse our new certificate or key. The outer key is ``certificate``
+        # or ``key``, and the inner key is the peer's id.
         self._refusals: dict[str, dict[str, str]] = {}
         # By peer, why a new connection to it would fail.
         self.problems: dict[str, Trouble] = {}
 
     def hurry(self) -> None:
-        """Run the next trial soon, since the files have changed."""
+        """Note that the key or certificate files have changed, so peers are retested.
+
+        The test handshakes start at the next check of the files. Refusals of the former
+        credentials are forgotten.
+        """
         self._changed = True
         self._refusals.clear()
 
     async def run(self) -> None:
-        """Watch the files, and run rounds of trials, until cancelled."""
+        """Watch the credential files and run test handshakes, until cancelled."""
         loop, limits = asyncio.get_running_loop(), self._limits
         due_at_s, retry_s = loop.time() + limits.try_every_s, limits.look_every_s
         while True:
@@ -104,14 +108,15 @@ class Trials:
                     self._credentials.read_again()
                 await self.round()
             except Exception as error:
-                # The links do not depend on trials, so this error is only reported.
+                # Established links do not depend on these test handshakes, so only log
+                # the error.
                 self._report("could not try new connections", {"reason": repr(error)})
             is_settled = not self.problems and not self._credentials.offered
             due_at_s = loop.time() + (limits.try_every_s if is_settled else retry_s)
             retry_s = min(2 * retry_s, RETRY_MAX_S)
 
     async def round(self) -> None:
-        """Try each connected peer once, and put accepted credentials in force."""
+        """Test a handshake with each peer, and adopt new credentials if accepted."""
         ways = [way for way in self._credentials.ways() if name_of(way.security)]
         peers = self._addresses()
         has_offer = any(way.is_offered for way in ways)
@@ -167,7 +172,7 @@ class Trials:
     async def _try(
         self, peer: str, address: Address, ways: Sequence[Way]
     ) -> dict[Way, Trouble | None]:
-        """Return why each way fails, or None if the way works.
+        """Test each set of credentials (way) on a peer; map it to its failure or None.
 
         Ways that the peer does not support or did not answer are left out. Every
         offered way is tried; the other ways are tried until one works.

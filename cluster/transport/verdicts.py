@@ -10,8 +10,9 @@ from collections.abc import Collection
 from cluster.status import Trouble, TroubleCode
 from cluster.transport.reasons import HandshakeFailed, Reason
 
-# The side that refuses a certificate shows the first text, and the other side shows
-# the second. The doctor of 0.4.0 and earlier searches for both, and for EXPIRED.
+# The side that refuses a certificate shows the first text, and the other side shows the
+# second. Keep the wording: ``registry doctor`` of 0.4.0 and earlier searches for both
+# texts, and for EXPIRED.
 THEIRS_REFUSED = "we do not trust its certificate"
 OURS_REFUSED = "it refuses our certificate"
 
