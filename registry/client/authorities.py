@@ -35,7 +35,10 @@ def tls_context(urls: Iterable[str]) -> ssl.SSLContext | None:
 
 
 def trusting_setting(file: str, setting: str) -> ssl.SSLContext:
-    """Like ``trusting``, but the error names the setting and its file."""
+    """Return a TLS context that trusts only the authorities in this file.
+
+    Raises ValueError with a message that names the setting and the file.
+    """
     try:
         return trusting(file)
     except ValueError as error:

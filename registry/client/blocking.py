@@ -475,7 +475,8 @@ def _kept(
         ),
     )
     within_s = keeper.leaves_within_s
-    # In this thread, as only the main thread can handle signals.
+    # Install the SIGTERM handler from the calling thread, not from the loop's thread,
+    # as only the main thread can handle signals.
     with DEPARTURES.first(keeper.leave, loop, within_s=within_s) as is_ending:
         wait_for(loop, registrations.begin(keeper, is_ending=is_ending))
         try:

@@ -15,7 +15,10 @@ _options: dict[str, tuple[str, str]] = {}
 
 @contextmanager
 def offered(variable: str, option: str, file: str) -> Iterator[None]:
-    """Let an option override a variable. If ``file`` is empty, an outer file stays."""
+    """Let a command-line option override an environment variable in this block.
+
+    If ``file`` is empty, the file set by an enclosing block still applies.
+    """
     outer = _options.get(variable)
     _options[variable] = (option, file or given(variable))
     try:

@@ -33,7 +33,8 @@ def new_event_loop() -> asyncio.AbstractEventLoop:
         return asyncio.new_event_loop()
     pid = os.getpid()
 
-    # Defined here, as patching replaces the base class.
+    # Define the class at call time, because the monkey patches of gevent and eventlet
+    # replace ``selectors.DefaultSelector``.
     class Selector(selectors.DefaultSelector):
         def select(self, timeout: float | None = None) -> Any:
             asyncio._set_running_loop(None)

@@ -118,7 +118,8 @@ class Pick(msgspec.Struct, frozen=True, kw_only=True):
     # True in panic mode: circuit breakers have ejected nearly all instances, so ejected
     # instances are picked as well.
     panic: bool = False
-    # The id that identifies this call in its report; empty without a lease.
+    # The id that identifies this call in its report. It is empty unless the pick was
+    # requested with ``lease=True``.
     pick: str = ""
     lease_ms: int = 0
     # The replica that made the pick. It counts the call as in progress until the call
@@ -132,6 +133,7 @@ class ServiceSummary(msgspec.Struct, frozen=True, kw_only=True):
     service_name: str
     instances: int
     healthy: int
-    # The service that this name means in another letter case or without its port, if
-    # another token's service had the name first. Otherwise empty.
+    # If this service is blocked from its name, the service that callers get instead;
+    # otherwise empty. That service belongs to another token and had the name first, in
+    # another letter case or without the port.
     barred_by: str = ""

@@ -23,7 +23,7 @@ _loops: weakref.WeakSet[asyncio.AbstractEventLoop] = weakref.WeakSet()
 
 
 def has_lookups(loop: asyncio.AbstractEventLoop) -> bool:
-    """Tell if this loop must resolve names in its executor."""
+    """Tell if this is a blocking client's loop, with ``Lookups`` as its executor."""
     return loop in _loops
 
 

@@ -49,7 +49,8 @@ class LoopThread:
         self._clients: set[AsyncRegistry] = set()
         self._running: tuple[asyncio.AbstractEventLoop, threading.Thread] | None = None
         self._lookups = Lookups()
-        # True if the loop may not have run since a caller last waited for it.
+        # True if uWSGI lets the loop's thread run only while a caller waits for it. The
+        # lists in memory may then be out of date.
         self.may_stand_still = uwsgi.stops_threads()
         self._may_pause = may_pause
         self._waiting = 0
@@ -134,7 +135,8 @@ class LoopThread:
         paused.acquire()
         resumed.acquire()
         self._resume = resumed.release
-        # Both steps are one call into C, so the thread keeps the GIL between them.
+        # The loop's thread releases ``paused`` and then blocks on ``resumed``. Both run
+        # within one call into C, so the thread keeps the GIL between them.
         steps: tuple[Callable[[], object], ...] = paused.release, resumed.acquire
         self._running[0].call_soon_threadsafe(list, map(operator.call, steps))
         paused.acquire(timeout=PAUSE_WITHIN_S)

@@ -57,8 +57,9 @@ NOTHING_DONE = (429, 503)
 NO_INSTANCE = "no_available_instance"
 BUSY = ("overloaded", "too_many_watchers")
 _CHECK_S = 1.0
-# A replica that waits this long for an index may belong to a new cluster: see
-# ``is_new_cluster``. Normally an acknowledged write reaches all replicas much sooner.
+# If a read with ``min_index`` fails after this long, the client checks whether the
+# cluster has lost its data and begun again. Normally an acknowledged write reaches all
+# replicas much sooner.
 LONG_WAIT_S = 1.0
 
 T = TypeVar("T")
@@ -75,7 +76,7 @@ class _ClusterState(msgspec.Struct):
 
 
 class _Done(msgspec.Struct):
-    """The response to a write. Only that of a registration must contain the id."""
+    """The response to a write. ``service_id`` is required only for ``/register``."""
 
     service_id: str = ""
 
@@ -160,7 +161,10 @@ class Asker:
         return await self._ask("GET", path, timeout_s=timeout_s)
 
     async def read_extra(self, path: str) -> None:
-        """Send a GET after a failed call. Even its first try uses the retry budget."""
+        """Send a GET that only tells the registry of a lookup without an instance.
+
+        Even the first try is taken from the retry budget, to limit this extra load.
+        """
         wait_s = self._budget.spend(now_s(), within_s=self._timeout_s)
         if wait_s is None:
             raise self.unavailable()
@@ -181,7 +185,10 @@ class Asker:
         return answer
 
     async def write_at(self, url: str, method: str, path: str) -> ReplicaResponse:
-        """Renew (POST) or release a lock in one try, even at a replica in backoff."""
+        """Renew (POST) or release (DELETE) a lock at this replica, without retries.
+
+        The request is sent even if the client is backing off from that replica.
+        """
         before = self.writes.min_index
         answer = await self._try(url, method, path, None, TRY_S, is_cut_short=False)
         if answer is None:

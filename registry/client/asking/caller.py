@@ -20,8 +20,8 @@ FOLLOWS_POLICIES = {"X-Registry-Policies": "1"}
 
 _is_unnoted = ContextVar("is_unnoted", default=False)
 _fails_over = ContextVar("fails_over", default=False)
-# The open callers, oldest first. Threads share this dict without a lock, so they
-# iterate over a copy.
+# The caller names of this process's open clients, in the order of their creation.
+# Threads share this dict without a lock, so they iterate over a copy.
 _open: dict[weakref.ref["CallerName"], None] = {}
 
 
@@ -53,7 +53,10 @@ def failing_over(fails_over: bool) -> Iterator[None]:
 
 
 def policies_header() -> dict[str, str]:
-    """Return the header of ``failing_over`` for a request of the running task."""
+    """Return the header that says that this client follows failover policies.
+
+    The result is empty outside a ``failing_over(True)`` block.
+    """
     return FOLLOWS_POLICIES if _fails_over.get() else {}
 
 

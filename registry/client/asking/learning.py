@@ -28,8 +28,8 @@ from registry.client.asking.replicas import Replicas
 from registry.names.member_list import MEMBERS_HEADER, tag_of
 
 LEARN_SETTING = "SERVICE_REGISTRY_LEARN_REPLICAS"
-# The bounds of the pause between two rounds of tests. The shortest pause applies while
-# requests fail.
+# The bounds of the pause between two rounds of probes of the replicas' addresses. The
+# shortest pause applies while requests fail.
 SHORTEST_PAUSE_S = 2.0
 LONGEST_PAUSE_S = 5.0
 # After a member list has arrived, requests do not ask for another for this long.
@@ -45,7 +45,11 @@ Test = Callable[[str], Awaitable[tuple[int, str]]]
 
 
 class NotInUse(ConnectionError):
-    """A request was not sent, as its learned address has no valid test any more."""
+    """A request was not sent, as the client has stopped using this replica.
+
+    The client had learned the address from the cluster. The address must pass a new
+    probe before it is used again.
+    """
 
 
 class Memory(Protocol):
@@ -133,7 +137,7 @@ class Learning:
             self._memory.remember(cluster_id, members)
 
     def lost(self, url: str) -> None:
-        """Stop using a learned address until its next test."""
+        """Stop using an address learned from the cluster until it passes a probe."""
         if self.is_in_use(url) and not self.is_given(url):
             self._use([other for other in self._replicas.urls if other != url])
             if not self._uses_learned:

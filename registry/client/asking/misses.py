@@ -45,7 +45,7 @@ class Misses:
             self._task = asyncio.create_task(self._run(), name="registry misses")
 
     def add(self, name: str, tags: tuple[str, ...] = (), zone: str = "") -> None:
-        """Record a miss, without blocking. Any thread may call it."""
+        """Queue a report that a lookup found no instance. Any thread may call this."""
         pending = self._pending
         if self._task and name not in pending and len(pending) < MAX_PENDING:
             pending[name] = tags, zone
@@ -53,7 +53,7 @@ class Misses:
                 self._task.get_loop().call_soon_threadsafe(self._added.set)
 
     async def close(self) -> None:
-        """Send the pending misses, because a script often exits at its first miss."""
+        """Report the queued failed lookups, as a script often exits after the first."""
         if self._task is None:
             return
         self._task.cancel()

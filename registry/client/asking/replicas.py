@@ -54,7 +54,8 @@ class Replicas:
     def __init__(self, urls: Sequence[str], random: Callable[[], float]) -> None:
         """``urls``: at least one. ``random``: uniform in [0, 1)."""
         self.given = tuple(dict.fromkeys(urls))
-        # The addresses in use: the given ones, or else learned ones (`learning.py`).
+        # The replica addresses in use: those that the user configured, or, while these
+        # fail, those learned from the cluster (`learning.py`).
         self.urls = self.given
         self.on_all_failed: Callable[[], None] = lambda: None
         self._random = random
@@ -210,7 +211,11 @@ class OwnWrites:
             self.min_index = max(index, self.min_index) if index >= before else index
 
     def renewed(self, index: int, *, before: int) -> None:
-        """Record a heartbeat, which only matters if it shows a new cluster."""
+        """Lower ``min_index`` if a heartbeat's response has an index below ``before``.
+
+        ``before`` is ``min_index`` when the heartbeat was sent. A lower index means
+        that the cluster has lost its data and begun again.
+        """
         if 0 < index < before:
             self.min_index = index
 

@@ -38,7 +38,8 @@ _WARNINGS_FIELD = b'"warnings":'
 # Only this many bytes at the end of a body are searched for warnings, because a
 # response can have megabytes.
 _MAX_WARNINGS_BYTES = 32 * 1024
-# Each warning is logged once, until this many other warnings have followed it.
+# How many of the registry's warnings are remembered, so that the same warning is not
+# logged again.
 MAX_REMEMBERED = 100
 # The headers that hold no secret. Any other header from the program may hold one.
 _PUBLIC_HEADERS = {"accept", "user-agent", CALLER_HEADER.lower()}
@@ -78,10 +79,11 @@ class ReplicaResponse:
     age_ms: int = 0
     # The ``Date`` header: the time of the replica.
     date: str = ""
-    # True if the service that was read has a policy for callers, or instances that
-    # only a filter finds.
+    # True if the client must also read ``/services/NAME/routing``: the service has a
+    # policy for callers, or has instances that the plain list does not show.
     has_routing: bool = False
-    # ``X-Registry-Defaults``; see ``selection.defaults``.
+    # The header ``X-Registry-Defaults``: the replica's defaults for the settings that a
+    # policy leaves out.
     defaults: str = ""
 
 
@@ -241,7 +243,7 @@ class HttpTransport:
         return {**token, **name, **members, **policies_header(), **self._headers}
 
     async def _test(self, url: str) -> tuple[int, str]:
-        """See ``learning.Test``."""
+        """Probe ``/ready``; return the status (0 on failure) and the members header."""
         is_given = self._learning is not None and self._learning.is_given(url)
         try:
             async with self._session("streams").get(
@@ -260,7 +262,7 @@ class HttpTransport:
             self._learning.lost(url)
 
     def _end_streams(self) -> None:
-        """End the streams of addresses that are no longer in use."""
+        """Close the event streams from replicas that the client has stopped using."""
         for response, url in list(self._streams.items()):
             if self._learning is not None and not self._learning.is_in_use(url):
                 response.close()

@@ -18,7 +18,10 @@ import aiohttp
 
 
 def repair(connector: aiohttp.BaseConnector | None) -> None:
-    """Make a connector safe if it runs on uvloop. A subclass keeps its own methods."""
+    """Stop a connector on uvloop from closing a socket's descriptor twice.
+
+    If the connector is of a subclass, it keeps that subclass's methods.
+    """
     if not isinstance(connector, aiohttp.TCPConnector):
         return
     uvloop = getattr(sys.modules.get("uvloop"), "Loop", ())
@@ -41,7 +44,8 @@ class _Repaired(aiohttp.TCPConnector):
             finally:
                 sock.detach()  # uvloop owns the descriptor, also after a failure.
 
-        # Only this call sees the overlay: tasks and sessions need the real loop.
+        # Replace the loop's ``create_connection`` for this one call, through proxy
+        # objects. Tasks and sessions must keep seeing the real loop.
         seen: Any = _Overlay(self, _loop=_Overlay(self._loop, create_connection=create))
         connect = aiohttp.TCPConnector._wrap_create_connection
         return await connect(seen, *arguments, **options)

@@ -281,7 +281,11 @@ class Avoidance:
         return list(islice(called, MAX_PEERS))
 
     def _judges(self, instance: Instance) -> bool:
-        """False if the registration has ended, or its shared breaker decides."""
+        """Tell if this client-side breaker may eject the instance.
+
+        It may not if the instance is gone or unhealthy, or if the registry's shared
+        breaker has ejected the instance or is disabled for it.
+        """
         entry = self._entries.get(instance.address)
         if entry is None or entry.breaker in _EXEMPT:
             return False

@@ -38,7 +38,8 @@ class CallState:
     waits_for_caller = False
     # True if the caller has not written or read for ``LONG_PAUSE_S``.
     has_paused = False
-    # False if the body may be an idle stream; see ``bodies``.
+    # True if the response body is known to be finite. Otherwise a silent body may be an
+    # idle stream rather than a hung call; see ``bodies``.
     must_end = False
     # True if the body's type says that it is a stream.
     is_stream = False
@@ -55,7 +56,8 @@ class CallState:
 
     # The following fields are set when the try ends.
     meaning: Meaning = "ignored"
-    # The last value of ``took_s``.
+    # The seconds that the caller waited for the response headers, or until the try
+    # ended if no response came.
     response_s = 0.0
     is_slow = False
     has_hung = False

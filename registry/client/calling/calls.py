@@ -60,7 +60,9 @@ from registry.selection.retries import ExpectedRetries
 
 # A call that has no response after this time counts as given up.
 HANGS_S = 30.0
-# After this time without a response, the instance may have moved: see ``rechecks``.
+# A call is overdue after OVERDUE_S without a response. The client then reads the
+# service's list again, as the instance may have moved. It looks for overdue calls every
+# OVERDUE_EVERY_S.
 OVERDUE_S, OVERDUE_EVERY_S = 1.0, 0.5
 # Each called service is watched. Beyond this number, the longest unused view is closed.
 MAX_VIEWS = 1_000
@@ -105,8 +107,9 @@ class Call(CallState):
     # ``is_first`` is False for a retry. A first try has the hash of its routing key if
     # the service has several versions.
     is_first, key_hash = True, 0
-    # How the call was already reported when it had waited for ``HANGS_S``: for the
-    # comparison of versions, and as hung.
+    # What was already reported when the call had waited for ``HANGS_S``.
+    # ``was_compared``: it was counted as given up in its version's statistics.
+    # ``was_hung``: it was reported as hung.
     was_compared = was_hung = False
     was_overdue = False
     # Called again and again on the client's loop while the call is overdue.
@@ -135,7 +138,8 @@ class Calls:
         self._beginning: dict[object, asyncio.Task[View]] = {}
         self._lookups = asyncio.Semaphore(MAX_LOOKUPS)
         self._kept: set[str] = set()
-        # Once this many views are empty, an unknown name in a URL gets no view.
+        # Once this many watched services have no instances, the client stops watching
+        # further unknown service names from URLs.
         self.max_empty_views = MAX_VIEWS
         # In an application, the HTTP library's instrumentation makes the CLIENT span.
         self.span_kind = "INTERNAL"
@@ -146,7 +150,8 @@ class Calls:
         self._next_look_s = 0.0
         self._overdue_timer: asyncio.TimerHandle | None = None
         self.bodies = Bodies()
-        # The totals for metrics. As in reports, a hung call counts only as hung.
+        # How many calls the caller has abandoned, for metrics. A call that had hung
+        # counts only under ``HUNG``, and not also under ``GIVEN_UP``.
         self.abandoned = {GIVEN_UP: 0, HUNG: 0}
 
     @property
@@ -367,7 +372,10 @@ class Calls:
         return choose(wanted, names)
 
     async def refresh(self, view: View) -> None:
-        """See ``ViewSource.refresh``. This also accepts the views from ``watch``."""
+        """Read a view's service and its failover services from the registry again.
+
+        The view may also be one that ``watch`` has returned.
+        """
         await self._source.refresh(view)
 
     def known(self, name: str) -> View | None:
@@ -516,7 +524,9 @@ class Calls:
         except NoInstance:
             view.on_failure(view.name)
             if tags and view.instances:
-                raise  # As in the registry, an empty filter is no fault of the service.
+                # The service has instances, but none fits this call's tags. Do not
+                # report that as a failure of the service; the registry does the same.
+                raise
             self._source.misses.add(view.name)
             self._reporter.count(view.name, NO_INSTANCE, "error")
             raise

@@ -37,7 +37,8 @@ from registry.selection.results import Meaning, key_hash_of
 # A report is due this long after the first call, or after an instance's failure.
 SUCCESS_S = 5.0
 FAILURE_S = 0.25
-# With more instances than this, a report is due as soon as after a failure.
+# If calls to more instances than this are unreported, the report is due after FAILURE_S
+# instead of SUCCESS_S.
 MAX_INSTANCES = 400
 # Calls to further instances are not counted. This many instances accumulate only while
 # the registry hangs.
@@ -86,7 +87,10 @@ class FirstTry(msgspec.Struct, gc=False):
 
 
 class FirstTries(msgspec.Struct, omit_defaults=True):
-    """The first tries of one group of keys, in the format of ``POST /report``."""
+    """Counts of first tries (no retries) with the same hash of the routing key.
+
+    The format is that of ``POST /report``.
+    """
 
     calls: int
     key_hash: int = 0

@@ -63,7 +63,8 @@ from registry.selection.pools import WEIGHED_EACH_S, PickPool, ServicePools, add
 from registry.selection.results import is_good
 from registry.selection.routes import UNROUTED, Split
 
-# A policy has at most 512 shares.
+# The most cached pools of instances (lanes). Each share of a traffic split needs a
+# lane, and a policy has at most 512 shares.
 MAX_LANES = 1_024
 _HEADER = "header."
 _NO_ATTRIBUTES: Mapping[str, str] = {}
@@ -118,7 +119,8 @@ class Router:
         self.loads: dict[str, int] = {}
         self._unreachable = Unreachable()
         self._avoidance = Avoidance(name)
-        # See ``Avoidance.avoided``.
+        # The instances that the client-side breakers have ejected, by ``host:port``.
+        # The value is True if their routing keys move to other instances, too.
         self._sick: dict[str, bool] = {}
         self._chooser = Chooser(random, lambda _: False)
         # Retries have separate balancers. If they shared the round robin, a failing
@@ -129,8 +131,8 @@ class Router:
         )
         # The cached lanes, by split, share, balancing policy, zone and tags.
         self._lanes: dict[tuple[Split, int, str, str, Tags], _Lane] = {}
-        # The same lanes by group and policy, as a balancer must always get the same
-        # pool.
+        # The cached lanes again, by group of instances and balancing policy. A balancer
+        # must always get the same pool object, so equal groups share a lane.
         self._group_lanes: dict[tuple[Group, str], _Lane] = {}
         self._keys: dict[tuple[Destination, ...], set[str]] = {}
         self._entries: dict[str, Entry] = {}
@@ -256,8 +258,9 @@ class Router:
         share = first.split.draw(key, self._random)
         owner = None
         group = first.first_group(share) if policy in NEED_KEYS else None
-        # A group that only substitutes for an empty share will give all its routing
-        # keys back, so their present owner does not matter.
+        # Find the instance that now owns the routing key. Skip this if the group only
+        # fills in for an empty share of the split: it loses those keys anyway when that
+        # share has an instance again.
         if group and group.share == share:
             owner = self.pick_from(
                 first,
@@ -291,12 +294,12 @@ class Router:
             self._avoidance.began(key, call)
 
     def hangs(self, call: CallState) -> bool:
-        """See ``View.hangs``."""
+        """Tell if a call that is still running has hung."""
         key, now_s = key_of(call.instance), time.monotonic()
         return self._avoidance.hangs(key, call, call.waited_s(now_s), now_s)
 
     def count_avoided(self) -> int:
-        """See ``View.count_avoided``."""
+        """Return how many instances this caller avoids, as ejected or unreachable."""
         self.callee()
         self._update_avoided()
         self._update_sick()
@@ -404,7 +407,7 @@ class Router:
                 self._drop_lanes()
 
     def _keys_of(self, instances: list[Instance]) -> frozenset[str]:
-        """Return the keys of those instances that have neither changed nor left."""
+        """Return ``host:port`` of each instance that is still listed unchanged."""
         return frozenset(
             key_of(one)
             for one in instances
@@ -492,7 +495,8 @@ class Router:
         for entry in self._routing.entries:
             first = entry.instance
             if (known := former.get(id(entry))) is None:
-                # The representative comes last, so it counts as the newest.
+                # Put the instance that represents this address last. It then gets the
+                # highest ``generation``, and counts as the newest registration there.
                 members = enumerate((*entry.others[::-1], first))
                 crowd = tuple([self._model(one, entry, n) for n, one in members])
                 known = entry, first.address, crowd

@@ -37,8 +37,8 @@ from registry.client.errors import Refused, RegistryError
 from registry.client.instance import Instance
 from registry.client.watching.view import View
 
-# The pause after each request. It limits the extra load on the registry (invariant L3
-# in docs/internals/architecture.md).
+# The pause after each request about trial calls. It limits the extra load that a client
+# puts on the registry.
 REQUEST_EACH_S = 0.25
 # The pause after a response without a permit, which is what most callers of a service
 # get.
@@ -48,7 +48,7 @@ REFUSED_PAUSE_S = 60.0
 # A client is quiet if the gap between two calls exceeds QUIET_GAP_S. It then waits for
 # QUIET_WAIT_GAPS gaps, and asks for a permit AHEAD_S before each expected call.
 QUIET_GAP_S, QUIET_WAIT_GAPS, AHEAD_S = 3.0, 4, 1.5
-# The part of a permit's lease in which its call may begin.
+# A trial call must begin within this fraction of its permit's lifetime.
 USABLE_PART = 2 / 3
 # The most half-open instances that one call considers. A replica accepts no more in one
 # request.

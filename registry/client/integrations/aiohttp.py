@@ -294,7 +294,9 @@ def _is_retried(error: Exception, hop: Hop, attempts: Attempts) -> bool:
     is_reset = getattr(error, "errno", 0) in (errno.ECONNRESET, errno.EPIPE)
     is_closed = is_reset or isinstance(error, aiohttp.ServerDisconnectedError)
     if is_closed and hop.call.waits_for_caller:
-        # The caller is to blame only if it has paused for a long time.
+        # The instance closed the connection while it waited for more of the upload.
+        # ``resume`` records whether the caller had paused for long; only then is the
+        # failure not counted against the instance.
         hop.call.resume()
     return attempts.failed(outcome_of(error))
 

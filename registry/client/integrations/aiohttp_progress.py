@@ -71,7 +71,10 @@ def watch_body(body: Any, call: CallState) -> None:
 
 
 class _Waits(aiohttp.helpers.BaseTimerContext):
-    """Records the waits for a body, as aiohttp enters the body's timer for each."""
+    """Measures each wait for more of a response body.
+
+    It wraps the body's timer, which aiohttp enters for every such wait.
+    """
 
     def __init__(self, timer: Any, call: CallState) -> None:
         self._timer, self._call = timer, call

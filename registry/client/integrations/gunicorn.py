@@ -31,7 +31,8 @@ from registry.client.presence.crashes import crash_of
 from registry.client.presence.switch import is_off, off_notice
 from registry.names.addresses import is_loopback
 
-# The time for the helper to deregister and to end, without ``drain_s``.
+# The time that the helper process gets to deregister and exit, in addition to
+# ``drain_s``.
 END_WITHIN_S = 6.0
 RESTART_EVERY_S = 5.0
 # After USR2, the time for the new master to register before the old one leaves.
@@ -117,7 +118,9 @@ class _Helper:
                 self._start()
             except OSError as error:
                 self._server.log.error("The registry's helper cannot start: %s", error)
-        # After a rollback, a shared id still has the options of the other master.
+        # If the new master of an upgrade (USR2) has exited, a service id that both
+        # masters used is still registered with that master's options. So register
+        # again.
         is_rolled_back = self._had_successor and not self._server.reexec_pid
         self._had_successor = bool(self._server.reexec_pid)
         if self._sent is None and self._service_id:
@@ -226,7 +229,8 @@ def _wanted(server: Any, options: dict[str, Any]) -> dict[str, Any]:
     wanted = options | {"bind": bind}
     if not options["port"]:
         wanted["port"] = bind[1]
-        # Without a host, the library warns that others cannot reach a loopback address.
+        # If gunicorn is bound to a loopback address, pass no host. The library then
+        # chooses the address, and warns if other machines cannot reach the service.
         wanted["host"] = options["host"] or ("" if is_loopback(bind[0]) else bind[0])
         if server.cfg.is_ssl:
             wanted["metadata"] = {"scheme": "https", **(options.get("metadata") or {})}

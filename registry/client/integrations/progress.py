@@ -11,7 +11,10 @@ PIECE_BYTES = 64 * 1024
 
 
 def pieces(part: bytes, call: CallState) -> Iterator[bytes]:
-    """Yield one part of an upload in pieces, then mark the wait for the caller."""
+    """Yield one part of an upload in pieces, and record the progress in ``call``.
+
+    After the last piece, the call counts as waiting for the caller's next part.
+    """
     for at in range(0, len(part), PIECE_BYTES):
         call.resume()
         yield part[at : at + PIECE_BYTES]

@@ -166,7 +166,10 @@ class Attempts:
         self.__exit__(*error)
 
     def _hand_over_s(self) -> float:
-        """Return how long to wait for a tag: half the connect timeout, if any."""
+        """Return how long to wait for an instance that has the requested tags.
+
+        That is half the connect timeout, or HAND_OVER_S if there is no such timeout.
+        """
         return HAND_OVER_S if self._connect_s is None else self._connect_s / 2
 
     def _begin(self, wait_s: float) -> Self:
@@ -181,7 +184,10 @@ class Attempts:
         return self
 
     def report_now(self) -> None:
-        """Report a try that may last for days. It is a load until the block ends."""
+        """Report the outcome of a try now, because the try may last for days.
+
+        For load balancing, the try counts as in progress until the block ends.
+        """
         self.call.view.began(self.call.instance)
         self.__exit__(None, None, None)
         self._made = load = ExitStack()
@@ -222,7 +228,7 @@ class Attempts:
         return CONNECT_S if left_s is None else min(CONNECT_S, left_s / tries)
 
     def should_connect_elsewhere(self) -> bool:
-        """True if a connection is late, and the present list has another instance."""
+        """True if connecting has taken CONNECT_S, and another instance may be tried."""
         tried = [*self._tried, self.call.instance.address]
         may_retry = NOT_CONNECTED in self._retried and len(tried) < self._most
         is_late = self.call.took_s >= CONNECT_S
@@ -239,7 +245,8 @@ class Attempts:
         shared_s = _left(self._answer_s, self._waited_s)
         if shared_s is None or not self._withdraw():
             return left_s
-        # This was only a check of the budget, so return the retry.
+        # The withdrawal above only tested whether the retry budget has a retry left.
+        # Put that retry (100 percent) back.
         self._view.retry_budget.deposit(100)
         return (left_s or shared_s) / tries
 
@@ -287,7 +294,8 @@ class Attempts:
         if (
             len(self._tried) >= self._most
             or 0 in (self.connect_left_s, _left(self._answer_s, self._waited_s))
-            # An instance that was reached may get the retry if there is no other.
+            # Give up if no instance is left. After a failed connection, the retry needs
+            # an untried instance; otherwise it may go to a tried instance again.
             or not self._count_left([] if is_reached else self._tried)
             # A failed connection has put no load on an instance, so its retry needs no
             # budget.

@@ -51,7 +51,8 @@ from registry.client.presence.claim import number
 
 TTL_S = 15.0
 ELECTION_PREFIX = "leader:"
-# How long a holder waits for its release. Other contenders wait for PAUSE_S.
+# How long ``release`` waits for the registry's confirmation if the lock was held. A
+# contender that never got the lock waits only for PAUSE_S.
 RELEASE_S = 3.0
 # How long ``stop`` waits for the work to end and the lock to be released.
 STOP_S = 3.0
@@ -63,7 +64,7 @@ _log = logging.getLogger("registry.client")
 
 
 class Group:
-    """The contenders that end with one client, or with one registration."""
+    """The lock holders and waiters to stop when a client or a registration ends."""
 
     def __init__(self) -> None:
         self.members: set[Contender] = set()
@@ -71,7 +72,11 @@ class Group:
         self.why_ended = ""
 
     def end(self, why: str) -> list[asyncio.Future[None]]:
-        """Stop all members, and admit no more. Returns the results of ``stop``."""
+        """Stop all contenders of the group, and admit no more.
+
+        Return a future for each, which is done when its lock is released, or after
+        STOP_S at the latest.
+        """
         self.why_ended = self.why_ended or why
         return [one.stop(why) for one in tuple(self.members)]
 
@@ -126,7 +131,8 @@ class Contender:
         self._tasks: list[asyncio.Task[Any]] = []
         self._guard: asyncio.TimerHandle | None = None
         self._releasing: asyncio.Task[None] | None = None
-        # Done when the lock is released, or no longer worth waiting for.
+        # This future is done when the release has ended, or when the wait for the
+        # release has timed out.
         self._over: asyncio.Future[None] | None = None
 
     async def acquire(self, wait_s: float | None = None) -> Lock:
@@ -161,7 +167,7 @@ class Contender:
             self._end(why)
 
     def stop(self, why: str) -> asyncio.Future[None]:
-        """Like ``lose``, but also end a wait for the lock.
+        """Tell the holder to stop its work, or end a wait for the lock. for the lock.
 
         The returned future is done when the lock is released, or after STOP_S at the
         latest.

@@ -21,7 +21,8 @@ RENEW_SHARE, GIVE_UP_SHARE = 1 / 4, 2 / 3
 # By this share of the TTL the program must have got LockLost, as the lock is about to
 # pass on.
 LAST_SHARE = 9 / 10
-# How often a holder reads its clock. Timers stand still while a machine is suspended.
+# How often a holder checks by the clock whether its lock is still valid. One long timer
+# would not do, as timers stand still while a machine is suspended.
 LOOK_S = 0.25
 
 
@@ -107,7 +108,7 @@ class Lock:
         self._failure = failure
 
     def lose(self, why: str) -> None:
-        """For the library: the work must stop. The first cause counts."""
+        """For the library: mark the lock as lost. Only the first reason is kept."""
         if self.is_held:
             self._why = why or "it was given up"
         if self._pid == os.getpid():

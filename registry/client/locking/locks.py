@@ -14,10 +14,11 @@ Run = Callable[[Coroutine[Any, Any, Any]], Any]
 
 
 class Locks:
-    """Makes contenders, and ends them when the client is closed."""
+    """Creates lock holders and waiters, and stops them when the client closes."""
 
     def __init__(self, asker: Asker, clock: Callable[[], float] = steady_s) -> None:
-        # The blocking client sets this. Its programs use ``with``, not ``async with``.
+        # The blocking client's loop, and its function that runs a coroutine there. None
+        # for the asyncio client. If it is set, locks need ``with``, not ``async with``.
         self.blocking: tuple[asyncio.AbstractEventLoop, Run] | None = None
         self._requests = LockRequests(asker, clock)
         self._all = Group()

@@ -25,9 +25,9 @@ from registry.client.locking.lock import steady_s
 # The most blocking reads of one client for held locks. Awaited locks have a separate
 # limit of the same size.
 MAX_WATCHES = 64
-# The bounds of the wait of one blocking read. If a replica hangs, the read times out
-# 3 s after that wait. This may delay a waiter by about its TTL, as a dead holder would.
-# A holder still learns of a loss from its renewals.
+# The shortest and the longest wait of one blocking read of a lock. If a replica hangs,
+# the read times out 3 s after that wait, so a waiter may get the lock about one TTL
+# late. A holder still learns of a loss from its renewals.
 MIN_WATCH_S, MAX_WATCH_S = 5.0, 30.0
 # The mean pause after a failure, and while the instance of a candidate is not listed.
 PAUSE_S = 0.5
@@ -37,8 +37,8 @@ HEDGE_SHARE, MIN_HEDGE_S, MAX_HEDGE_S = 1 / 16, 0.2, 1.0
 # many may wait, how many may send requests at a time, and for how long. Any further
 # lock expires by its TTL.
 MAX_LATE, MAX_LATE_ASKING, LATE_S = 1_000, 4, 86_400.0
-# These statuses end the retries of a late release: they show that there is no outage,
-# so the lock's TTL is running out.
+# These statuses end the retries of a release that has failed for a whole TTL. They show
+# that the registry is up, so the lock will expire by its TTL.
 _DENIED = (401, 403, 405)
 
 
@@ -171,7 +171,10 @@ class LockRequests:
             index = answer.index
 
     async def until_free(self, name: str, ttl_s: float) -> bool:
-        """Wait until the lock is worth requesting again; False if it was free."""
+        """Wait until the lock is free; return False if it was free from the start.
+
+        After an error, or with too many watches open, only pause and return True.
+        """
         if self._watches_of_waiters.locked():
             await pause(MIN_WATCH_S)
             return True

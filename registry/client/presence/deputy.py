@@ -54,7 +54,7 @@ class NoDeputy(Exception):
 class Deputy:
     """A ``Registered`` that a child process keeps alive. Forks may use it, too."""
 
-    # See Kept.
+    # Deregisters, and waits for ``drain_s``.
     close: Callable[[], Any]
 
     def __init__(self, block: Block, *, timeout_s: float) -> None:

@@ -122,7 +122,10 @@ async def _register(
 
 
 def _lock(locks_fd: int, service_id: str, how: int) -> bool:
-    """Lock or unlock the id's byte; False only if another helper's lock conflicts."""
+    """Lock or unlock the byte of the lock file that stands for this service id.
+
+    Return False only if another helper process holds a conflicting lock.
+    """
     try:
         fcntl.lockf(locks_fd, how, 1, crc32(service_id.encode()))
     except OSError as error:  # Some file systems have no locks.

@@ -264,7 +264,7 @@ class OwnHost:
         ]
 
     async def _ask_for_places(self, timeout_s: float) -> list[_Place]:
-        """Return the replica addresses that were given, and the advertised ones."""
+        """Return the configured replica addresses, and those that members advertise."""
         urls, members = self._asker.replicas.given, list[_MemberAddress]()
         try:
             answer = await self._asker.look("/cluster", timeout_s=timeout_s)

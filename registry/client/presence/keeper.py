@@ -53,18 +53,21 @@ from registry.names.addresses import canonical_host, host_port
 # Timeout for the deregistration. If that fails, the lease expires. Up to half of this
 # time is spent waiting for a first registration that is still in flight.
 LEAVE_S = 3.0
-# A leader's work gets this part of LEAVE_S to stop before the instance leaves.
+# If the instance leads its service, its work gets this many seconds to stop before the
+# deregistration. The time counts towards LEAVE_S.
 HAND_OVER_S = 1.0
 MIN_TRY_S = 0.5
 # Timeout of a heartbeat during an outage, so that its end is noticed soon.
 PROBE_S = 1.0
-# The schedule of heartbeats: see ``Renewal``.
+# A heartbeat is due after this share of the TTL. ``Renewal`` explains the jitter, the
+# early first heartbeat and the pauses after failures.
 SHARE = 1 / 3
 JITTER = 0.15
 FIRST_S = 1.0
 FIRST_PAUSE_S = 0.1
 MAX_PAUSE_S = 1.0
-# A permanent registration needs no heartbeat, but must notice a new cluster.
+# The heartbeat interval of a permanent registration. It has no lease to renew, but must
+# notice if the cluster has lost its data.
 PERMANENT_S = 60.0
 # ``Rivals`` checks for a duplicate id once in this many heartbeats: once a minute with
 # the default TTL.
@@ -188,7 +191,8 @@ class Keeper:
     ``leave`` ends them before it deregisters.
     """
 
-    # See Kept. ``keep_registered`` sets it, as only the client knows how to wait.
+    # Deregisters, and waits for ``drain_s``. ``keep_registered`` sets this function, as
+    # only the client knows whether to block or to return an awaitable.
     close: Callable[[], Any]
 
     def __init__(
@@ -527,7 +531,9 @@ class Keeper:
         self._status = RegistrationStatus.LEFT
         if was_listed:
             await self._drain(self.drain_s)
-        if stopping:  # These futures are done after STOP_S, which is within LEAVE_S.
+        # Wait for the leader's work to stop. That takes at most STOP_S, which is
+        # within LEAVE_S.
+        if stopping:
             await asyncio.wait(stopping)
 
     async def _end_tasks(self) -> bool:
@@ -605,7 +611,11 @@ class Rivals:
         self._is_found = False
 
     async def look(self, claim: Claim) -> None:
-        """Call this after each heartbeat. It logs the first rival, and never raises."""
+        """Warn once if another process has registered under the same id.
+
+        Call this after each heartbeat. It asks the registry only once in ``LOOK_EVERY``
+        calls, and never raises.
+        """
         self._heartbeats += 1
         if self._is_found or self._heartbeats % LOOK_EVERY != 1:
             return

@@ -95,7 +95,10 @@ class Departures:
     def last(
         self, stop: Leave, loop: asyncio.AbstractEventLoop, *, within_s: float
     ) -> Iterator[None]:
-        """Like ``first``, for a lock: ``stop`` is called just before SIGTERM kills."""
+        """Call ``stop`` to release a lock if SIGTERM is about to kill the process.
+
+        This applies during the ``with`` block, after all registrations have left.
+        """
         self._forget_parent()
         if threading.current_thread() is threading.main_thread():
             with self._lock:

@@ -96,7 +96,8 @@ class DiskCache:
         self.is_on = files is not None
         self._shown: dict[str, SavedList] = {}
         self._aliases: dict[str, set[str]] = {}
-        # Lists with the Unix time of their confirmation: not yet written, and written.
+        # Each list with the Unix time at which a replica confirmed it. ``_pending`` has
+        # the lists that are not on disk yet, and ``_written`` those that are.
         self._pending: dict[str, tuple[SavedList, float]] = {}
         self._written: dict[str, tuple[SavedList, float]] = {}
         # The lists that must be deleted. None means all lists.
@@ -115,7 +116,7 @@ class DiskCache:
         self._is_cluster_unsaved = False
 
     def remember(self, cluster_id: str, members: Sequence[str]) -> None:
-        """See Memory."""
+        """Save the cluster's id and its members' URLs for the next process."""
         if self._files is None:
             return
         known = self._files.cluster
@@ -128,7 +129,10 @@ class DiskCache:
         self._wake()
 
     async def recall(self) -> tuple[str, Sequence[str]]:
-        """See Memory. The disk is read once, and what replicas say takes precedence."""
+        """Return the saved id of the cluster, and its members' URLs.
+
+        The disk is read only once. What replicas have said takes precedence.
+        """
         if self._files is None:
             return "", ()
         self._finding = self._finding or self._in_thread(self._files.find_cluster)
@@ -250,7 +254,11 @@ class DiskCache:
                     await self._closing.wait()
 
     async def _write(self, files: ListFiles, renew_s: float) -> None:
-        """Write the lists that have changed, or whose files are ``renew_s`` behind."""
+        """Write the pending lists that have changed.
+
+        An unchanged list is written again only if its confirmation time has moved by
+        ``renew_s`` or ``RENEW_S``, whichever is shorter.
+        """
         due: dict[str, SavedList] = {}
         prunes = time.monotonic() >= self._pruned_s + RENEW_S
         for name, (saved, at_s) in list(self._pending.items()):
@@ -276,7 +284,8 @@ class DiskCache:
         Python's own pool would make the process wait at exit for a disk that hangs.
         """
         loop = asyncio.get_running_loop()
-        # A blocking client must be able to pause its threads for a fork.
+        # The blocking client pauses the threads of its loop's default executor before a
+        # fork. So on such a loop, run the job in that executor (None).
         threads = None if has_lookups(loop) else self._threads
 
         async def run() -> T | None:

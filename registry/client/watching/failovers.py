@@ -12,8 +12,8 @@ from functools import partial
 from registry.client.errors import ClientClosed, Refused, RegistryError
 from registry.client.watching.view import View
 
-# How long a new policy is held back while its standbys load. The policy may leave calls
-# no other destination than the standbys.
+# How long a new policy is held back while the views of its failover services load. The
+# policy may send calls to those services only.
 LOADING_S = 1.0
 # The pause before the next try to read a standby that could not be read.
 AGAIN_S = 5.0
@@ -35,7 +35,10 @@ class Failovers:
         self._loading: dict[View, asyncio.Event] = {}
 
     async def follow(self, view: View) -> View:
-        """Keep the standbys of a view until it is closed; wait for the first ones."""
+        """Keep views of this view's failover services open until it is closed.
+
+        Wait for their first load, but no longer than ``LOADING_S``.
+        """
         view.on_failover = partial(self._adjust, view)
         self._adjust(view)
         try:
@@ -47,7 +50,7 @@ class Failovers:
         return view
 
     def forbidden(self, name: str) -> None:
-        """Give up the standbys of a service that the token may no longer discover."""
+        """Close the failover views of a service that the token may not discover."""
         for view in list(self._loaders):
             if any(standby.name == name for standby in view.standbys):
                 _keep(view, [one.name for one in view.standbys if one.name != name])
@@ -121,7 +124,7 @@ class Failovers:
 
 
 def _keep(view: View, names: Iterable[str]) -> None:
-    """Put the standbys into this order, and close the others."""
+    """Order the view's failover views by ``names``, and close those not named."""
     former = {standby.name: standby for standby in view.standbys}
     view.standbys = tuple(former.pop(name) for name in names if name in former)
     for standby in former.values():

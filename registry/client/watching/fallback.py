@@ -22,7 +22,8 @@ T = TypeVar("T")
 
 PATIENCE_S = 0.1
 PROBE_S = 0.7
-# The read needs this long to leave a frozen replica, and to ask the next one.
+# How much longer to wait for a read if some replica is ready. The read needs this time
+# to give up on a frozen replica, and to ask the next replica.
 LAST_WAIT_S = URGENT_TRY_S + 0.4
 # How long the result of a probe is reused for other services.
 REMEMBERED_S = 3.0
@@ -95,7 +96,10 @@ class Fallback:
 
 
 def _is_answered(reading: asyncio.Task[Any]) -> bool:
-    """True after a list or a refusal. A load balancer's error page is neither."""
+    """True if the read has ended with a list, or with the registry's refusal.
+
+    An error page from a load balancer does not count as a response of the registry.
+    """
     if not reading.done():
         return False
     error = reading.exception()

@@ -51,7 +51,8 @@ MAX_NAMED = 100
 # The limit for the total length of the service names in a stream's request, as a
 # request line may have only 8 KiB.
 MAX_NAMED_CHARS = 7_000
-# How long queries replace events before events are tried again; doubled each time.
+# If no events arrive, the client polls for this long before it tries a stream again.
+# The period doubles after each failed try.
 POLLED_S = 60.0
 MAX_POLLED_S = 3_600.0
 # After a replica has refused the stream, the client keeps trying streams for REFUSED_S.
@@ -124,7 +125,8 @@ class Feed:
         self._views: dict[str, set[View]] = {}
         # The lists from disk that no replica has confirmed yet; see ``View.saved_s``.
         self._saved_s: dict[str, float] = {}
-        # The views that do not make the client a caller of their service.
+        # The views that only cache a list. The registry does not record the client as a
+        # caller of a service because of such a view.
         self._caches: set[View] = set()
         self._mirror = Mirror()
         self._freshness = Freshness()
@@ -141,7 +143,8 @@ class Feed:
         self._polled_until_s = 0.0
         # The length of the last polling period; 0 if events have arrived since.
         self._polled_s = 0.0
-        # Since when streams are refused, and whether plain reads replace them.
+        # Since when replicas have refused the event stream; None if they accept it.
+        # ``_is_gentle`` is True while infrequent plain reads replace the stream.
         self._refused_s: float | None = None
         self._is_gentle = False
         # The pause after the last refusal of the token; 0 if the token was accepted
@@ -363,7 +366,8 @@ class Feed:
     def _on_refused_query(self, name: str, error: Refused) -> None:
         if error.status == 401:
             self._on_denied(error.detail)
-            # A stream costs one refused request, and polling one per service.
+            # Go back to the event stream. While the token is invalid, a stream causes
+            # one refused request per try, and polling causes one per service.
             self._stop_polling()
         elif error.status == 403:
             self._disk.delete(name)
@@ -533,7 +537,7 @@ class Feed:
     # -- lists
 
     def _listed(self, name: str, listing: Listing, *, is_live: bool) -> None:
-        """See Listed."""
+        """Apply a list that polling has read, and show it in the service's views."""
         if name in self._views:
             self._read_s[name] = now_s()
             ago_s = 0.0 if is_live else now_s() - min(self._read_s.values())

@@ -34,7 +34,8 @@ MAX_FILE_BYTES = 16 * 1024 * 1024
 # Limits for the whole folder, which several callers may share. The oldest files are
 # deleted first.
 MAX_FILES, MAX_FOLDER_BYTES = 4_000, 128 * 1024 * 1024
-# A time further in the future shows a wrong clock, so the list's age is unknown.
+# If a saved list is dated more than this many seconds into the future, a clock is
+# wrong. The list's age is then unknown, so it is not used.
 MAX_AHEAD_S = 60.0
 # An older temporary file belongs to a process that has died.
 ABANDONED_S = 600.0

@@ -71,8 +71,9 @@ class PolicyEvent(msgspec.Struct, frozen=True, kw_only=True):
     # For how many milliseconds each instance in slow start has been available.
     starting: dict[str, float] = {}
     vacated: frozenset[tuple[str, int]] = frozenset()
-    # ``breaker`` has only the error and ignore statuses. Replicas before 0.6.0 send
-    # none of the fields after it.
+    # ``breaker`` carries only the HTTP statuses that count as errors or are ignored.
+    # Replicas before 0.6.0 do not send ``breaker_settings``, ``timeout_ms`` or
+    # ``explicit``.
     breaker: BreakerSettings = DEFAULT.breaker
     breaker_settings: BreakerSettings | None = None
     timeout_ms: int = 0
@@ -122,7 +123,8 @@ class Routing(msgspec.Struct, frozen=True):
 
     policy: Policy
     entries: Sequence[Entry]
-    # When instances became available, by ``key_of``, in monotonic time.
+    # The monotonic time at which each instance became available, by ``host:port``. Slow
+    # start counts from that time.
     since_s: Mapping[str, float] = {}
     # The addresses that the service has left by a failure or during a drain; see
     # ``selection.destinations``.

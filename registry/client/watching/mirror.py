@@ -43,12 +43,13 @@ Address = tuple[str, int]
 Service = dict[Address, Entry]
 # The kind, the common fields, and the instance or policy, if the event has one.
 ParsedEvent = tuple[str, "_Head", Entry | PolicyEvent | None]
-# A policy, when instances began their slow start, and the vacated addresses.
+# A policy, the time at which each instance began its slow start, and the addresses that
+# the service has left by a failure or during a drain.
 _KeptPolicy = tuple[Policy, dict[str, float], frozenset[Address]]
 
 
 class _Head(msgspec.Struct):
-    """The fields of an event beside the instance."""
+    """The fields of an event that say which service and address it is about."""
 
     service_name: str = ""
     host: str = ""
@@ -75,7 +76,8 @@ class Mirror:
         self._block: list[Event] = []
         self._block_bytes = 0
         self._policies: dict[str, _KeptPolicy] = {}
-        # For each service, the defaults of the replica that sent the service's policy.
+        # For each service, the default policy settings of the replica that sent the
+        # service's policy.
         self.defaults: dict[str, Defaults] = {}
         self._stream_defaults = USUAL
         self._is_first_block = False
@@ -139,8 +141,9 @@ class Mirror:
         changed = self._apply(block, at, now_s if is_other else None)
         is_reset = any(kind == "reset" for kind, _, _ in block)
         changed |= self._apply_policies(block, at, has_all=is_first or is_reset)
-        # If neither holds, the block comes from a former stream, which lacks some of
-        # the services. The next stream must not resume from it.
+        # After ``restart``, ``last_id`` is empty until a ``reset`` event arrives. An
+        # earlier block comes from the former stream, which lacks some services, so the
+        # next stream must not resume from that block.
         if self.last_id or is_reset:
             self.last_id = event.id
         return changed

@@ -28,7 +28,7 @@ from registry.names.leader_tag import LEADER
 from registry.selection.defaults import Defaults
 
 WAIT_S = 15
-# Shorter waits are no better than plain reads.
+# The shortest wait of a blocking query. Below this, plain reads do as well.
 MIN_WAIT_S = 3
 # The pause after a response that came at once without a change: the registry, or a
 # proxy in front of it, does not support waiting.

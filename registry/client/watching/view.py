@@ -148,7 +148,7 @@ class Freshness:
 
     @property
     def age_s(self) -> float:
-        """See View."""
+        """How old the lists may be, in seconds, including the replica's own lag."""
         return self._silent_s() + self.replica_age_s
 
     def _silent_s(self) -> float:
@@ -190,8 +190,9 @@ class View:
         self._retagged_event = asyncio.Event()
         # The remaining attributes are for other modules of the library.
         self.policy: Policy | None = None
-        # The policy's retry settings. ``retry`` is set if their budget applies, and
-        # ``retry_rules`` if their rules apply, too.
+        # The policy's retry settings. ``retry`` is set if retries are limited by the
+        # policy's retry budget. ``retry_rules`` is set if the policy also decides which
+        # calls are retried.
         self.retry: Retry | None = None
         self.retry_rules: Retry | None = None
         self.breaker = DEFAULT.breaker
@@ -215,8 +216,8 @@ class View:
         self.holds_policy = False
         # The views of the policy's failover services; ``Failovers`` keeps them.
         self.standbys: tuple[View, ...] = ()
-        # Set by each pick that finds no instance, or only an instance that it should
-        # avoid.
+        # Set when a pick finds no instance, or must fall back to instances that are not
+        # ready. ``Failovers`` then retries failover services that it could not read.
         self.has_run_out = False
         # Called when the names of the failover services change, and when the view
         # closes.
