@@ -220,5 +220,5 @@ class OwnWrites:
             self.min_index = index
 
     def forget(self) -> None:
-        """Forget the index, because the current cluster never reached it."""
+        """Reset ``min_index``, as the cluster has lost its data and begun again."""
         self.min_index = 0

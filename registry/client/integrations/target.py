@@ -199,7 +199,7 @@ class Attempts:
         self._calls.bodies.began(self.call, request, headers)
 
     def limited_s(self, limit_s: float | None) -> float | None:
-        """Cap a timeout for a step before the headers at the policy's timeout."""
+        """Return ``limit_s``, or the policy's headers timeout if that is shorter."""
         if (timeout_s := self.call.timeout_s) is None:
             return limit_s
         return timeout_s if limit_s is None else min(limit_s, timeout_s)
