@@ -126,7 +126,7 @@ class HttpTransport:
         self._streams: dict[aiohttp.ClientResponse, str] = {}
 
     def learn_for(self, replicas: Replicas, memory: Memory | None = None) -> None:
-        """Let ``replicas`` follow the cluster's members, if that gives no secret away.
+        """Learn the addresses of other replicas, unless that could leak a secret.
 
         Raises ValueError for a wrong setting.
         """
