@@ -32,19 +32,22 @@ from registry.names.remote_names import is_remote
 # The newest schema that this version writes and understands.
 SCHEMA = max(BRINGS)
 
-# For ``Register.expected``, since schema 9: the id must not even have a tombstone.
+# A value of ``Register.expected`` since schema 9: the command succeeds only if neither
+# a registration nor a tombstone has the id.
 UNUSED_ID = -2
 # An alias for speed: looking up an enum member is slow.
 _HEALTHY = Status.HEALTHY
 
 # An address of a service: name, host, port.
 Key = tuple[ServiceName, str, int]
-# The key of a separate registration's instance: its address and its id.
+# The key of a separate registration, which is an instance of its own even if others
+# share its address: service name, host, port and registration id.
 SeparateKey = tuple[ServiceName, str, int, ServiceId]
 # The key of any instance. Registrations that are not separate share one instance, whose
 # key is the address. ``key[:3]`` is the address in both cases.
 InstanceKey = Key | SeparateKey
-# The term of a sync's holder, and the number of its request.
+# A sync's fencing token: the term in which a process holds the sync, and the sequence
+# number of that process's request.
 Fence = tuple[int, int]
 # The called service, the kind of name that identifies the caller, and the caller's
 # name; see ``callers``.
@@ -76,16 +79,19 @@ class Register(
     service_id: ServiceId
     at_ms: int
     ttl_seconds: float
-    # Stored since schema 2: a revived registration starts with this status again.
+    # Stored since schema 2: the status with which the registration starts, also when a
+    # heartbeat brings it back after it has expired.
     initial_status: Status = Status.HEALTHY
     # Schema 2: ends instances of other services at this host and port, a bounded number
     # at a time. Before schema 9 no heartbeat revives them.
     exclusive: bool = False
-    # Schema 7: the generation that this command must replace. 0 means that the id must
-    # be free, and -1 accepts any generation. A proposer sets it when it has read the
+    # Schema 7, for compare-and-set: the generation (log position of the Register) of
+    # the registration that this command must replace. 0 means that the id must be free,
+    # and -1 accepts any generation. A proposer sets it when it has read the
     # registration and changes only a part of it.
     expected: int = -1
-    # Schema 10, for a copy: identifies the sync's holder and its request.
+    # Schema 10, for a sync's copy: the fencing token, by which the catalog refuses late
+    # commands and those of a process that no longer holds the sync.
     fence: Fence = (0, 0)
     # Ignored before schema 12. The other services that the client's token may register,
     # as names and prefixes with `*`. Only those that could compete for a name are
@@ -95,8 +101,8 @@ class Register(
     # stays blocked from the same names, whatever this token's permissions. Nothing is
     # blocked before schema 12.
     keeps_bars: bool = False
-    # Ignored before schema 14. If True, the command may exceed a shared limit by the
-    # reserve that is kept for light users.
+    # Ignored before schema 14. If True, the command may exceed a limit that all clients
+    # share, by a reserve that is kept for clients that use little of that limit.
     uses_reserve: bool = False
 
 
@@ -161,8 +167,9 @@ class CheckExpiry(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
     service_id: ServiceId
     check_id: str
-    # The result's position. A new registration has new positions, so no generation is
-    # needed.
+    # The log position of the overdue result. The expiry is refused if the stored result
+    # has another position. Registering again gives each result a new position, so this
+    # also detects a replaced registration.
     position: int
 
 
@@ -197,10 +204,12 @@ class Expiry(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
     service_id: ServiceId
     generation: int
-    # The lease's ``renewed_at`` that the leader had seen: the position of the last
-    # renewal, of the registration, or of the expiry.
+    # The log position at which the lease last changed, as far as the leader knew when
+    # it found the lease expired. If the lease has changed since, as by a heartbeat, the
+    # expiry is refused.
     renewed_at: int
-    # How long there was no proof of life, for the cause.
+    # How many seconds passed without a heartbeat or a passing check. The stored cause
+    # quotes this number.
     after_s: float = 0.0
 
 
@@ -250,11 +259,12 @@ class Opinion(Command, frozen=True, gc=False, tag="opinion", kw_only=True):
     items: tuple[ProbeOpinion, ...]
     # The replica that answers.
     replica: str
-    # Position of the Suspect that is answered.
+    # The log position of the Suspect command that this command answers.
     suspect: int
     at_ms: int
-    # How many suspicions this replica can probe at once. The field needs no schema: a
-    # leader that ignores it asks no more than every version can answer.
+    # How many suspected checks this replica can probe at once. The field needs no
+    # schema: a leader that ignores it asks for no more probes than every version can
+    # run.
     max_open: int | msgspec.UnsetType = msgspec.UNSET
 
 
@@ -267,7 +277,7 @@ class Drain(Command, frozen=True, gc=False, tag="drain", kw_only=True):
     at_ms: int
     # The drain's time limit. With 0, the drain lasts until it is undrained.
     limit_seconds: float = 0.0
-    # May exceed the limit by the reserve for light users, as in ``Register``.
+    # May exceed the limit on drains by the reserve for clients that use little of it.
     uses_reserve: bool = False
 
 
@@ -278,7 +288,8 @@ class Undrain(Command, frozen=True, gc=False, tag="undrain", kw_only=True):
     keys: tuple[Key, ...]
     cause: str
     at_ms: int
-    # When a time limit has run out, the position of the Drain to end. 0 ends any drain.
+    # If a drain's time limit has run out: the log position of that Drain command, so
+    # that a newer drain is not ended. 0 ends any drain.
     drained_at: int = 0
     # Only the maintenance of this registration's instance ends, not those of the others
     # at its address. Before schema 9 an address has no others.
@@ -341,7 +352,8 @@ class Heard(msgspec.Struct, frozen=True, gc=False, array_like=True):
     """One reporter's counts for one instance."""
 
     key: Key
-    # The epoch of the instance's breaker when the calls were picked; 0: no breaker.
+    # The version (epoch) that the instance's breaker had when the calls were picked:
+    # the log position of its last transition, or 0 if it had none.
     epoch: int
     reporter: str
     counts: Counts
@@ -369,9 +381,10 @@ class Outcomes(Command, frozen=True, gc=False, tag="outcomes", kw_only=True):
 class SetBreaker(Command, frozen=True, gc=False, tag="set_breaker", kw_only=True):
     """A transition of an instance's breaker.
 
-    Refused as stale unless ``generation`` is that of the newest registration and
-    ``epoch`` that of the breaker as it stands (0: none); refused to open where the
-    policy's ``max_ejection_pct`` or ``min_healthy`` would be broken.
+    ``generation`` is the log position of the instance's newest registration, and
+    ``epoch`` that of the breaker's last transition (0 if none). The command is refused
+    as stale if either has changed. Opening is refused if the policy's
+    ``max_ejection_pct`` or ``min_healthy`` would be broken.
     """
 
     schema: int = SchemaOf.breakers_and_policies
@@ -398,12 +411,14 @@ class SetPolicy(Command, frozen=True, gc=False, tag="set_policy", kw_only=True):
     # be no policy, and -1 accepts any.
     expected: int = -1
     at_ms: int
-    # Ignored before schema 12; see ``PolicyChange``.
+    # These four fields go into the policy's history: the author, whether the leader
+    # made the change, its release, and the change that an undo restores. Ignored before
+    # schema 12.
     by: str = ""
     is_automatic: bool = False
     release: Release | None = None
     restores: int | None = None
-    # May exceed the limit by the reserve for light users, as in ``Register``.
+    # May exceed the limit on policies by the reserve for clients that use little of it.
     uses_reserve: bool = False
 
 
@@ -417,7 +432,8 @@ class NoteApplied(Command, frozen=True, gc=False, tag="note_applied", kw_only=Tr
     name: ServiceName
     # None: the file has no route without a match.
     route: Route | None
-    # As in ``SetPolicy``: the policy with which the file was compared.
+    # The log position of the policy with which the file was compared; the command is
+    # refused if the policy has changed since. 0 means no policy, and -1 accepts any.
     expected: int = -1
     at_ms: int
 
@@ -449,7 +465,7 @@ class Separation(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
     service_id: ServiceId
     generation: int
-    # See ``InstanceDescription``.
+    # The name and addresses of the machine on which the instance runs.
     machine: tuple[str, ...] = ()
 
 
@@ -475,7 +491,8 @@ class Unrenewed(
     """Services that a sync's token may no longer register, so their copies expire."""
 
     services: tuple[ServiceName, ...]
-    # The position, wall time and lease of the last report that renewed them.
+    # The log position, wall time and TTL of the last report that renewed the copies of
+    # these services.
     position: int
     at_ms: int
     ttl_seconds: float
@@ -501,7 +518,8 @@ class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     problems: tuple[str, ...] = ()
     problem_count: int = 0
     is_stopping: bool = False
-    # Schema 12. Set by the replica that receives the report, not by the sync.
+    # Schema 12: the services that the sync's token may no longer register. The replica
+    # that receives the report sets this field, not the sync.
     unrenewed: tuple[Unrenewed, ...] = ()
     # Schema 12: ``source_error`` concerns only a part of the source, and the process
     # still syncs the rest.
@@ -532,7 +550,7 @@ class ReportSync(Command, frozen=True, gc=False, tag="report_sync", kw_only=True
     # The position of the report that this command must replace; 0 if there is none.
     expected: int
     at_ms: int
-    # May exceed the limit by the reserve for light users, as in ``Register``.
+    # May exceed the limit on syncs by the reserve for clients that use little of it.
     uses_reserve: bool = False
 
 
@@ -559,8 +577,8 @@ class EndSync(Command, frozen=True, gc=False, tag="end_sync", kw_only=True):
     # False if the sync's lease ran out. Its record then stays, to show the expiry.
     removes_record: bool
     at_ms: int
-    # Schema 12: the sync goes on, and only the copies end that are ``Unrenewed`` since
-    # the report at ``expected``.
+    # Schema 12: if True, the sync goes on. Only those copies end that its token may no
+    # longer register, and that the report at log position ``expected`` last renewed.
     only_unrenewed: bool = False
 
 
@@ -609,14 +627,18 @@ class NoteCallers(Command, frozen=True, gc=False, tag="note_callers", kw_only=Tr
 
     schema: int = SchemaOf.outages
     replica: str
-    # The position of the replica's pulse; 0: it has none.
+    # The log position of this replica's last NoteCallers, if the catalog keeps it as
+    # the replica's pulse (see ``callers``); else 0. Any other value makes the command
+    # stale.
     expected: int
-    # The replica has seen each of its steady dependencies since this time; 0: unknown.
+    # The replica has had a lookup since this time from each caller that it has marked
+    # as continuously active (steady). 0 means unknown.
     steady_ms: int
     dependencies: tuple[Dependency, ...] = ()
     # Dependencies to remove, to make room for new ones.
     dropped: tuple[DependencyKey, ...] = ()
-    # Services that listed nothing, with the index at which they were asked for.
+    # The services for which callers kept getting no instance, each with the log index
+    # at the time of the lookup.
     missed: tuple[tuple[ServiceName, int], ...] = ()
     at_ms: int
 
@@ -634,10 +656,13 @@ class Dismiss(Command, frozen=True, gc=False, tag="dismiss", kw_only=True):
 
 
 class NoteLooks(Command, frozen=True, gc=False, tag="note_looks", kw_only=True):
-    """Single lookups that found no instance. One alone does not count as a miss."""
+    """Record occasional lookups that found no instance.
+
+    One such lookup does not make a service count as down, but several do.
+    """
 
     schema: int = SchemaOf.service_states
-    # Each service with the index at which it was asked for.
+    # Each service with the log index at the time of the lookup.
     looks: tuple[tuple[ServiceName, int], ...]
     at_ms: int
 
@@ -653,12 +678,13 @@ class Expect(Command, frozen=True, gc=False, tag="expect", kw_only=True):
     # Schema 13: the declared number that this command must replace. None means that
     # there must be no declaration.
     was: int | msgspec.UnsetType | None = msgspec.UNSET
-    # May exceed the limit by the reserve for light users, as in ``Register``.
+    # May exceed the limit on expectations by the reserve for clients that use little of
+    # it.
     uses_reserve: bool = False
 
 
 class Lapse(Command, frozen=True, gc=False, tag="lapse", kw_only=True):
-    """End the records with this retention that are older than ``before``.
+    """Expire the records kept for ``term_seconds`` that predate position ``before``.
 
     See ``expiring``.
     """
@@ -707,7 +733,7 @@ class VersionCounts(msgspec.Struct, gc=False, array_like=True):
     # A latency histogram, as in ``CallCounts``. A sampled latency has the weight of
     # several calls. The log stores whole numbers, which take less space.
     latencies: dict[int, int | float] = {}
-    # The sum of the squares of those weights.
+    # The sum of the squared weights of the latency samples.
     squares: int | float = 0
     # Calls that the caller gave up on; they are not included in ``calls``. Always 0
     # before schema 14.
@@ -731,7 +757,8 @@ class VersionTries(msgspec.Struct, gc=False, array_like=True):
 
     version: str
     total: TryCounts
-    # How many succeeded without a status, and how many went to a new instance.
+    # How many first tries succeeded without a status code, and how many went to a new
+    # instance.
     without_status: int = 0
     cold: int = 0
     # The counts by group of routing keys, and by group of instances.
@@ -744,12 +771,14 @@ class ServiceCounts(msgspec.Struct, gc=False, array_like=True):
 
     service: ServiceName
     span_ms: int
-    # The step of the service's release at the first of these calls; 0: there was none.
+    # When the current step of the service's canary release began, as of the first of
+    # these calls. 0 if there was no release.
     step_ms: int
     versions: tuple[VersionCounts, ...]
     # How long these counts have waited for room in the log.
     late_ms: int = 0
-    # Empty without versions to compare. Version 0.4.0 neither writes nor reads it.
+    # The counts of the calls' first tries, by version. Empty if there are no versions
+    # to compare. Version 0.4.0 neither writes nor reads this field.
     first_tries: tuple[VersionTries, ...] = ()
 
 
@@ -761,7 +790,8 @@ class InstanceCounts(msgspec.Struct, gc=False, array_like=True):
 
     service: ServiceName
     span_ms: int
-    # See ``registry.traffic.instance_rows``.
+    # The encoded counts of each instance; ``registry.traffic.instance_rows`` has the
+    # format.
     rows: bytes
     late_ms: int = 0
 
@@ -795,7 +825,10 @@ class NoteTokenUse(Command, frozen=True, gc=False, tag="note_token_use", kw_only
 
 
 class MarkTokens(Command, frozen=True, gc=False, tag="mark_tokens", kw_only=True):
-    """Set or clear one of the marks that ``tokens.store`` lists."""
+    """Set or clear a flag of the token store, such as "restored from a backup".
+
+    ``tokens.store`` lists the flags.
+    """
 
     schema: int = SchemaOf.tokens
     mark: str
@@ -844,7 +877,11 @@ AnyCommand = (
 
 
 class UnknownCommandError(Exception):
-    """The log holds a command unknown to this version: stop, never skip (I1)."""
+    """The log holds a command that this version does not know.
+
+    The replica must stop. If it skipped the command, its state would differ from that
+    of the other replicas (I1).
+    """
 
 
 class _Header(msgspec.Struct, frozen=True, gc=False):

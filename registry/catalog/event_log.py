@@ -33,7 +33,7 @@ class CatalogEvent(
 ):
     """One change of the catalog that the leader writes into its log."""
 
-    # One of the constants below.
+    # The kind of event: one of the constants below, such as ``REGISTERED``.
     what: str
     # Its number among the events of the same command.
     number: int
@@ -64,7 +64,8 @@ class EventLog(Store):
         self.max_events = max_events
         # Position up to which a leader has stored all events.
         self.shipped = NEVER_SHIPPED
-        # How many events were dropped since then.
+        # How many events were dropped, as ``entries`` was full, since the leader last
+        # confirmed stored events with ``Shipped``.
         self.lost = 0
         self.entries: deque[CatalogEvent] = deque()
         # Events of the log entry that is being applied.
@@ -79,7 +80,10 @@ class EventLog(Store):
         return self.logs_registrations or self.shipped != NEVER_SHIPPED
 
     def add(self, what: str, name: ServiceName, transition: Transition) -> None:
-        """Add an event of the present command. Remote services log at their source."""
+        """Add an event of the current command, unless it is about a remote service.
+
+        A remote service's events are logged in its own datacenter.
+        """
         if is_remote(name):
             return
         fresh = self.fresh

@@ -60,7 +60,11 @@ class ExpiringMap(Generic[Record]):
             yield from records.items()
 
     def put(self, name: ServiceName, record: Record) -> None:
-        """Store a record. It keeps its place if it keeps its position and term."""
+        """Store a record as the newest of its retention.
+
+        If it replaces a record with the same log position and retention, it takes that
+        record's place in the order instead.
+        """
         former, term = self.entries.get(name), record.term
         if former and (former.position, former.term) != (record.position, term):
             self.drop(name)
@@ -86,7 +90,7 @@ class ExpiringMap(Generic[Record]):
     def take_before(
         self, term: Retention, position: int, count: int
     ) -> list[tuple[ServiceName, Record]]:
-        """Remove up to ``count`` records of a term from before a position."""
+        """Remove up to ``count`` records of a retention that predate a log position."""
         taken: list[tuple[ServiceName, Record]] = []
         while len(taken) < count and 0 < self.oldest(term) < position:
             taken.append(next(iter(self._by_term[term].items())))
@@ -100,7 +104,7 @@ class ExpiringMap(Generic[Record]):
         return Section(tag, item, schema, lambda: [*self.items()], self.put)
 
     def popitem(self) -> None:
-        """Remove one entry, for ``free``."""
+        """Remove one entry, so that ``free`` can empty the map in small steps."""
         self.drop(next(reversed(self.entries)))
 
     def __len__(self) -> int:

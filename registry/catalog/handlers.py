@@ -1,8 +1,9 @@
 """What each command does to the catalog: one function for each command. Pure.
 
-A handler sees the command, its position and the state, nothing else (I1). A refusal is
-an outcome and leaves the state untouched (I2), so every handler decides before it
-changes anything. The wall times in commands end no lease.
+A handler sees only the command, its log position and the state, so every replica gets
+the same result (I1). A refusal is an outcome and leaves the state untouched (I2), so
+every handler decides before it changes anything. The wall times in commands end no
+lease.
 
 ``Suspect``, ``Opinion``, ``Outcomes``, ``NoteTraffic`` and ``NoteVersions`` change
 nothing: the machine passes them to its listeners.
@@ -193,7 +194,8 @@ def _registration_of(state: State, position: int, command: Register) -> Registra
         command = replace(command, machine=())
     if not rules.check_bodies:
         command = replace(command, origin="")
-    # The version that wrote schema 1 did not keep it, nor did its snapshots (I1).
+    # The version that wrote schema 1 did not store ``initial_status``. Ignore it in
+    # such commands, so that replaying an old log gives the same state (I1).
     keeps_status = command.schema >= SchemaOf.own_checks
     return Registration(
         *shared_description(command),
@@ -209,7 +211,11 @@ def _registration_of(state: State, position: int, command: Register) -> Registra
 def _within_rights(
     state: State, new: Registration, rights: tuple[str, ...]
 ) -> Registration:
-    """Keep a registration from taking the tombstone or names of others' services."""
+    """Protect the services that the token may not register from a new registration.
+
+    If such a service's tombstone has the same id, the tombstone moves to a free id. The
+    returned registration is blocked from the names that such services had first.
+    """
     ended = state.tombstones.ended.get(new.service_id)
     if ended and not matches((new.name, *rights), ended.registration.name):
         free_id = ServiceId(f"{new.service_id[:100]}~{new.generation:x}")
@@ -255,7 +261,8 @@ def _placed(state: State, registration: Registration, when: When) -> Registratio
     if target is key:
         return registration
     merging.respell(state, key, when)
-    # Merging may have evicted this id; remove its tombstone.
+    # If the merged instance had too many registrations, the merge may have ended the
+    # one with this id. Remove its tombstone, as the id is in use again.
     state.tombstones.ended.forget(registration.service_id)
     return replace(registration, host=target[1])
 
@@ -271,7 +278,11 @@ def _stored(state: State, key: Key) -> Key:
 def _at(
     state: State, host: str, port: int, *, is_newest_first: bool = False
 ) -> Iterator[Key]:
-    """Yield the instances at an address, by the agreed schema's rule for hosts."""
+    """Yield the keys of all services' instances at a host and port.
+
+    Since schema 6, all spellings of the same host match. Before that, hosts match only
+    if they differ in no more than letter case and square brackets.
+    """
     keys = state.instances.addresses.at(host, port)
     ordered = reversed(keys) if is_newest_first else iter(keys)
     if state.rules.addresses_by_value:
@@ -294,7 +305,10 @@ def _full_for(
     former: Lease | None,
     uses_reserve: bool,
 ) -> Code | None:
-    """Return the limit that a registration would exceed; ``former`` is replaced."""
+    """Return the code of the limit that a registration would exceed, or None.
+
+    ``former`` is the lease that the registration replaces, if any.
+    """
     limits = state.limits_for(uses_reserve)
     count = len(state.leases) + len(state.copies.waiting)
     # Links may fill only a share of each limit, to leave room for our own services. An
@@ -315,7 +329,10 @@ def _full_for(
 
 
 def _was_here(state: State, claim: Lease | Gone | None, new: Registration) -> bool:
-    """True if the id has cleared this address before, or has been replaced there.
+    """True if an exclusive registration need not evict other services again.
+
+    That is so if its id was already exclusive at this address, or was evicted from it
+    by another service.
 
     In both cases the other services at the address are as alive as this registration,
     so all of them stay (schema 9).
@@ -449,7 +466,7 @@ def set_status(state: State, position: int, command: SetStatus) -> Outcome:
 
 
 def _is_overtaken(state: State, lease: Lease, command: SetStatus, when: When) -> bool:
-    """True if a verdict rests on results of named checks that have changed since.
+    """True if the leader's health verdict rests on check results that are outdated.
 
     A former leader's last verdict can enter the log behind those of its successor.
     """
@@ -484,7 +501,7 @@ def _keep_bodies(state: State, command: SetStatus) -> None:
 
 def _has_new_cause(slot: Slot, command: SetStatus) -> bool:
     """True if the command's cause must replace the current one at equal status."""
-    if command.by_service:  # A second report of the service changes nothing.
+    if command.by_service:  # The service's first reported cause stays.
         return kind_of(slot.cause) not in SAID
     return command.by_check and slot.cause != command.cause
 
@@ -513,7 +530,7 @@ def report_check(state: State, position: int, command: ReportCheck) -> Outcome:
 
 
 def expire_checks(state: State, position: int, command: ExpireChecks) -> Outcome:
-    """Act on each result that is still the one that the leader saw."""
+    """Apply each check's timeout, unless its result changed since the leader saw it."""
     when = When(position, command.at_ms)
     codes = [_expire_check(state, item, when) for item in command.items]
     return Outcome(Code.OK, 0, tuple(codes))
@@ -627,7 +644,8 @@ def _revive(state: State, service_id: ServiceId, when: When) -> Code:
     if not state.rules.address_sharing and _is_replaced(state, former.registration):
         return Code.UNKNOWN_SERVICE_ID
     if state.rules.guarded_names and state.claims.would_compete(former.registration):
-        # Only a Register carries its token's permissions.
+        # Coming back would claim a name that another service has. That needs a
+        # permission check, and only a Register carries its token's permissions.
         return Code.UNKNOWN_SERVICE_ID
     full = _full_for(state, former.registration.name, former.size_bytes, kept, True)
     if full is not None:
@@ -673,7 +691,8 @@ def _is_replaced(state: State, former: Registration) -> bool:
 def expire(state: State, position: int, command: Expire) -> Outcome:
     """End each lease that was not renewed since the leader saw it."""
     when = When(position, command.at_ms)
-    # Schema 1 removed registrations with a check, too, and must still do so (I1).
+    # An Expire of schema 1 also removed registrations that have a check. Replaying an
+    # old log must give the same state, so such a command still does (I1).
     keeps_checked = command.schema >= SchemaOf.own_checks
     codes = [
         _expire(state, item, when, keeps_checked=keeps_checked)
@@ -696,17 +715,18 @@ def _expire(state: State, item: Expiry, when: When, *, keeps_checked: bool) -> C
     others = (state.leases[i] for i in slot.ids if i != item.service_id)
     is_last = not lease.expired and all(other.expired for other in others)
     if keeps_checked and registration.is_probed and is_last:
-        # Kept as unhealthy, because its check may pass again. The new renewed_at makes
-        # a second Expire stale if its leader had not seen this one.
+        # Keep the registration as unhealthy, because its check may pass again.
+        # Advancing ``renewed_at`` voids a duplicate Expire from a leader that had not
+        # seen this one.
         state.leases[item.service_id] = Lease(
             registration, when.position, lease.heartbeat_ms, lease.size_bytes, True
         )
         if slot.status is Status.UNHEALTHY:
-            # The first cause explains why there was no passing check.
+            # Keep the previous cause too: it explains why no check passed.
             cause = cause_texts.with_former(cause, slot.cause)
         state.events.note(event_log.EXPIRED, registration, when, cause)
         if state.rules.failure_outlasts_expiry and _fails_its_check(slot):
-            state.show(slot, when)  # The cause and its time still tell what is wrong.
+            state.show(slot, when)  # Keep the failed check as the cause.
         else:
             state.set_status(slot, Status.UNHEALTHY, cause, when)
         return Code.OK
@@ -764,7 +784,11 @@ def forget(state: State, position: int, command: Forget) -> Outcome:
 
 
 def _stays_vacated(state: State, key: Key) -> bool:
-    """True while an address is drained, or its service depends on a failover."""
+    """True if failovers must go on avoiding an address that has lost its instance.
+
+    That is so while the address is drained, or while its service has no available
+    instance and may fail over.
+    """
     name, service = key[0], state.services.get(key[0])
     if key in state.drains.entries:
         return True
@@ -938,11 +962,13 @@ def _has_own_status(state: State, lease: Lease) -> bool:
 
 
 def set_breaker(state: State, position: int, command: SetBreaker) -> Outcome:
-    """Change the state of an address's breaker; the outcome has its new epoch.
+    """Apply the leader's decision to change an instance's circuit breaker.
 
-    The leader judges the calls. This handler enforces what must hold for every
-    decision, however late it arrives: it applies to one generation and one epoch (I5),
-    and breakers eject only a limited number of a service's instances (R1).
+    The leader judges the calls. Its decision may arrive late, so this handler checks
+    two things. Neither the instance's newest registration nor its breaker may have
+    changed since the decision (I5). And the breakers must not eject more of the
+    service's instances than its policy allows (R1). The outcome carries the breaker's
+    new epoch, which is the log position of this command.
 
     Refused, in this order: UNKNOWN_SERVICE_ID if there is no such instance,
     STALE_GENERATION, EJECTION_LIMIT.

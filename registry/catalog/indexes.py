@@ -1,7 +1,7 @@
 """Maps of the state that also keep an order or a count. Pure.
 
-``SortedNames``, ``Addresses``, ``Substitutes`` and ``Annotated`` are derived (I8).
-Snapshots hold ``BreakerRecords``.
+``SortedNames``, ``Addresses``, ``Substitutes`` and ``Annotated`` are rebuilt after a
+restore (I8). Snapshots hold ``BreakerRecords``.
 """
 
 from bisect import bisect_left, insort
@@ -34,7 +34,7 @@ LEFT = ("machine.left", "true")
 # The annotations that registrations can be found by. The field ``machine`` cannot serve
 # for that, as registrations from before schema 9 lack it.
 INDEXED = ("consul.origin", "consul.node", "consul.id", LEFT[0])
-# How many instances at one address are looked at to name its services.
+# A query for the services at an address or host examines at most this many instances.
 MAX_AT_AN_ADDRESS = 1_000
 
 
@@ -72,7 +72,7 @@ class SortedNames:
         self._all = None
 
     def popitem(self) -> None:
-        """Remove one entry, for ``free``."""
+        """Remove one name, so that ``free`` can empty the list in small steps."""
         self._all = None
         self._sorted.pop()
 
@@ -127,11 +127,11 @@ class Addresses:
         return (key for port in ports for key in self.at(host, port))
 
     def hosts(self) -> Collection[str]:
-        """Return the ``host_value`` of every host, as a live view."""
+        """Return every host in normalized form. The result follows later changes."""
         return self._hosts.keys()
 
     def services_on(self, host: str) -> set[ServiceName]:
-        """Return the services of the first instances at a host."""
+        """Return the services on a host, examining at most MAX_AT_AN_ADDRESS keys."""
         keys = islice(self.of_host(host), MAX_AT_AN_ADDRESS)
         return {key[0] for key in keys}
 
@@ -180,7 +180,7 @@ class Addresses:
         del self._hosts[value]
 
     def discard(self, count: int) -> None:
-        """Like ``free``. Each port counts, as one host may have very many."""
+        """Free about ``count`` entries. Each port counts, as a host may have many."""
         while count > 0 and self._hosts:
             host, ports = self._hosts.popitem()
             count -= 1
@@ -206,7 +206,7 @@ def host_value(host: str) -> str:
 
 
 class Substitutes:
-    """The registrations with the annotation ``STANDS_FOR``, by its value.
+    """The registrations that got a substitute id, by the id that they asked for.
 
     No command reads this index, so it needs no schema. It omits the copies from other
     datacenters.
@@ -218,7 +218,7 @@ class Substitutes:
         self.ids: dict[str, dict[ServiceId, None]] = {}
 
     def add(self, registration: Registration) -> None:
-        """Add a registration, if it is a substitute."""
+        """Index a registration, if it got a substitute for the id that it asked for."""
         wanted = stands_for(registration)
         if wanted and not is_remote(registration.service_id):
             self.ids.setdefault(wanted, {})[registration.service_id] = None
@@ -233,7 +233,7 @@ class Substitutes:
 
 
 def stands_for(registration: Registration) -> str:
-    """Return the annotation ``STANDS_FOR``; empty if there is none."""
+    """Return the id that a registration asked for but did not get, or ""."""
     for key, value in registration.annotations:
         if key == STANDS_FOR:
             return value
@@ -294,7 +294,7 @@ class BreakerRecords(Store):
 
     A record begins with the breaker's first transition and stays as long as its
     instance, even if the breaker is closed again or the service registers again: its
-    epoch makes earlier messages stale.
+    version number (epoch) is needed to refuse late messages about earlier states.
 
     Invariant: ``by_state`` counts the records; no state has a count of 0.
     """
@@ -342,7 +342,7 @@ class BreakerRecords(Store):
 def recount(
     service: StoredService, before: Instance | None, after: Instance | None
 ) -> None:
-    """Update a service's ``cut_off`` and ``ejected`` after a change of one instance.
+    """Update a service's counts of ejected instances after one instance changed.
 
     None stands for an instance that is not there.
     """

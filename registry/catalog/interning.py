@@ -123,7 +123,7 @@ _SHARED_FIELDS = tuple(
 
 
 def shared_description(instance: InstanceDescription) -> list[Any]:
-    """Return the values of ``description_of``, shared."""
+    """Return the field values of an instance's description, interned."""
     values = list(description_of(instance))
     for place, _, shared in _SHARED_FIELDS:
         value = values[place]

@@ -2,7 +2,8 @@
 
 The API refuses values that are too long or out of range before they are proposed, and
 the log trusts them. Only the log knows the order in which registrations arrive, so the
-state machine keeps the limits on *counts*: see ``Limits``.
+state machine keeps the limits on the *number* of registrations, services and other
+records: see ``Limits``.
 
 A change of a number here changes what a replica answers to a command. So all replicas
 must be upgraded together, as for a new schema (I1).
@@ -88,8 +89,8 @@ MAX_REGISTRATIONS = 1_000_000
 MAX_SERVICES = 100_000
 # All registrations together, as their commands in the log.
 MAX_BYTES = 2 * 1024**3
-# A link may add a copy only while the catalog is below this share of the three limits
-# above.
+# A link may add a copy only while the catalog is below this share of its limits on
+# registrations, services and bytes.
 LINKS_SHARE = 0.5
 # Expired registrations, which a heartbeat can revive.
 MAX_GONE = 100_000
@@ -132,7 +133,7 @@ MAX_MACHINE_NAMES = 8
 # The names that all syncs together have reserved.
 MAX_RESERVED_NAMES = 50_000
 
-# The most outage records of each state: down, dismissed and idle.
+# The most outage records that are kept for each state: down, dismissed and idle.
 MAX_OUTAGES = 20_000
 # The most records of each kind of setback (losses, crashes, ...), for each retention.
 MAX_SETBACKS = 20_000
@@ -165,7 +166,8 @@ MAX_REMOTE_HISTORY = 20_000
 # Events that are not in a shipped log yet: those of some seconds, while there is a
 # leader.
 MAX_EVENTS = 20_000
-# Light users may exceed a shared limit by this percentage; see ``budgets.fair_share``.
+# Clients that use little of a shared limit may exceed it by this percentage; see
+# ``budgets.fair_share``.
 RESERVE_PCT = 10
 
 
@@ -180,7 +182,7 @@ def with_reserve(limit: int, uses_reserve: bool = True) -> int:
 
 @dataclass(frozen=True, slots=True)
 class Limits:
-    """The limits on counts, which the state machine keeps.
+    """The most registrations, services and other records that the catalog stores.
 
     They are the same on every replica: the product uses ``LIMITS``. Tests use smaller
     ones.
@@ -227,5 +229,5 @@ LIMITS = Limits()
 
 @lru_cache(maxsize=8)
 def with_reserves(limits: Limits) -> Limits:
-    """Return the limits for a light user."""
+    """Return the limits with their reserves, for a client that uses little of them."""
     return replace(limits, **{n: with_reserve(getattr(limits, n)) for n in _SHARED})

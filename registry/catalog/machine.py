@@ -44,8 +44,8 @@ from registry.catalog.tokens.entries import TokenEntry
 from registry.catalog.views import Catalog
 from registry.model import MARK, LockEnd, ServiceName, Status
 
-# How many entries of a replaced state are freed with each applied log entry, which
-# takes a fraction of a millisecond.
+# After a restore, the old state is freed in steps: this many entries with each applied
+# log entry, which takes a fraction of a millisecond.
 _FREED_AT_ONCE = 500
 # How many replaced states may wait to be freed, if snapshots arrive faster than
 # entries.
@@ -99,7 +99,7 @@ class Listener(ABC):
         return
 
     def vacated_changed(self, name: ServiceName) -> None:
-        """The remote instances at this service's vacated addresses have changed.
+        """Remote instances changed at addresses that this service has lost or drained.
 
         This concerns only services whose policy has a failover. ``changed`` gets each
         address that such a service vacates or frees.
@@ -377,7 +377,8 @@ class CatalogMachine:
         self._adopt(reader.finish())
 
     def _adopt(self, restored: State) -> None:
-        # Listeners read the catalog before ``agreed`` is called again.
+        # Keep the newer schema rules, because listeners read the catalog before
+        # ``agreed`` sets the rules again.
         if restored.rules.schema < self._state.rules.schema:
             restored.rules = self._state.rules
         restored.events.logs_registrations = self._state.events.logs_registrations

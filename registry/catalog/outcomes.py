@@ -63,7 +63,7 @@ class Code(IntEnum):
     TOO_MANY_KEY_BYTES = 31
     TOO_MANY_SESSIONS = 32
     TOO_MANY_HELD_KEYS = 33
-    # The trees of a transaction have too many keys.
+    # The key prefixes that a transaction names cover too many keys.
     TOO_MANY_TOUCHED = 34
     # The service does not list the instance that wants to lead it.
     NOT_LISTED = 35

@@ -18,7 +18,8 @@ from registry.model import (
     Status,
 )
 
-# A position is the log index shifted left by this, plus the place in the entry.
+# A command's log position is its entry's log index shifted left by this many bits, plus
+# the command's place within the entry.
 POSITION_BITS = 8
 
 
@@ -43,7 +44,8 @@ class Lease(
     """
 
     registration: Registration
-    # Position of the last renewal or of the expiry, else the generation.
+    # The log position of the lease's last renewal or of its expiry. Until then, that of
+    # the registration.
     renewed_at: int
     # Wall time of the last proof of life, for people. A renewal only moves it forward.
     # A new Register sets it, which corrects a time from a clock that was ahead.
@@ -272,12 +274,14 @@ class StoredService(msgspec.Struct, gc=False):
     # operator.
     ejected: int = 0
     view: ServiceView | None = None
-    # Ids that were renewed since ``shown`` was updated. Some may have ended.
-    # So readers go through ``Instances.shown``, or call ``show_renewals`` first.
+    # The registrations whose last heartbeat is not yet copied into ``shown``. Some of
+    # them may have ended. To get current heartbeat times, use ``Instances.shown``, or
+    # call ``show_renewals`` first.
     renewed: set[ServiceId] = set()
     # The addresses with several instances.
     crowds: dict[Key, Crowd] = {}
-    # See ``Catalog.view_number``. It is not stored.
+    # Identifies the cached ``view``, so that readers can detect a change without
+    # keeping the view. Snapshots do not store it.
     view_number: int = 0
 
     @property
@@ -350,5 +354,5 @@ class Changes:
         if type(slot) is SeparateSlot:
             self.separate.append(slot.instance_key)
             if self.addresses and self.addresses[-1] == slot.key:
-                return  # A drain or a breaker changes all instances at the address.
+                return  # Queue the address only once for all its instances.
         self.addresses.append(slot.key)

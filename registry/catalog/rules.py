@@ -24,15 +24,18 @@ class _Gate:
     @overload
     def __get__(self, rules: "SchemaRules", owner: type) -> bool: ...
     def __get__(self, rules: Any, owner: type) -> int:
-        return self.schema  # ``SchemaRules`` has attributes of its own.
+        return self.schema  # ``SchemaRules`` overrides this with a boolean.
 
 
 class _Rule(_Gate):
-    """A feature that the state machines read. Replay needs both cases for ever."""
+    """A feature that changes how the state machines apply commands.
+
+    The code for both on and off must stay for ever, because old logs are replayed.
+    """
 
 
 class SchemaOf:
-    """The features, in the order of their sentences in ``BRINGS``."""
+    """The schema that each feature needs, in the order in which operators see them."""
 
     own_checks = _Gate(
         2, "checks chosen by each service, exclusive addresses, status with a heartbeat"
@@ -85,11 +88,13 @@ class SchemaOf:
     check_bodies = _Rule(9)
     # A Register can demand an unused id, which does not even have a tombstone.
     unused_ids = _Rule(9)
-    # A former leader's verdict is stale if it contradicts newer results.
+    # A former leader's late health verdict is refused if it contradicts newer check
+    # results.
     refuses_late_verdicts = _Rule(9)
     # An instance that fails its check keeps that cause when its lease ends.
     failure_outlasts_expiry = _Rule(9)
-    # After a drain or a maintenance, `since` is the time of the return.
+    # After a drain or a maintenance, an instance's `since` is the time at which it was
+    # listed again.
     since_follows_return = _Rule(9)
     # Consul's reads merge all spellings of a name, and their index also follows
     # machines and the removal of a spelling.
@@ -141,9 +146,11 @@ class SchemaOf:
     elections = _Gate(12, "locks and elections")
     # Links keep copies of other datacenters' services.
     links = _Gate(12, "links to other datacenters")
-    # A copy waits while its instance has registered itself, and then returns.
+    # A sync's copy is hidden while its instance has its own registration, and is shown
+    # again when that registration ends.
     waiting_copies = _Rule(12)
-    # The record of a sync tells whether it has expired without an undrained copy.
+    # The record of an expired sync says whether it had no copies left, apart from
+    # drained ones.
     empty_syncs = _Rule(12)
     # The last policies are kept, with their authors and releases.
     policy_history = _Rule(12)
@@ -181,7 +188,8 @@ class SchemaOf:
     guarded_expectations = _Gate(13, "`registry apply` and `dump`")
     # The cluster can store tokens, and their last use.
     tokens = _Gate(13, "tokens in the cluster, and the last use of each token")
-    # A name claim that can block or unblock stand-ins raises their service's index.
+    # A service's index rises when a claim on a name may block or unblock its stand-ins,
+    # so that watchers notice.
     index_follows_bars = _Rule(13)
     # A link's failover also begins when all healthy instances are ejected.
     panic_fails_over = _Rule(13)
@@ -189,11 +197,12 @@ class SchemaOf:
     exports_held_back = _Gate(13)
     # A release has ``old_instances``. An older replica would drop that field.
     release_counts_instances = _Gate(13)
-    # A round's counts may have only given-up or rejected calls, and so no
-    # ``versions``. An older replica would fail on that.
+    # A batch of traffic counts may have only calls that were given up or rejected, and
+    # so an empty ``versions``. An older replica would fail on that.
     rounds_without_calls = _Gate(13)
 
-    # A policy can have the ``newer_fields``. An older replica would drop them.
+    # A policy can have the fields and the strategy named below. An older replica would
+    # drop them.
     newer_policy_fields = _Gate(
         14,
         "policies with `timeout_ms`, `explicit`, `breaker.compare` or the strategy"
@@ -208,7 +217,9 @@ class SchemaOf:
         14, "`registry apply` knows whether a file's shares of versions have changed"
     )
     trimming = _Gate(14, "records of the past end early when memory is short")
-    # A command that ``uses_reserve``, and a revival, may exceed a limit on counts.
+    # The shared limits, such as those on registrations and services, have a reserve of
+    # 10%. It is for clients that use little of the limit, and for expired registrations
+    # that a heartbeat brings back.
     reserves = _Rule(14, "a reserve for light users at each shared limit")
     # Every replica tells links the scheme and protocol that checks imply.
     exports_schemes = _Gate(14)

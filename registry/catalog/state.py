@@ -1,7 +1,7 @@
 """The changes of a registration or an instance, which concern many stores. Pure.
 
 ``stores`` lists the kinds of state. A snapshot holds exactly the maps that decide
-something, and everything else is derived from them (I8).
+something, and everything else is rebuilt from them after a restore (I8).
 
 The values are immutable and replaced whole. So a snapshot is a shallow copy of each
 map, which takes milliseconds for 100,000 registrations. Rejected: mutable leases, which
@@ -83,12 +83,13 @@ class State(Stores):
         # The maps of ``instances`` that nearly every command reads.
         self.leases, self.slots = self.instances.leases, self.instances.slots
         self.services = self.instances.services
-        # The stores that can affect a new instance, and their ``concerns_while``.
+        # The stores that can affect a new instance. Each does so only while its map in
+        # ``concerned_while`` has entries.
         self.concerned = [s for s in self.stores() if s.concerns_while is not None]
         self.concerned_while = [store.concerns_while for store in self.concerned]
 
     def limits_for(self, uses_reserve: bool) -> Limits:
-        """Return the limits on counts that hold for a command."""
+        """Return the catalog's size limits, with their reserves if those apply."""
         has_reserve = uses_reserve and self.rules.reserves
         return with_reserves(self.limits) if has_reserve else self.limits
 
@@ -312,7 +313,10 @@ class State(Stores):
         return instance
 
     def follow_release(self, name: ServiceName) -> None:
-        """Derive a service's unlisting from its policy. ``relist`` shows the result."""
+        """Work out which versions a service's rollback keeps off the lists.
+
+        Readers see the result only after ``relist``.
+        """
         if former := self.unlistings.entries.pop(name, None):
             self.unlistings.due[name] = dict.fromkeys(former.hidden)
         if (release := self.policies.release(name)) and release.unlisted:
@@ -370,7 +374,8 @@ class State(Stores):
         position, at_ms = when.position, when.at_ms
         healthy, draining = Status.HEALTHY, Status.DRAINING
         lines: list[tuple[ServiceName, Transition]] = []
-        # The last service for which ``following.is_settled`` was true.
+        # The last service found to need no outage or setback update for such a change.
+        # Remembering it saves repeating that test for each instance.
         settled = None
         for slot, after in changes:
             name, host, port = key = slot.key

@@ -31,7 +31,8 @@ class Section(Struct, frozen=True):
     # True if the order of the items may differ between replicas, so that they must be
     # sorted for writing.
     is_sorted: bool = False
-    # Returns the schema of one item, where fields were added before schema 12.
+    # Returns the schema that one item needs. Only for item types that gained fields
+    # before schema 12.
     schema_of: Callable[[Any], int] | None = None
 
 
@@ -54,7 +55,10 @@ class Store(ABC):
         return False
 
     def sections(self) -> Iterator[Section]:
-        """Yield what a snapshot holds of this store. The rest is derived (I8)."""
+        """Yield the snapshot sections of this store.
+
+        Everything else in the store must be rebuilt from stored data on a restore (I8).
+        """
         return iter(())
 
     @abstractmethod

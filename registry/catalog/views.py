@@ -178,7 +178,10 @@ class Catalog(Stores):
         return failover.stand_in(found) if found and is_healthy else None
 
     def vacated(self, name: str) -> frozenset[tuple[str, int]]:
-        """Return the addresses that a service has left, and that must get no call."""
+        """Return the addresses that failovers must avoid for a service.
+
+        These are the addresses at which an instance was lost, or ended while drained.
+        """
         return self.vacated_addresses.of(name)
 
     def remote_failovers(self, name: str) -> list[StoredService]:

@@ -3,8 +3,9 @@
 The log and snapshots hold only the text of a cause (``cause_texts``). Code decides by
 ``kind_of``, or by a function below it, and never by the text: `make check` enforces it.
 
-The handlers decide by kinds, so a stored text must keep its kind for ever (I1). Only
-the beginning of a cause counts, as the rest may be a service's or an operator's words.
+The handlers decide by kinds, so a stored text must keep its kind for ever, or replicas
+that apply the same log would diverge (I1). Only the beginning of a cause counts, as the
+rest may be a service's or an operator's words.
 """
 
 import re
@@ -165,7 +166,7 @@ def is_unlisted(instance: Instance) -> bool:
 
 
 def status_if_listed(instance: Instance) -> Status:
-    """Return the status that an instance would have without an unlisting."""
+    """Return an instance's status, ignoring that a rollback may have unlisted it."""
     return Status.HEALTHY if is_unlisted(instance) else instance.status
 
 

@@ -93,7 +93,7 @@ class BreakerCause(StrEnum):
     FORCED_OPEN = "forced open"
     FORCED_CLOSED = "forced closed"
     RESET = "reset"
-    # The cause that is shown for an instance that has no breaker record.
+    # The cause that is shown for an instance whose breaker has never changed its state.
     NEVER_OPEN = "it never was open"
 
 

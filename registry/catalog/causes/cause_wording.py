@@ -75,7 +75,7 @@ def cause_text(cause: object) -> str:
 
 
 def cause_after_status(cause: object) -> str:
-    """Like ``cause_text``, for a sentence that has said "drained" already."""
+    """Like ``cause_text``, but without the prefix "drained: "."""
     return cause_text(cause).removeprefix(f"{texts.DRAINED}: ")
 
 

@@ -65,7 +65,7 @@ def follow(state: State, marks: Marks, when: When) -> None:
 
 
 def follow_claims(state: State) -> None:
-    """After a log entry, announce the stand-ins whose blocked names may differ."""
+    """Tell listeners about stand-ins that a log entry may have blocked or unblocked."""
     claims, failovers = state.claims, state.failovers
     names: set[ServiceName] = set()
     for lower in claims.changed if failovers.entries else ():
@@ -148,7 +148,7 @@ def _is_ours(state: State, key: Key) -> bool:
 
 
 def _revise_barren(state: State, changed: dict[ServiceName, list[InstanceKey]]) -> None:
-    """Remove from ``barren`` the remote services that now provide a stand-in.
+    """Update the cache of remote services that have no usable stand-in (``barren``).
 
     Without that cache, every change would scan a remote service whose addresses are all
     used here as well.
@@ -179,7 +179,7 @@ def _update(
         (addresses.add if now else addresses.discard)(here)
         if key[0] == name:
             _announce(state, failover, (here,) if was != now else (), when.index)
-        elif len(key) == 4:  # All copies are separate.
+        elif len(key) == 4:  # Copies are separate, so their keys end with an id.
             failover.forget(key[3])
             if was or now:
                 state.changes.addresses.append(here)
@@ -212,8 +212,8 @@ def _switch(state: State, name: ServiceName, there: str, when: When) -> None:
 def _restart_misses(state: State, name: ServiceName, line: Transition) -> None:
     """Update the outage record of a service that has only ever run remotely.
 
-    Between two failovers, its callers can then make it count as down. The record has no
-    address, because no instance has ended here.
+    With that record, empty lookups between two failovers can make the service count as
+    down.
 
     Its record has no address, as no instance has ended here.
     """

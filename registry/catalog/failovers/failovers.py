@@ -98,7 +98,11 @@ class Failover:
         return StoredFailover(self.datacenter, self.since_ms, self.empty.index)
 
     def bars(self, copy: Registration | None = None) -> tuple[Bar, ...]:
-        """Return the names from which one stand-in, or all, are blocked (rule 6)."""
+        """Return the names from which one stand-in, or all stand-ins, are blocked.
+
+        A stand-in is blocked from the names of other services in this datacenter,
+        unless the cluster runs without tokens.
+        """
         link = self._links.get(link_name(self.datacenter))
         if link is not None and not link.report.client:
             return ()
@@ -154,7 +158,10 @@ def copies_at(source: StoredService, key: Key) -> list[Instance]:
 
 
 class Failovers(Store):
-    """The services that are failed over, and derived data to decide on it (I8)."""
+    """The services that are failed over, and indexes for deciding on failovers.
+
+    The indexes are not stored in snapshots, but rebuilt from the stored state (I8).
+    """
 
     def __init__(self) -> None:
         self.entries: dict[ServiceName, Failover] = {}
@@ -163,7 +170,8 @@ class Failovers(Store):
         self.records: dict[str, SyncRecord] = {}
         # The links with a failover, in order: each datacenter with its services.
         self.links: list[tuple[str, tuple[str, ...]]] = []
-        # True within a command that has changed ``links``.
+        # True if the current command has changed ``links``, so that all failovers must
+        # be decided again.
         self.is_relinked = False
         # The names of all remote services, by their plain names in lower case.
         self.sources: dict[str, set[ServiceName]] = {}
@@ -175,7 +183,10 @@ class Failovers(Store):
         return MARK in key[0] or (bool(self.entries) and key[0].lower() in self.sources)
 
     def remote_spellings(self, name: str) -> Collection[ServiceName]:
-        """Return the remote services with this plain name, ignoring case; no copy."""
+        """Return the remote services (``NAME@DATACENTER``) for a name, ignoring case.
+
+        The result is the index's own set, so the caller must not change it.
+        """
         return self.sources.get(name.lower(), ())
 
     def datacenters(self) -> list[str]:
@@ -228,7 +239,11 @@ class Failovers(Store):
 
 
 def _in_order(records: Mapping[str, SyncRecord]) -> list[tuple[str, tuple[str, ...]]]:
-    """Return the datacenters with a failover, and their services; see rule 2."""
+    """Return each link's datacenter and failover services, most preferred first.
+
+    The operator's order decides, but silent links move back, and links that have ended
+    or lost their source come last.
+    """
     now_ms = max([one.at_ms for one in records.values() if one.term], default=0)
 
     def rank(name: str) -> tuple[bool, bool, int, str]:

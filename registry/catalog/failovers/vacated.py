@@ -29,7 +29,10 @@ _NONE = frozenset[Address]()
 
 
 class VacatedAddresses(Store):
-    """The vacated addresses. ``entries`` is in log order; the rest is derived (I8)."""
+    """The addresses at which an instance was lost, or ended while drained.
+
+    Snapshots store only ``entries``, in log order. The indexes are rebuilt (I8).
+    """
 
     def __init__(self, max_count: int) -> None:
         self._max_count = max_count
@@ -80,7 +83,10 @@ class VacatedAddresses(Store):
     def forget_before(
         self, before: int, count: int, position: int, is_needed: Callable[[Key], bool]
     ) -> None:
-        """End up to ``count`` old records, or renew them at ``position``."""
+        """Remove up to ``count`` records from before the log position ``before``.
+
+        A record for which ``is_needed`` is true is renewed at ``position`` instead.
+        """
         for _ in range(count):
             if not 0 < self.oldest() < min(before, position):
                 return

@@ -59,7 +59,7 @@ class Election(
 
 
 class Elections(Store):
-    """The elections by service.
+    """The leader election of each service that holds one.
 
     Invariant: ``claims`` counts each election that is not blocked from its DNS name.
     """
@@ -69,7 +69,7 @@ class Elections(Store):
         self.entries: dict[ServiceName, Election] = {}
         self.get = getter(self.entries)
         # The services whose leader the current command has moved to another address.
-        # Their leads end; see rule 5.
+        # That leader loses its lead, as the process at the new address holds no lock.
         self.moved: list[tuple[ServiceName, When]] = []
         self.concerns_while = self.entries
 
@@ -109,7 +109,10 @@ class Elections(Store):
         return election is not None and election.end is not None
 
     def put(self, name: ServiceName, election: Election, position: int) -> None:
-        """Add or replace an election. ``position`` is as in ``NameClaims``."""
+        """Add or replace an election, and claim the DNS name of its leader tag.
+
+        ``position`` is the command's log position. With 0, the claim's age is not kept.
+        """
         self._claims.add_claims(_claims_of(name, election), position)
         if (former := self.entries.get(name)) is not None:
             self._claims.remove_claims(_claims_of(name, former), position)

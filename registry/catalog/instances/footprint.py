@@ -12,8 +12,8 @@ from registry.model import Registration
 # includes the leader's schedule, and the size of a tag includes its claim on a name.
 METADATA_BYTES, TAG_BYTES, ANNOTATION_BYTES = 170, 200, 300
 CHECK_BYTES, PROBE_BYTES = 400, 1_100
-# Up to this many metadata values, or tags, count for each registration even if they are
-# shared.
+# A registration with at most this many metadata values, or tags, is charged for their
+# memory even if it shares them with other registrations.
 FEW = 4
 
 
@@ -60,7 +60,7 @@ class Footprint:
         return bool(before and after)
 
     def popitem(self) -> None:
-        """Remove one entry, for ``free``."""
+        """Remove one entry, so that ``free`` can empty the map in small steps."""
         self._users.popitem()
 
     def __len__(self) -> int:

@@ -23,8 +23,9 @@ from registry.catalog.store import Section, Store, free
 from registry.model import MARK, ServiceId, ServiceName, Transition
 from registry.names.remote_names import is_among, is_remote
 
-# How many numbers are tried one by one to find the oldest transition. Services that
-# change all the time may have dropped millions of numbers in between.
+# How many sequence numbers are tried one by one to find the oldest transition, before
+# asking the dict for its first key. Busy services can leave gaps of millions of
+# numbers.
 MAX_TRIES = 64
 
 

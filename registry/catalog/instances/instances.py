@@ -41,7 +41,8 @@ MAX_UNSHOWN = 1_000
 class Instances(Store):
     """All registrations, instances and services.
 
-    ``leases``, ``slots`` and ``services`` are stored; the rest is derived (I8).
+    Snapshots store ``leases``, ``slots`` and ``services``. The other attributes are
+    rebuilt from those (I8).
     """
 
     def __init__(
@@ -54,12 +55,16 @@ class Instances(Store):
         # address are in the service's ``crowds``.
         self.slots: dict[Key, Slot] = {}
         self.services: dict[ServiceName, StoredService] = {}
-        # Returns a service without building its view, so its heartbeats may lag.
+        # Looks up the stored service by name. Heartbeats are copied into its instances
+        # only when a reader needs them, so their ``last_heartbeat_ms`` may be out of
+        # date.
         self.service = getter(self.services)
-        # The index of every service without instances: that of the last removal of any
-        # service. So no index goes back, and removed names need not be remembered.
+        # The log index at which a service was last removed. It is reported as the index
+        # of every service without instances, so a service's index never decreases, and
+        # removed names need not be remembered.
         self.removal_index = 0
-        # This index lacks remote instances, whose private addresses may be ours.
+        # The instances by host and port. Those of other datacenters are left out, as
+        # their private addresses may also be in use here.
         self.addresses = Addresses()
         self.substitutes = Substitutes()
         self.annotated = Annotated()
@@ -68,7 +73,7 @@ class Instances(Store):
         # Sum of ``size_bytes`` of all leases, with those of waiting copies.
         self.bytes = 0
         self.footprint = Footprint()
-        # Our own services, and those that are failed over.
+        # The names of this datacenter's services, and of services that are failed over.
         self.names = SortedNames()
         # The names of remote services, and the counts of all their addresses and of the
         # healthy ones.
@@ -96,7 +101,7 @@ class Instances(Store):
         self.footprint.count(lease.registration, change)
 
     def slot(self, key: InstanceKey) -> Slot | None:
-        """Return the slot of an instance, or of a machine's record."""
+        """Return the stored record (slot) of an instance or a machine, or None."""
         slot = self.slots.get(key)  # type: ignore[arg-type]
         if type(slot) is Slot:  # The usual case, without the cost of a slice.
             return slot
@@ -227,7 +232,7 @@ class Instances(Store):
     def note_renewal(self, registration: Registration) -> None:
         """Note a heartbeat, or a report that changes no status, for the next reader."""
         service = self.services.get(registration.name)
-        if service is None:  # A record of a machine shows no heartbeat.
+        if service is None:  # A machine's record belongs to no service.
             return
         service.view = None
         service.renewed.add(registration.service_id)

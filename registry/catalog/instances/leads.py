@@ -15,7 +15,10 @@ from registry.names.leader_tag import is_leader_tag
 def elect(
     state: State, service_id: ServiceId, rights: tuple[str, ...] | None, when: When
 ) -> None:
-    """Show a registration as the leader. ``rights`` are as in ``Register``."""
+    """Show a registration as its service's leader.
+
+    ``rights`` are the other services that its token may register; None means all.
+    """
     leader = state.leases[service_id].registration
     name, address = leader.name, host_port(leader.host, leader.port)
     elections = state.elections

@@ -101,23 +101,23 @@ class _KeysByName:
 class Machines(Store):
     """The records of all machines.
 
-    Invariant: snapshots hold ``slots``, and the rest is derived (I8).
+    Invariant: snapshots hold ``slots``, and the other maps are rebuilt from it (I8).
     """
 
     def __init__(self) -> None:
         self.slots: dict[InstanceKey, Slot] = {}
         self.shown: dict[InstanceKey, Instance] = {}
         self.records = _KeysByName()
-        # The same records, under the names of ``reach_of`` only.
+        # The machine records, indexed only by the machine names whose instances they
+        # affect.
         self.reaching = _KeysByName()
         # The records that are not healthy.
         self.blocking = _KeysByName()
         # The instances that name their machine. The others are found by their host.
         self.guests = _KeysByName()
         self.concerns_while = self.blocking.entries
-        # A cache of the last verdict, keyed by all its inputs except the records. A
-        # change of a record asks for the same verdict once for each instance on the
-        # machine.
+        # The last result of ``verdict``, cached with its arguments. A change of a
+        # record asks for the same verdict once for each instance on the machine.
         self._last: tuple[Hashable, _Verdict | None] = None, None
 
     def concerns(self, key: Key, service_id: ServiceId, is_separate: bool) -> bool:

@@ -108,7 +108,10 @@ def _joined(state: State, slot: Slot, other: Slot, when: When) -> tuple[ServiceI
 
 
 def _move_breaker(state: State, key: Key, target: Key, better: Key, when: When) -> None:
-    """Give ``target`` the breaker of the better instance, unless one is forced."""
+    """Give the merged instance at ``target`` the breaker of the key ``better``.
+
+    If an operator has forced either breaker open or closed, the forced one wins.
+    """
     found = [b for b in map(state.breakers.get, (key, target)) if b is not None]
     if not found:
         return
@@ -117,7 +120,8 @@ def _move_breaker(state: State, key: Key, target: Key, better: Key, when: When) 
     if forced:
         breaker = max(forced, key=lambda each: each.epoch)
     if breaker is None:
-        # The new epoch makes messages about the other instance's breaker stale.
+        # Store a closed breaker with a new version number (epoch), so that late
+        # messages about the other instance's breaker are refused.
         breaker = Breaker(
             BreakerState.CLOSED, SPELLINGS_MERGED, when.at_ms, when.position
         )

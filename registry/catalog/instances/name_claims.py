@@ -47,7 +47,8 @@ from registry.names.prefix_patterns import matches, prefix_of
 from registry.names.remote_names import is_remote, plain_name
 
 K = TypeVar("K")
-# A service's name, and either a tag in lower case, SPELLING, WHOLE or WITH_PORT.
+# A service's claim on a name: the service's name, and either a tag in lower case or one
+# of the markers SPELLING, WHOLE and WITH_PORT.
 Claim = tuple[ServiceName, str]
 SPELLING = ""
 # Markers for the claim on a DNS name without a tag, and for the claim on a name that
@@ -79,7 +80,8 @@ _decode_eureka = msgspec.json.Decoder(_EurekaNames).decode
 class NameClaims(Store):
     """All claims on names.
 
-    A ``position`` of 0 counts a claim without storing anything, as before schema 12.
+    Methods take the command's log position. With 0, as before schema 12, a claim is
+    only counted: its age is not recorded, and it ends with its last registration.
 
     Invariant: ``counts`` has each claim with its number of registrations. That number
     is 0 exactly if the claim is in ``left``. ``since`` has only claims that are in
@@ -90,22 +92,27 @@ class NameClaims(Store):
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
         self.counts: dict[str, dict[str, int]] = {}
-        # The position at which a claim began, if it had a rival then.
+        # The log position at which a claim began, if another service had a competing
+        # claim at that time.
         self.since: dict[Claim, int] = {}
-        # The position at which the last registration of a claim left, oldest first.
-        # Beyond the limits, the oldest claims end early.
+        # The claims that no registration uses any more, each with the log position at
+        # which its last registration left, oldest first. Beyond the limits, the oldest
+        # claims end early.
         self.left: OrderedDict[Claim, int] = OrderedDict()
-        # The tags in ``left`` by service, in the same order. Each service has a limit,
-        # so that one with ever new tags does not push out the claims of others.
+        # The tags of the unused claims in ``left``, by service and oldest first. Each
+        # service has a limit, so that a service that keeps changing its tags cannot
+        # evict the claims of others.
         self._left_tags: dict[str, dict[str, None]] = {}
-        # The ``_readings`` of the claims in ``since``. Not every rivalry is mutual, so
-        # a new claim learns from these that it is not the first.
+        # Counts the possible claims that would compete with a claim in ``since``. A new
+        # claim cannot always find its competitors by its own name, so it looks here to
+        # learn that it is not the first.
         self._contested: Counter[tuple[str, str]] = Counter()
         # The names in ``counts`` that have a capital letter, by their lower case.
         self._capitalized: Groups[str, ServiceName] = Groups()
         # For each service with blocked registrations, how many it has.
         self.barred: Counter[str] = Counter()
-        # For each of the ``_other_names``, how many copies of each service have it.
+        # For each further name of remote copies (a Eureka name, or the service's name
+        # without its port): how many copies of each service have that name.
         self.of_copies: dict[str, Counter[ServiceName]] = {}
         # The names, in lower case, for which the current log entry may have blocked or
         # unblocked stand-ins.
@@ -116,14 +123,21 @@ class NameClaims(Store):
         return bool(self.counts.get(name, {}).get(tag))
 
     def seniors_of(self, name: str, tag: str = SPELLING) -> list[ServiceName]:
-        """Return the rivals that a new claim would have; none if the claim exists."""
+        """Return the services that already compete for a name, earliest first.
+
+        The list is empty if the service ``name`` already holds this claim.
+        """
         if tag in self.counts.get(name, ()):
             return []
         rivals = self._rivals(ServiceName(name), tag)
         return [claim[0] for claim in sorted(rivals, key=self._seniority)]
 
     def is_free_for(self, name: str, tag: str) -> bool:
-        """True if stand-ins, which claim nothing, may answer to a claim's name."""
+        """True if a failed-over service's stand-ins may be served under a name.
+
+        No other service may be using the name, or have claimed it while this one has
+        not.
+        """
         rivals = self._rivals(ServiceName(name), tag)
         is_used = any(self.is_registered(*rival) for rival in rivals)
         return not (is_used or self.seniors_of(name, tag))
@@ -167,7 +181,7 @@ class NameClaims(Store):
         )
 
     def would_compete(self, registration: Registration) -> bool:
-        """True if a registration would begin a claim that has a rival."""
+        """True if a registration would newly claim a name that another service has."""
         return any(self.seniors_of(*claim) for claim in claims_of(registration))
 
     def add(self, registration: Registration, position: int) -> None:
@@ -268,7 +282,7 @@ class NameClaims(Store):
         self._note_left(claim, position)
 
     def _note_later(self, claim: Claim, position: int) -> None:
-        """Record in ``since`` that a claim began when it already had a rival."""
+        """Record that a claim began after another service's claim on the same name."""
         self.since[claim] = position
         self._contested.update(_readings(*claim))
 
@@ -340,12 +354,12 @@ def dns_name(name: str, tag: str) -> str:
 
 
 def possible_rivals(name: str, tag: str) -> list[str]:
-    """Return the services, in lower case, that can have a rival of this claim."""
+    """Return the service names, in lower case, that could compete for this name."""
     return [reading[0] for reading in _readings(name, tag)]
 
 
 def _readings(name: str, tag: str) -> list[tuple[str, str]]:
-    """Return the claims that would be rivals of this one, with names in lower case."""
+    """Return all possible claims that compete for the same name, in lower case."""
     lower = name.lower()
     if tag == SPELLING:
         return [(lower, SPELLING)]
@@ -357,7 +371,8 @@ def _readings(name: str, tag: str) -> list[tuple[str, str]]:
         found.append((dotted[cut + 1 :], dotted[:cut]))
     if srv := _SRV_NAME.fullmatch(dotted):
         found.append((srv[1], SPELLING if srv[2] in _ANY_TAG else srv[2]))
-    # Among spellings of one name, the claim on the spelling decides.
+    # Leave out services whose names differ only in letter case. The claim on the
+    # spelling settles their conflict.
     return [reading for reading in found if reading[0] != lower]
 
 
@@ -396,7 +411,8 @@ def _wanted(name: ServiceName, tags: tuple[str, ...], words: str) -> tuple[Claim
     own = [SPELLING, WHOLE] if "." in name else [SPELLING]
     own += [WITH_PORT] if PORT.search(name) else []
     own += [tag.lower() for tag in tags if _PLAIN_TAG.fullmatch(tag)]
-    # Only ASCII can be a rival, and its lower case is the same in every Python (I1).
+    # Only ASCII names can collide with a service's name. Their lower case is also the
+    # same in every Python version, so all replicas get the same result (I1).
     others = (word.strip().lower() for word in words.split(",") if word.isascii())
     claims = [(name, tag) for tag in own]
     claims += [(ServiceName(other), SPELLING) for other in others if other]
@@ -404,7 +420,10 @@ def _wanted(name: ServiceName, tags: tuple[str, ...], words: str) -> tuple[Claim
 
 
 def is_claimed(name: str, tag: str) -> bool:
-    """True if a tag in lower case, or WHOLE, makes a DNS name that can have rivals."""
+    """True if other services could compete for the DNS name of this tag.
+
+    ``tag`` is in lower case, or WHOLE for the service's name without a tag.
+    """
     return "." in name if tag == WHOLE else bool(_PLAIN_TAG.fullmatch(tag))
 
 
@@ -418,7 +437,7 @@ def claims_of(registration: Registration) -> Sequence[Claim]:
 
 
 def barred_by(registration: Registration, tag: str = SPELLING) -> str:
-    """Return the senior service that blocks a registration from a claim, or ''.
+    """Return the service whose earlier claim blocks a registration's name, or ''.
 
     A block on the spelling of the registration's service also blocks all tags.
     """
@@ -431,7 +450,10 @@ def barred_by(registration: Registration, tag: str = SPELLING) -> str:
 def rights_that_matter(
     rights: tuple[str, ...], described: InstanceDescription
 ) -> tuple[str, ...]:
-    """Return only the permissions that can match a rival, to keep commands small."""
+    """Return the permissions for services that could compete for the same names.
+
+    The other permissions are left out to keep the command small.
+    """
     words = _eureka_names(described) if described.annotations else ""
     return _that_matter(rights, described.name, described.tags, words)
 

@@ -41,7 +41,10 @@ NOT_PROBED = "not probed yet"
 
 
 class MarkedResult(CheckResult, frozen=True, gc=False):
-    """A service's own report whose note happens to be ``NOT_REPORTED``. Schema 12.
+    """A result that a service reported with the literal text "no report yet".
+
+    The catalog uses the same text as a placeholder until a check's first report. Since
+    schema 12, ``is_own_note`` tells a real report from that placeholder.
 
     Other results lack the field, so they are stored as older versions read them.
     """
@@ -153,7 +156,10 @@ def passing_results(registration: Registration, when: When) -> Results:
 def next_result(
     former: CheckResult, state: CheckState, output: str, when: When
 ) -> CheckResult:
-    """Return a check's next result. A check that keeps failing keeps its position."""
+    """Return a check's next result.
+
+    While a check keeps failing, its result keeps the log position of the first failure.
+    """
     is_same = state is former.state
     position = when.position
     if is_same and state is CheckState.FAILING:
@@ -179,7 +185,10 @@ def with_findings(
 
 
 def is_change(finding: CheckFinding, result: CheckResult) -> bool:
-    """True if a finding needs a command. A changed output alone does not."""
+    """True if a probe changes the check's state, or is the check's first probe.
+
+    Only then is a command needed. A changed output alone does not need one.
+    """
     return finding.state is not result.state or awaits_probe(result)
 
 
@@ -231,7 +240,8 @@ def shown_status(
 class CheckResults(Store):
     """The results of all registrations with named checks, also by the id of a check.
 
-    Invariant: ``_owners`` is derived from ``entries`` (I8).
+    Invariant: ``_owners`` is an index of ``entries``, and is rebuilt after a restore
+    (I8).
     """
 
     def __init__(self) -> None:
@@ -262,7 +272,7 @@ class CheckResults(Store):
             self._owners.setdefault(result.check_id, {})[service_id] = None
 
     def _load(self, service_id: ServiceId, stored: Iterable[MarkedResult]) -> None:
-        """Add the results from a snapshot, which are all decoded with the mark."""
+        """Add results from a snapshot, keeping ``is_own_note`` only where it is set."""
         results = [
             r if r.is_own_note else CheckResult(*astuple(r)[:-1]) for r in stored
         ]

@@ -114,8 +114,8 @@ def register_new(
     healthy, index = Status.HEALTHY, position >> POSITION_BITS
     separates, keeps_origin = rules.separate_instances, rules.check_bodies
     claims, guards_names = state.claims, rules.guarded_names
-    # A store matters only while its map has entries. No batch adds to these maps, and
-    # usually all of them are empty.
+    # Ask only those stores about each new instance that have entries. This batch adds
+    # no entries to them, and usually all of them are empty.
     maps = state.concerned_while
     stores = [*compress(state.concerned, maps)] if any(maps) else ()
     position += first

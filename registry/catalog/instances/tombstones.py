@@ -101,7 +101,8 @@ class GoneList:
         self.size_bytes = 0
         self.footprint = Footprint()
         self.substitutes = Substitutes()
-        # Replaced registrations, under the ids of their reported checks.
+        # The registrations that lost their address to another service, by the ids of
+        # their TTL checks.
         self.by_check: dict[str, dict[ServiceId, None]] = {}
 
     def __len__(self) -> int:
@@ -175,8 +176,8 @@ class GoneList:
     def load(self, gone: Gone) -> None:
         """Add a tombstone from a snapshot."""
         share(gone.registration)
-        # Tombstones of schema 1 have no position. Every replica must choose the same
-        # substitute (I1).
+        # Tombstones of schema 1 have no log position. Use that of the registration
+        # instead, which is the same on every replica (I1).
         position = gone.position or gone.registration.generation
         self.add(replace(gone, position=position, cause=intern(gone.cause)))
 

@@ -86,7 +86,8 @@ def outage_of(state: Stores, name: str) -> Outage | None:
     if service is not None:
         one = next(iter(service.shown.values()))
         address = host_port(one.registration.host, one.registration.port)
-        # Before its last change, the service may have listed an instance.
+        # Date the record from the service's last change, as it may have listed an
+        # instance until then.
         position = service.index << POSITION_BITS
         return Outage(ServiceState.IDLE, position, one.since_ms, one.cause, address)
     ends = (line for line in reversed(state.history.of(name)) if not line.after)
@@ -94,7 +95,7 @@ def outage_of(state: Stores, name: str) -> Outage | None:
 
 
 def missed_outage(state: Stores, name: str, index: int) -> Outage | None:
-    """Return the current outage if a lookup at ``index`` counts as a miss in it."""
+    """Return the outage for which an empty lookup at a log index counts, or None."""
     outage = outage_of(state, name)
     if outage is None or outage.state is ServiceState.DISMISSED:
         return None

@@ -39,7 +39,7 @@ STAMP = "@"
 class Pulse(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """The last NoteCallers of a replica that has steady dependencies."""
+    """A replica's latest confirmation that its steady callers are still active."""
 
     position: int
     seen_ms: int
@@ -79,8 +79,9 @@ class Callers(Store):
 
     def note(self, new: Dependency, position: int) -> None:
         """Merge a replica's report of a dependency into the stored record."""
-        # A report without ``ways`` only removes the steady mark that the replica set
-        # before it restarted.
+        # A report without ``ways`` (how the caller looks the service up) adds no
+        # record. A replica sends it after a restart, to clear its mark that the caller
+        # is continuously active.
         if (former := self.entries.get(new.key)) is None:
             if new.ways and self.has_room(new.key, is_unknown=new.is_unknown):
                 self.put(replace(new, position=position))
@@ -132,7 +133,10 @@ class Callers(Store):
         return next(iter(self.entries.values())).position if self.entries else 0
 
     def forget_before(self, before: int, count: int, position: int) -> None:
-        """Remove up to ``count`` old dependencies. Steady ones move to ``position``."""
+        """Remove up to ``count`` dependencies last written before position ``before``.
+
+        A dependency that a replica still confirms as active is renewed at ``position``.
+        """
         for _ in range(count):
             if not 0 < self.oldest() < before:
                 return
@@ -163,6 +167,9 @@ class Callers(Store):
 
 @lru_cache(256)
 def all_ways(some: tuple[str, ...], others: tuple[str, ...]) -> tuple[str, ...]:
-    """Merge two tuples of ways, sorted. A way's higher stamp replaces a lower one."""
+    """Merge two lists of the ways in which a caller looks up a service, sorted.
+
+    If a way occurs with several numbers after ``STAMP``, only the highest stays.
+    """
     by_age = sorted({*some, *others}, key=lambda way: (len(way), way))
     return tuple(sorted({way.partition(STAMP)[:2]: way for way in by_age}.values()))

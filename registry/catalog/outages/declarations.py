@@ -32,7 +32,8 @@ class Expectation(
 
     instances: int
     is_by_operator: bool = False
-    # The position of the operator's command, or of the last instance's end; else 0.
+    # The log position of the operator's command, or of the end of the service's last
+    # instance. 0 if the expectation was read from the metadata of present instances.
     position: int = 0
 
     @property
@@ -99,7 +100,8 @@ def newest_of(service: StoredService) -> Iterable[Instance]:
 def expected_in(value: MetadataValue | None) -> int | None:
     """Parse a value of ``EXPECT``; return None if it is not a valid number.
 
-    Handlers depend on the result, so the set of accepted values must never change (I1).
+    Handlers depend on the result, so the set of accepted values must never change.
+    Otherwise replicas of different versions would diverge (I1).
     """
     found = None if value is None else _WHOLE.fullmatch(str(value))
     return int(found[1]) if found and int(found[1]) <= MAX_EXPECTED else None

@@ -33,7 +33,8 @@ def follow_outage(
         return
     name, outages, setbacks = service.name, state.outages, state.setbacks
     if before is not None:
-        # Unlike a drained instance, an unlisted one can count as lost.
+        # An instance that a rollback has unlisted looks drained, but can still count as
+        # lost. So treat it as healthy.
         if is_unlisted(before):
             before = replace(before, status=Status.HEALTHY)
         is_job = state.may_be_empty(name)
@@ -61,7 +62,7 @@ def follow_outage(
 
 
 def is_settled(state: Stores, service: StoredService) -> bool:
-    """True if ``follow_outage`` does nothing when an instance is drained or returns.
+    """True if draining or relisting an instance needs no outage or setback update.
 
     That holds only while the service lists another instance.
     """
@@ -106,7 +107,10 @@ def was_restarted(state: Stores, ended: Lease, cause: str) -> bool:
 
 
 def suspend_election(state: Stores, name: ServiceName, when: When) -> None:
-    """End an empty service's vacant election. If it is down, keep it for later."""
+    """End the leaderless election of a service that has no instance left.
+
+    If the service is down, its outage record keeps the election until it returns.
+    """
     if state.elections.is_vacant(name):
         if name in state.outages.down:
             state.outages.elections[name] = state.elections.entries[name]

@@ -54,7 +54,7 @@ class Outage(
     cause: str
     address: str
     reason: Reason = Reason.MISSED
-    # The position of the last miss, or else of the failure.
+    # The log position at which callers last found no instance, or else of the failure.
     renewed_at: int = 0
     was_missed: bool = False
 
@@ -201,7 +201,10 @@ class Outages(Store):
         return next(iter(self.down.values())).renewed_at if self.down else 0
 
     def lapse_before(self, position: int, count: int) -> None:
-        """Make up to ``count`` services idle, if last missed before ``position``."""
+        """Change up to ``count`` services from down to idle, if their outage is old.
+
+        An outage is old if its last failure or empty lookup predates the log position.
+        """
         for _ in range(count):
             if not 0 < self.oldest() < position:
                 return
@@ -262,7 +265,8 @@ def _after(
     FAILING unchanged.
     """
     new, reason, kind = idle_since(line), None, kind_of(line.cause)
-    # A copy that fails to start changes only its cause.
+    # When a sync's copy fails to start, its status stays unhealthy and only its cause
+    # changes. That counts as a change, too.
     is_change = line.after != line.before or kind in BY_SOURCE
     if not line.after and kind in LOSSES:
         reason = Reason.ENDED

@@ -62,13 +62,14 @@ class Losses(_Stored, frozen=True, gc=False):
     at_ms: int
     address: str
     cause: str
-    # How many of the losses had happened by ``old_ms``. These are replaced last.
+    # How many of the lost instances were lost by the time ``old_ms``. New instances
+    # replace the more recent losses first.
     old: int
     old_ms: int
 
     @property
     def term(self) -> Retention:
-        """The retention. A record without open losses is kept for its ``level``.
+        """How long the record is kept: an hour, or ten minutes once all are replaced.
 
         That way one successor replaces only one lost instance.
         """
@@ -269,7 +270,7 @@ class Setbacks(Store):
             if not is_job:
                 self._crash(name, line, began_ms(before), failed_ms)
         elif is_lost and kind in EXPIRIES:
-            return  # Only ``follow_restart`` counts these.
+            return  # The address still has an instance; see ``follow_restart``.
         if not was_failing and (is_lost or fails(line.after, line.cause)):
             self._fail(name, line.position, _address(line), line.cause, rules)
             if (up_ms := self._up_ms(before, is_lost=is_lost)) is not None:
@@ -345,7 +346,7 @@ class Setbacks(Store):
     def _crash(
         self, name: ServiceName, line: Transition, from_ms: int, failed_ms: int
     ) -> None:
-        """Count a lost instance as a crash, unless it ran beside the last counted."""
+        """Count a lost instance as a crash, if it began after the last crash."""
         former = self.crashes.get(name)
         # An instance that registered again as it failed has no known start time.
         if from_ms >= failed_ms or (former and from_ms <= former.failed_ms):
@@ -383,7 +384,7 @@ class Setbacks(Store):
             self.failures.drop(name)
 
     def follow_size(self, service: StoredService, position: int) -> None:
-        """Let new addresses replace the lost ones."""
+        """Count a service's additional addresses as replacements of lost instances."""
         former = self.losses.get(service.name)
         if former is None:
             return
@@ -433,7 +434,9 @@ class Setbacks(Store):
 
 
 def _carried(former: Losses, at_ms: int) -> tuple[int, int, int]:
-    """Return ``count``, ``old`` and ``old_ms`` of the losses before a new one.
+    """Return the counts of earlier losses to carry over into a new loss's record.
+
+    They are the fields ``count``, ``old`` and ``old_ms`` of ``Losses``.
 
     Each loss restarts the record's retention. So losses older than an hour are dropped
     here. Otherwise a large service that loses and replaces an instance twice an hour

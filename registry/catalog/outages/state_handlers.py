@@ -70,7 +70,8 @@ def lapse(state: State, position: int, command: Lapse) -> Outcome:
     term, relapses = Retention(command.term_seconds), state.setbacks.relapses
     for records in state.expiring():
         for name, record in records.take_before(term, command.before, EXPIRED_AT_ONCE):
-            # A restart that is delayed more and more is still one series of crashes.
+            # The service is still down, so keep its record. Crashes with a growing
+            # restart back-off then still count as one series.
             if records is relapses and name in state.outages.down:
                 relapses.put(name, replace(record, is_held=True))
     return Outcome(Code.OK)

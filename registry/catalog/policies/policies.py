@@ -33,11 +33,13 @@ class Policies(Store):
         self.entries: dict[ServiceName, PolicyRecord] = {}
         self.get = getter(self.entries)
         self.history = PolicyHistory(limits.past_policy_bytes)
-        # Returns the release that the split of a service's policy is for.
+        # Looks up, by service name, the canary release that the policy's traffic split
+        # belongs to.
         self.release = getter(self.history.releases)
-        # For each service, the default route of the file that `registry apply` last
-        # accepted, oldest first. It outlasts the policy, which the leader may remove
-        # between releases.
+        # For each service, the default route in the file that `registry apply` last
+        # accepted. The services are ordered by the time of that apply, earliest first.
+        # An entry stays even if the leader removes the service's policy between
+        # releases.
         self.applied: dict[ServiceName, Route | None] = {}
         self._max_applied = limits.policies
         # The routes in ``entries`` and ``applied`` take this much of the memory quota.
@@ -80,8 +82,8 @@ class Policies(Store):
         self._drop_applied(command.name)
         self._add_applied(command.name, command.route)
         if len(self.applied) > self._max_applied:
-            # A service without a policy must exist, because policies have the same
-            # limit.
+            # At least one of these services has no policy, because the number of
+            # policies has the same limit.
             self._drop_applied(next(n for n in self.applied if n not in self.entries))
         return Outcome(Code.OK)
 

@@ -186,7 +186,8 @@ def asks_for(policy: Policy, part: OptIn) -> bool:
         return True
     if part is OptIn.SPILL_FACTOR:
         return policy.balancing.spill_factor != DEFAULT.balancing.spill_factor
-    # A budget only limits the callers' own retries.
+    # Ignore ``budget_pct``: it only limits the callers' own retry rule, and does not
+    # replace that rule.
     return replace(policy.retry, budget_pct=DEFAULT.retry.budget_pct) != DEFAULT.retry
 
 
@@ -207,7 +208,10 @@ def for_callers(policy: Policy) -> Policy | None:
 
 
 def for_picks(policy: Policy) -> Policy | None:
-    """Like ``for_callers``, but without the fields that events send beside a policy."""
+    """Like ``for_callers``, but without the breaker, timeout and ``explicit``.
+
+    Events send those fields beside the policy.
+    """
     return for_callers(
         replace(policy, breaker=DEFAULT.breaker, timeout_ms=0, explicit=())
     )

@@ -91,7 +91,7 @@ def route_size(route: Route, part_bytes: int, text_bytes: int) -> int:
 
 
 class PolicyHistory:
-    """The policy changes of each service, starting with the state before them.
+    """The recent changes of each service's policy, and the policy before them.
 
     1. A service's last change has its present policy, and ``releases`` has the release
        of that change. It stays for as long as that policy does.
@@ -120,8 +120,9 @@ class PolicyHistory:
         last, route = kept[-1], default_route(change.policy)
         if change.release is None and route and route == default_route(last.policy):
             change = replace(change, release=last.release)
-        # Neither a pipeline that sets the same policy again and again, nor a roll-out,
-        # may push out what people have set.
+        # Merge a repeated policy, or consecutive automatic changes, into one entry.
+        # Otherwise a pipeline or a roll-out would evict people's changes from the
+        # history.
         if (change.policy, change.release) == (last.policy, last.release):
             change = replace(last, position=change.position, policy=change.policy)
             kept = kept[:-1]

@@ -1,6 +1,7 @@
 """Keeps rolled-back versions off the lists. Pure; schema 13.
 
-Only ``Release.unlisted`` is stored. Everything here is derived (I8).
+Only ``Release.unlisted`` is stored. Everything here is rebuilt from it after a restore
+(I8).
 
 1. Readers see a healthy instance of such a version as draining, in every protocol.
 2. An instance has *roles*: its service, each of its tags, and each route that leads to
@@ -54,20 +55,23 @@ class Unlisting:
             if r.match
         }
         if route := default_route(policy):
-            # The last share takes any version, but only after the retired ones.
+            # Leave out the split's last share. It matches any version, but the retired
+            # versions have their own shares before it.
             self._routes[DEFAULT_ROUTE] = subsets_of(route)[:-1]
         self._requires_zone = policy.balancing.zone is ZoneUse.REQUIRE
         self._labels_of = labels_for(policy.routes)
         self._cached: dict[Hashable, list[str]] = {}
-        # The roles of the last instance, which the next one usually has, too.
+        # A cache of the roles (service, tags and routes) of the last added instance.
+        # The next instance usually has the same roles.
         self._last: tuple[Hashable, tuple[str, ...]] = None, ()
-        # The usable instances of each role, sorted; and the rank and roles of each
-        # instance.
+        # For each role (the service, a tag or a route), its usable instances, best
+        # first. ``_places`` has the rank and the roles of each instance.
         self._members: dict[str, list[Rank]] = {}
         self._places: dict[InstanceKey, tuple[Rank, tuple[str, ...]]] = {}
         self._changed: set[str] = set()
-        # For each role, the one unlisted instance that it keeps listed, or None. A role
-        # without an entry keeps all its instances listed.
+        # For each role (the service, a tag or a route), the one rolled-back instance
+        # that stays listed for it, or None. A role without an entry keeps all its
+        # instances listed.
         self._spared: dict[str, InstanceKey | None] = {}
         # The version of each instance that is off the lists.
         self.hidden: dict[InstanceKey, str] = {}
@@ -182,12 +186,12 @@ class Unlistings(Store):
         return key[0] in self.entries
 
     def changing(self, name: ServiceName) -> Unlisting:
-        """Return a service's entry, and mark it to be settled after the command."""
+        """Return a service's entry, and mark it for re-evaluation after the command."""
         self.due.setdefault(name, {})
         return self.entries[name]
 
     def settle(self) -> list[InstanceKey]:
-        """Settle the changed services; return the instances to update, sorted."""
+        """Re-evaluate the changed services; return the instances to hide or relist."""
         keys: list[InstanceKey] = []
         for name, due in self.due.items():
             keys += self.entries[name].settle(due) if name in self.entries else due

@@ -18,8 +18,8 @@ from registry.catalog.state import State
 from registry.catalog.store import Section
 from registry.model import Drain, ServiceId, ServiceName
 
-# What readers see of a slot depends on all sections in front of "slots", and the
-# stand-ins of "failovers" also on "vacated".
+# The order matters for loading. The instances in "slots" are derived from all sections
+# before it, and the stand-ins in "failovers" also need "vacated".
 _RELEASED_ORDER = (
     "services", "drains", "breakers", "results", "bodies", "elections", "maintenances",
     "leases", "slots", "gone", "ended", "history", "policies", "notices", "syncs",
@@ -129,7 +129,8 @@ def _spanning(state: State) -> Iterator[Section]:
         items=lambda: (state.elections.entries | state.outages.elections).items(),
         load=partial(_load_election, state),
     )
-    # ``connect_sections`` gives the tombstones their maintenances back.
+    # This section also holds the maintenances of tombstones. After loading,
+    # ``connect_sections`` moves those back to the tombstones.
     yield Section(
         "maintenances",
         tuple[ServiceId, Drain],

@@ -1,4 +1,7 @@
-"""The copies that wait behind other registrations. Pure; see rule 5 in ``syncs``."""
+"""Copies that are hidden ("wait") while their instance registers itself. Pure.
+
+See rule 5 in ``syncs``.
+"""
 
 from collections.abc import Iterator
 
@@ -92,7 +95,8 @@ class Copies(Store):
             return
         is_expiry = kind_of(cause) in EXPIRIES
         alive_ms = ended.heartbeat_ms if is_expiry else when.at_ms
-        # The end of an import's copy does not say that the instance shuts down.
+        # If the ended registration is a healthy copy made by an import, the instance is
+        # not shutting down. The waiting copy takes over from it.
         is_handover = COPY_MARK in left.metadata and self._instances.is_healthy(left)
         for service_id in sorted(ids):
             lease = self.waiting[service_id]

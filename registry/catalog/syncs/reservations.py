@@ -23,7 +23,10 @@ from registry.model import ServiceName
 
 
 class Reservations(Store):
-    """The owners of names. Snapshots hold ``items``; the rest is derived (I8)."""
+    """Which part of a sync's source, such as a namespace, owns each service name.
+
+    Snapshots store ``items``. The indexes are rebuilt from them (I8).
+    """
 
     def __init__(self, syncs: Syncs, max_names: int) -> None:
         self._syncs, self.max_names = syncs, max_names

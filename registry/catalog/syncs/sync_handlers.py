@@ -24,7 +24,10 @@ from registry.names.remote_names import datacenter_of, is_remote
 
 
 def report_sync(state: State, position: int, command: ReportSync) -> Outcome:
-    """Renew a sync's lease, or begin a term. The outcome's generation is the term."""
+    """Renew a sync's lease, or let a new process take the sync over.
+
+    The outcome's ``generation`` is the term: the log position of the last takeover.
+    """
     records, report = state.syncs.records, command.report
     former, term, step = records.get(command.name), position, 0
     if command.expected == SAME_CLIENT:

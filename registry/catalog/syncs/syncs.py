@@ -51,7 +51,8 @@ class SyncRecord(
     at_ms: int
     # The position at which the current holder took over; 0 if the sync has ended.
     term: int
-    # The newest request of this term that took effect.
+    # The sequence number of the current holder's newest request that took effect.
+    # Commands with a lower number are refused.
     step: int = 0
 
     @property
@@ -102,7 +103,7 @@ def checksum_of(service_id: str, digest: str) -> int:
 
 
 class CopyIndex:
-    """Finds copies by sync, address and service. It is derived from them (I8)."""
+    """Finds copies by sync, address and service; rebuilt after a restore (I8)."""
 
     def __init__(self) -> None:
         # The copies by sync and by address. No entry is empty, and none has an order.

@@ -55,7 +55,10 @@ class TokenEntry(
 
     @property
     def identity(self) -> str:
-        """The entry's unique key, whatever its permissions. It may hold the digest."""
+        """The entry's unique key, whatever its permissions.
+
+        For a token with a secret, the key contains the secret's SHA-256 digest.
+        """
         if self.sha256:
             return BY_SECRET + self.sha256
         if self.certificate:

@@ -12,7 +12,8 @@ MAX_NOTICE_MS = 14 * DAY_MS
 # A token counts as in use if it was used up to this long before the notice period
 # begins. That covers monthly jobs.
 IN_USE_MS = 32 * DAY_MS
-# The recorded last use of a busy token is never this old.
+# A token whose last recorded use is this old counts as idle. The recorded use of a busy
+# token always lags by less.
 QUIET_MS = 2 * HOUR_MS
 
 

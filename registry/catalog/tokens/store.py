@@ -22,11 +22,12 @@ from registry.catalog.tokens.entries import StoredToken, TokenEntry
 # The first mark announces that unmarked entries may follow, so a replica must be up to
 # date before it refuses any client.
 UNMARKED_ANNOUNCED = "unmarked_announced"
-# Every member has applied that announcement. Only now may such entries be written.
+# This mark says that every member has applied ``UNMARKED_ANNOUNCED``. Only then may
+# certificates, accounts and imported secrets be stored.
 UNMARKED_ALLOWED = "unmarked_allowed"
 # The tokens come from a backup, and no administrator has reviewed them.
 RESTORED = "restored"
-# When that backup was saved; 0 if the tokens come from a surviving replica.
+# When the restored backup was saved; 0 if the tokens come from a surviving replica.
 SAVED_MS = "saved_ms"
 # The time of the first recorded use, or of the first one after a restore. A token whose
 # last use is earlier may have been used again before that restore.
@@ -36,8 +37,8 @@ COUNTED_SINCE_MS = "counted_since_ms"
 LEFT_OUT = "left_out"
 # The tags of two sections of a snapshot.
 HOLDERS_TAG, MARKS_TAG = "tokens", "token_marks"
-# ``used_ms`` holds this many times the limit on tokens: for the cluster's entries, the
-# file's entries, and former entries.
+# The time of last use is kept for this many times the limit on tokens, to cover the
+# cluster's tokens, those of the tokens file, and removed ones.
 USES_PER_TOKEN = 3
 
 V = TypeVar("V")
