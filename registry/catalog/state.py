@@ -157,7 +157,7 @@ class State(Stores):
                 self.end_copy(copy, when, GAVE_WAY)
 
     def would_wait(self, former: Lease, new: InstanceDescription) -> bool:
-        """True if a copy begins to wait because a registration takes its id."""
+        """True if a registration takes the id of a sync's copy, and so hides it."""
         is_taken = former.registration.copy is not None and new.copy is None
         return is_taken and self.rules.waiting_copies
 

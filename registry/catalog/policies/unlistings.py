@@ -110,7 +110,7 @@ class Unlisting:
         return is_rolled_back and is_not_elected
 
     def sparing_roles(self) -> list[str]:
-        """Return the roles that keep an instance of these versions listed."""
+        """Return the service, tags or routes that keep a retired instance listed."""
         return [role for role in self._members if self._spared.get(role, True)]
 
     def settle(self, due: dict[InstanceKey, None]) -> list[InstanceKey]:

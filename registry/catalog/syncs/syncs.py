@@ -195,7 +195,7 @@ class Syncs(CopyIndex, Store):
         return record is not None and record.admits(fence)
 
     def advance(self, name: str, fence: Fence) -> None:
-        """Make the commands of earlier requests void."""
+        """Record a request's number, so that earlier requests are refused."""
         self.records[name] = replace(self.records[name], step=fence[1])
 
     def sections(self) -> Iterator[Section]:
