@@ -5,13 +5,16 @@ reported calls and the time that the state has lasted, says which transition to 
 (``next_step``). It may repeat that until the catalog changes. `transitions.py` has the
 table of all transitions.
 
-1. **Times count in full from when the record was followed,** on this leader's monotonic
+The record's epoch is the log position of its last transition. Reports name the epoch in
+which their calls were picked, and calls of another epoch are ignored.
+
+1. **A state's timer starts when this leader first sees the record,** on its monotonic
    clock. So a new leader, or one that hears of a transition late, acts too late rather
    than too early: no breaker is open for less than its ``open_ms``.
-2. **A round of trial calls** is dealt as permits. They may be used in the first half of
-   ``half_open_timeout_ms``, and their calls end in the second half. A replica may apply
-   the round later than the leader, and the last report takes a moment too, so the next
-   round waits ``LATE_S`` longer.
+2. **In each round of trial calls, the replicas get one permit per call.** Permits may
+   be used in the first half of ``half_open_timeout_ms``, and their calls end in the
+   second half. A replica may apply the round later than the leader, and the last report
+   takes a moment too, so the next round waits ``LATE_S`` longer.
 3. **Passed trial calls also count in the next round.** Otherwise a single call
    without a report would undo the others.
 4. **After a failed trial call** the others of its round may still be running. The next
@@ -41,14 +44,15 @@ from registry.selection.outliers import (
 from registry.selection.results import ERROR
 from registry.selection.sliding_window import SlidingWindow
 
-# How late a replica may apply a round of permits, or report the last of its calls.
+# The delay that is allowed for a replica to apply the log entry that begins a round of
+# trial calls, or to report the round's last call.
 LATE_S = 1.0
 # After this many rounds in a row without a trial call, the breaker closes, as the
 # clients apparently do not use picks. After a first ejection one round is enough, as
 # most faults are short.
 UNUSED_ROUNDS = 3
-# For this long after a breaker has closed untried, the instance's first call counts
-# like a trial call.
+# A breaker can close without any trial call. For this long afterwards the instance is
+# on probation: its first call counts like a trial call.
 PROBATION_S = 120.0
 # After an instance's first failure, the other replicas report its successes within this
 # time.
@@ -57,9 +61,9 @@ SUCCESSES_S = 0.3
 CLOSED, OPEN, HALF_OPEN = BreakerState.CLOSED, BreakerState.OPEN, BreakerState.HALF_OPEN
 MONITOR = BreakerState.MONITOR
 
-# States that a breaker must leave when the policy's mode becomes this one.
+# For each mode of a policy, the states that a breaker must leave in that mode.
 FORBIDDEN = {
-    BreakerMode.ENFORCE: (MONITOR,),  # In the state MONITOR no failure counts.
+    BreakerMode.ENFORCE: (MONITOR,),  # A breaker in MONITOR ignores failures.
     BreakerMode.MONITOR: (OPEN, HALF_OPEN),
     BreakerMode.DISABLED: (OPEN, HALF_OPEN, MONITOR),
 }
@@ -80,8 +84,10 @@ class _Trial:
 class CircuitBreaker:
     """One instance's breaker at one leader.
 
-    Invariant: the window and the trial hold only calls of the record's epoch, except
-    for trial calls: those that passed in earlier rounds, and an excused failure.
+    Invariant: ``_window`` and ``_trial`` hold only calls that were picked since the
+    breaker's last transition. There are two exceptions: trial calls that passed in
+    earlier rounds, and a failed trial call after which the breaker closed because the
+    other instances did no better.
     """
 
     __slots__ = (
@@ -104,15 +110,17 @@ class CircuitBreaker:
         self._settings = settings
         self._record = record
         self._restart(now_s)
-        # The epoch at the start. An earlier leader may have received calls of this
-        # epoch that this object never saw.
+        # The breaker's epoch (the log position of its last transition) when this object
+        # was created. An earlier leader may have received calls of this epoch that this
+        # object never saw.
         self._first_epoch = self.epoch
         # Rounds in a row without a trial call, before the present one.
         self._unused_rounds = 0
-        # When all trial calls that may be in flight have ended.
+        # The time by which all trial calls that may be in flight will have ended.
         self._trials_end_s = -math.inf
         if record is not None and record.state is OPEN and record.limit_ms:
-            # A trial call of an earlier leader's round has failed.
+            # The breaker reopened after a failed trial call under an earlier leader.
+            # Other trial calls of that round may still be running.
             self._trials_end_s = now_s + self._round_s
 
     def _restart(self, now_s: float) -> None:
@@ -120,7 +128,8 @@ class CircuitBreaker:
         self._window = SlidingWindow(self._settings.window)
         self._trial = _Trial()
         self._probation_ends_s = -math.inf
-        # When the health check passed that ends the back-off.
+        # When a health check passed while the breaker was open, which ends the back-off
+        # early. None if no check has done so.
         self._check_passed_s: float | None = None
 
     @property
@@ -129,7 +138,7 @@ class CircuitBreaker:
 
     @property
     def epoch(self) -> int:
-        """The record's epoch; 0 without a record."""
+        """The log position of the breaker's last transition; 0 if it has had none."""
         return 0 if self._record is None else self._record.epoch
 
     @property
@@ -148,7 +157,7 @@ class CircuitBreaker:
         return self._window
 
     def follow(self, record: Breaker | None, now_s: float) -> bool:
-        """Take over the catalog's record. Return whether its epoch is a new one."""
+        """Adopt the catalog's breaker record. Return True if it is a new transition."""
         if self.epoch == (0 if record is None else record.epoch):
             return False
         before, trial = self.state, self._trial
@@ -172,15 +181,20 @@ class CircuitBreaker:
         return True
 
     def change_settings(self, settings: BreakerSettings) -> None:
-        """Judge by a changed policy. Another kind or size of window starts empty."""
-        # While disabled, no call would ever leave the window.
+        """Apply changed settings. If the window's settings differ, empty the window."""
+        # Also empty the window when the breaker is disabled, as its old calls would
+        # otherwise stay in it.
         is_off = settings.mode is BreakerMode.DISABLED
         if is_off or settings.window != self._settings.window:
             self._window = SlidingWindow(settings.window)
         self._settings = settings
 
     def hear(self, reporter: str, epoch: int, counts: Counts, now_s: float) -> bool:
-        """Count calls that were picked in ``epoch``. Return False if ignored."""
+        """Count reported calls. Return False if the breaker ignores them.
+
+        ``epoch`` identifies the breaker's last transition at the time of the pick.
+        Calls that were picked before the current transition are ignored.
+        """
         if epoch != self.epoch:
             return False
         if self.state is CLOSED and self._mode is not BreakerMode.DISABLED:
@@ -200,10 +214,11 @@ class CircuitBreaker:
         return False
 
     def _is_older(self, counts: Counts, now_s: float) -> bool:
-        """True for successes that were reported late, after a streak of failures.
+        """True for successes that probably happened before the streak of failures.
 
-        Other replicas send their earlier successes when they learn of the failures. The
-        streak must be long enough to open the breaker.
+        Other replicas send their earlier successes only when they learn of the
+        failures. Such late reports must not end a streak that is long enough to open
+        the breaker.
         """
         window, settings = self._window, self._settings
         if fails(counts) or now_s > window.first_s + SUCCESSES_S:
@@ -214,7 +229,10 @@ class CircuitBreaker:
         )
 
     def check_passed(self, now_s: float) -> None:
-        """Let a passed health check end the back-off, but not ``open_ms`` itself."""
+        """End the back-off of an open breaker early, as a health check has passed.
+
+        The breaker still stays open for at least the policy's ``open_ms``.
+        """
         if self.state is not OPEN or not self._settings.half_open_on_check:
             return
         if self._check_passed_s is None and now_s >= self._shortest_end_s:
@@ -243,7 +261,9 @@ class CircuitBreaker:
         """Return the transition to propose now. ``random``: uniform in [0, 1).
 
         With ``needs_trial``, rounds without a trial call lead to another round instead
-        of closing the breaker. For ``peers`` and ``lead``, see ``selection.outliers``.
+        of closing the breaker. ``peers`` returns the other instances to compare with.
+        ``lead`` is set only if the instance is its service's elected leader; see
+        ``selection.outliers``.
         """
         if self.state is CLOSED:
             found = self._tripped(now_s, peers, lead)
@@ -279,9 +299,10 @@ class CircuitBreaker:
 
     @property
     def _round_s(self) -> float:
-        """How long until all calls of the record's round have ended and are reported.
+        """The time that a round of trial calls takes, including its last reports.
 
-        The record decides, as the policy may have changed since.
+        The length comes from the catalog's record, as the policy may have changed since
+        the round began.
         """
         return (0 if self._record is None else self._record.limit_ms) / 1_000 + LATE_S
 
@@ -296,7 +317,7 @@ class CircuitBreaker:
 
     @property
     def _end_s(self) -> float | None:
-        """When the time of the present state is over; None if it has no limit."""
+        """When the breaker's current state times out; None if it has no time limit."""
         record = self._record
         if record is None or record.state is CLOSED:
             return None
@@ -310,7 +331,7 @@ class CircuitBreaker:
 
     @property
     def _shortest_end_s(self) -> float:
-        """When an open breaker may become half open if there is no back-off."""
+        """The earliest time at which an open breaker may become half open."""
         open_s = self._settings.open_ms / 1_000
         return max(self._since_s + open_s, self._trials_end_s)
 
@@ -331,7 +352,7 @@ class CircuitBreaker:
 
     def _is_excused(self, peers: Peers) -> bool:
         trial, open_ms = self._trial, self._record.open_ms if self._record else 0
-        # Only the peers' calls since about the ejection count.
+        # Ignore the peers that have had no call since about the time of the ejection.
         stale_s = self._since_s - max(open_ms / 1_000, REPORTED_S)
         return not trial.is_unreachable and excuses_trial(
             self._settings,
@@ -345,7 +366,8 @@ class CircuitBreaker:
     ) -> tuple[Event, str] | None:
         if self._mode is BreakerMode.DISABLED:
             return None
-        # On probation, the streak of failures from before the ejection continues.
+        # The instance is on probation if its breaker has recently closed without a
+        # trial call. Then a new failure continues the streak from before the ejection.
         is_failing = self._window.consecutive and now_s < self._probation_ends_s
         before = self._settings.consecutive_errors if is_failing else 0
         cause = reason_to_eject(

@@ -1,9 +1,10 @@
 """How operators see breakers, force them open or closed, and reset them.
 
 The leader's outlier detection leaves a forced breaker alone until its time limit is
-over. The leader and the operator both name the breaker's epoch that they saw, so the
-second of two concurrent changes is refused. The operator does not notice: the order is
-retried a few times on the changed breaker.
+over. Each change, by the leader or an operator, names the epoch that it is based on:
+the log position of the breaker's last transition. So the second of two concurrent
+changes is refused. The operator does not notice: the order is retried a few times on
+the changed breaker.
 
 Instances are looked up in this replica's catalog. So the caller must first wait until
 that catalog holds every write that was acknowledged before (``Discovery.reach``).
@@ -56,7 +57,10 @@ _STATES = {
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """An operator's order for a breaker. With 0 seconds it lasts until a reset."""
+    """An operator's order to force a breaker open or closed, or to reset it.
+
+    If ``limit_seconds`` is 0, a forced state lasts until the breaker is reset.
+    """
 
     action: BreakerAction
     reason: str = ""
@@ -67,9 +71,9 @@ class Order:
 class BreakerWanted:
     """Which breakers to list: ``limit`` of them after the key ``after``."""
 
-    # Empty: all services.
+    # List only the breakers of this service; if empty, those of all services.
     service: str = ""
-    # None: all states except closed.
+    # List only the breakers in this state; if None, those that are not closed.
     state: BreakerState | None = None
     # If True, also list the closed breakers that were open before.
     every: bool = False
@@ -155,7 +159,8 @@ class BreakerControl:
     async def _page(self, wanted: BreakerWanted) -> list[Key]:
         """Return the keys of a page, and one more if another page follows."""
         page: list[Key] = []
-        # Each step sorts the page again, so a step takes more keys than a page has.
+        # Each batch of keys is sorted together with the page so far. Batches are larger
+        # than a page, so that this repeated sorting stays cheap.
         size = wanted.limit + SLICE
         async for part in self._lane.slices(list(self._catalog.breakers), size):
             found = [key for key in part if self._is_wanted(key, wanted)]

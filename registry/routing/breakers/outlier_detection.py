@@ -6,10 +6,10 @@
 
 The catalog's record is the only state of a breaker. The leader's `CircuitBreaker`
 follows it, whether this leader, an earlier one or an operator changed it. A new leader
-starts from the records: it counts times in full again, and its windows hold only what
-was reported since shortly before it led.
+starts from the records: it restarts each breaker's timer, and its windows hold only the
+calls that were reported since shortly before it became the leader.
 
-Nothing is polled: one task sleeps until there is news or the next deadline.
+Nothing is polled: one task sleeps until a report, a change or the next deadline.
 """
 
 import asyncio
@@ -53,13 +53,14 @@ UNJUDGED_S = 1.0
 # A new leader waits this long before it hands out trial permits. Replicas accept no
 # permits until they have followed it for ``LATE_S``.
 FIRST_DEAL_S = LATE_S + 0.5
-# The most reports that are kept while this replica does not lead, and that wait unread
-# while it leads. Beyond that, the oldest are dropped; calls that keep failing are
-# reported again.
+# The most ``Outcomes`` commands that a follower keeps in case it becomes the leader
+# (MAX_UNJUDGED), and that the leader queues (MAX_UNREAD). Beyond that, the oldest are
+# dropped; calls that keep failing are reported again.
 MAX_UNJUDGED = 64
 MAX_UNREAD = 4_096
 
-# Proposals in flight, at most one for each instance.
+# The most breaker transitions that are being proposed at once. Each instance has at
+# most one.
 IN_FLIGHT = 256
 # The most closed breakers whose counts are kept, at 1 to 7 kB each. Beyond that, the
 # counts of the instance that was reported longest ago are dropped.
@@ -72,10 +73,11 @@ RETRY_S = 1.0
 # The pause after a refusal because too many instances are ejected. It doubles with each
 # refusal.
 FIRST_WAIT_S, LONGEST_WAIT_S = 1.0, 8.0
-# After a service's elected leader is ejected, its successor gets calls within this
-# time.
+# After a service's elected leader is ejected, the next elected leader is expected to
+# get calls within this time. Failures that begin in this time count as inherited from
+# the former leader.
 HAND_OVER_S = 60.0
-# The health check of an instance is brought forward at most this often.
+# Connect errors trigger an early health check of an instance at most this often.
 CHECK_EACH_S = 1.0
 
 _log = structlog.stdlib.get_logger("registry.routing")
@@ -100,7 +102,7 @@ class OutlierDetection(Listener):
         self.check_soon = check_soon
         self.heard_total = 0
         self.limit_refusals = 0
-        # How long the last transition took until it was applied here.
+        # The time from proposing the last breaker transition to applying it here.
         self.propagation_s = 0.0
         self._leadership: _Leadership | None = None
         # Reports that came while this replica did not lead, and when.
@@ -136,7 +138,7 @@ class OutlierDetection(Listener):
         }
 
     async def run(self) -> None:
-        """Judge until cancelled. After a defect it starts again from the catalog."""
+        """Run outlier detection until cancelled; restart it after a crash."""
         observer = self._context.observer
         await supervise(self._lead, name="outlier detection", observer=observer)
 
@@ -154,7 +156,10 @@ class OutlierDetection(Listener):
             self._leadership = None
 
     def _only_trials(self, command: Outcomes) -> Outcomes:
-        """Keep the calls to half-open instances, which count for their whole round."""
+        """Return the command with only the calls to half-open instances.
+
+        Trial calls count for their whole round, so a new leader uses older reports too.
+        """
 
         def is_trial(item: Heard) -> bool:
             instance = self._context.catalog.shown(item.key)
@@ -171,12 +176,14 @@ class Judged:
 
     key: Key
     breaker: CircuitBreaker
-    # The replica that gets the first of the next permits; see `shared_out`.
+    # A counter that rotates which replica is first in line for the next round's trial
+    # permits; see `shared_out`.
     turn: int
     # When the instance's health check was last brought forward.
     checked_soon_s: float = -math.inf
     not_before_s: float = -math.inf
-    # False after a refusal, until more calls are reported.
+    # False from when the catalog refuses to eject the instance, as too many are ejected
+    # already, until more calls are reported.
     has_updates: bool = True
     # Refusals in a row because too many instances of the service are ejected.
     refusals: int = 0
@@ -186,7 +193,7 @@ class Judged:
         self.not_before_s, self.has_updates, self.refusals = -math.inf, True, 0
 
     def refused(self, now_s: float) -> None:
-        """Wait for more reports, and longer after each refusal."""
+        """Back off after a refused ejection; a retry also needs new reports."""
         wait_s = min(LONGEST_WAIT_S, FIRST_WAIT_S * 2 ** min(self.refusals, 3))
         self.not_before_s = now_s + wait_s
         self.has_updates = False
@@ -236,7 +243,7 @@ class JudgedInstances:
 class _Leadership:
     """The state of outlier detection during one leadership of this replica.
 
-    Invariant: an instance that needs a look is in ``_changed``, ``_ready``,
+    Invariant: an instance that must be evaluated is in ``_changed``, ``_ready``,
     ``_transitions`` or ``_due``.
     """
 
@@ -263,8 +270,8 @@ class _Leadership:
         return len(self._instances)
 
     def changed(self, keys: Iterable[Key]) -> None:
-        # Without judged instances or breaker records there is nothing to update:
-        # ``_add`` reads the catalog itself.
+        # If no instance is tracked and the catalog has no breakers, the change can be
+        # ignored: ``_add`` reads the current state when it starts to track an instance.
         if self._instances or self._catalog.breakers:
             self._changed.update(dict.fromkeys(keys))
             self._wake.set()
@@ -280,7 +287,7 @@ class _Leadership:
             self._wake.set()
 
     async def run(self) -> None:
-        """Start with the breakers that are not closed; then follow news and time."""
+        """Load the breakers that are not closed, then react to updates and timers."""
         async with asyncio.TaskGroup() as group:
             group.create_task(self._transitions.run(self._propose, in_flight=IN_FLIGHT))
             async for key in self._lane.paced(list(self._catalog.breakers)):
@@ -305,8 +312,9 @@ class _Leadership:
             await wait_for_event(self._wake, left_s)
 
     async def _read_updates(self) -> None:
-        # Reports name an epoch of the breaker, so the catalog must be followed first,
-        # and again after other tasks had their turn.
+        # A report counts only if it names the breaker's latest transition (its epoch).
+        # So apply the catalog's changes first, and again after each command, as other
+        # tasks may have run meanwhile.
         await self._follow_changed()
         while self._heard:
             async for item in self._lane.paced(self._heard.popleft().items):
@@ -412,7 +420,8 @@ class _Leadership:
     def _look(self, key: Key) -> None:
         """Queue a transition if one is due; else note when to look again."""
         judged, now_s = self._instances.get(key), self._clock.now_s()
-        # After a proposal the instance is looked at again.
+        # An instance with a queued transition can be skipped: ``_propose`` schedules
+        # another evaluation when it is done.
         if judged is None or key in self._transitions or not judged.has_updates:
             return
         if now_s < judged.not_before_s:
@@ -457,7 +466,7 @@ class _Leadership:
         return None if judged is None else judged.breaker.window
 
     def _command(self, judged: Judged, step: Step) -> SetBreaker | None:
-        """Return None if the catalog has changed since the breaker followed it."""
+        """Build a transition's command; None if the catalog has changed meanwhile."""
         fence = self._fence(judged.key)
         if fence is None or fence[1] != judged.breaker.epoch:
             return None
@@ -481,23 +490,31 @@ class _Leadership:
         )
 
     def _fence(self, key: Key) -> tuple[int, int] | None:
-        """Return the generation and epoch that a transition must name."""
+        """Return the two log positions that protect a transition against races.
+
+        These are the positions of the instance's registration (generation) and of its
+        breaker's last transition (epoch). The catalog refuses a transition if either
+        has changed. Returns None if the instance is gone.
+        """
         instance = self._own(key)
         if instance is None:
             return None
         return instance.registration.generation, instance.epoch
 
     def _needs_trial(self, judged: Judged, now_s: float) -> bool:
-        """True if closing an untried breaker would end a failover too early.
+        """True if the breaker must wait for a trial call, as a failover is in use.
 
-        That would send all calls to an instance that may still fail. So quiet callers
-        get ``open_max_ms`` for their next trial call, to any instance of the service.
+        Closing the breaker without a trial call would end the failover, and send all
+        calls to an instance that may still fail. So callers with little traffic get
+        time for a trial call: up to ``open_max_ms`` after any breaker of the service
+        last opened.
         """
         name, catalog = judged.key[0], self._catalog
         opened_s = self._opened_s.get(name, self._deals_from_s)
         if now_s >= opened_s + judged.breaker.settings.open_max_ms / 1_000:
             return False
-        # Not ``is_replaced``, which would read all instances after each transition.
+        # Check whether a failover service gets the calls. ``reach.is_replaced`` is
+        # avoided here, as it would read all instances after each transition.
         others = catalog.policies.in_force(name).failover
         if catalog.is_panic(name) and any(catalog.counts(one)[1] for one in others):
             return True
@@ -555,7 +572,10 @@ def _log_limit(command: SetBreaker, step: Step) -> None:
 
 
 def present(view: ClusterView) -> list[str]:
-    """Return the connected voters and this replica, which can use permits; sorted."""
+    """Return the sorted ids of this replica and of the connected voters.
+
+    Only these replicas get trial permits.
+    """
     connected = {m.node_id for m in view.voters if m.connected}
     return sorted(connected | {view.node_id})
 
@@ -565,8 +585,8 @@ def shared_out(
 ) -> tuple[tuple[str, int], ...]:
     """Share out exactly this many permits; replicas without any are left out.
 
-    ``turn`` says which replica comes first. If it grows by ``permits`` each time, the
-    replicas take turns, also at a single permit.
+    ``turn`` says which replica comes first. If the caller adds ``permits`` to ``turn``
+    after each round, the replicas take turns, even if a round has only one permit.
     """
     each, more = divmod(permits, len(replicas))
     shares = [

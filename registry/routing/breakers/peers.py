@@ -1,9 +1,9 @@
-"""Finds the instances that the leader compares a suspect with.
+"""Finds the peers that the leader compares an instance with before ejecting it.
 
-Replicas send nothing about an instance whose calls all pass. So an instance without
-reports counts as a healthy peer if it gets calls, or would get them after ejections. An
-instance is not a peer while it is ejected, or so new that its failures may not have
-been reported yet.
+The instance in question is called the suspect. Replicas send nothing about an instance
+whose calls all pass. So an instance without reports counts as a healthy peer if it gets
+calls, or would get them after ejections. An instance is not a peer while it is ejected,
+or so new that its failures may not have been reported yet.
 """
 
 from collections.abc import Callable
@@ -21,16 +21,20 @@ from registry.selection.outliers import MAX_PEERS, Peer, peer_of
 from registry.selection.routes import Split, ordinary_split
 from registry.selection.sliding_window import SlidingWindow
 
-# Listing a large service after each ejection would take long, so its sample is kept.
+# How long the sample of a large service's instances is cached. Listing the service
+# again after each ejection would be slow.
 SAMPLE_KEPT_S = 1.0
 MAX_SAMPLES = 1_000
-# An instance that appears after the suspect's first failure is new for this time.
+# An instance counts as new for this long. A new instance without reports is not used as
+# a peer if it appeared after the suspected instance's first failure.
 NEW_S = 30.0
-# The placeholder peer if all other instances are new, as in a deployment. They may be
-# just as slow as the suspect, but they still take over from an instance that fails.
+# The placeholder peer for when all other instances are new, as in a deployment. It
+# counts as slow but not as failing. So it can excuse a slow instance, but does not keep
+# a failing instance from being ejected.
 _UNTRIED = Peer(bad=(1.0, 1.0))
 
-# A peer with its weight in the split, and the time at which it appeared, if it is new.
+# A peer's key, its call statistics, its weight in the traffic split, and the time at
+# which it appeared (-inf unless it is new).
 _Found = tuple[Key, Peer, float, float]
 
 
@@ -51,7 +55,7 @@ class PeerFinder:
         self._found: dict[str, list[_Found]] = {}
 
     def reset(self) -> None:
-        """Drop the cached peers, which all suspects of a service share until then."""
+        """Clear the cache of peers, so that the next comparison uses current data."""
         self._found.clear()
 
     def of(self, key: Key, now_s: float) -> list[Peer]:
@@ -126,8 +130,8 @@ def _weight(one: Registration, split: Split) -> float:
 def _can_get_calls(one: Registration, policy: Policy) -> bool:
     """True if the policy can route calls to an instance.
 
-    With a failover this is always true: an unused instance then represents those that
-    would take over.
+    With a failover this is always true: an instance that no route uses then stands for
+    the failover services' instances, which would take over the calls.
     """
     if policy.failover or not policy.routes or policy.routes[-1].match:
         return True

@@ -29,7 +29,7 @@ class Event(StrEnum):
 class BreakerTransition:
     """A row of the table."""
 
-    # None: from any state.
+    # The state before the transition; None matches any state.
     before: BreakerState | None
     event: Event
     after: BreakerState
@@ -44,7 +44,7 @@ class Step:
     event: Event
     before: BreakerState
     after: BreakerState
-    # For people; at most MAX_CAUSE_LENGTH.
+    # The reason as text for operators, of at most MAX_CAUSE_LENGTH characters.
     cause: str
     ejections: int
     open_ms: int

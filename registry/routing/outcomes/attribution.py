@@ -4,7 +4,8 @@ The instance may have ended since: the failed calls to a version that crashes mu
 for that version. Reports mostly name an address, and tombstones are stored by id. So
 the newest tombstones are indexed by address, but only when a report needs one.
 
-Calls to another datacenter count for no version: they say nothing about ours.
+Calls to another datacenter count for no version, as they say nothing about the
+versions that run in this datacenter.
 """
 
 from registry.bounded_map import BoundedMap
@@ -18,7 +19,8 @@ from registry.ports import Clock
 
 # The most addresses whose last ended registration is remembered.
 MAX_ENDED = 10_000
-# How many tombstones of each list are indexed at once, which takes some milliseconds.
+# The most tombstones that are indexed at once from each of the catalog's two lists of
+# tombstones. Indexing that many takes some milliseconds.
 MAX_AT_ONCE = 2_000
 
 # The address that was called, and the version there.
@@ -31,9 +33,10 @@ class Attribution:
     def __init__(self, catalog: Catalog, clock: Clock) -> None:
         self._catalog = catalog
         self._clock = clock
-        # By service, canonical host and port: what has ended there, and when.
+        # Maps a service, canonical host and port to the key and version of the last
+        # registration that ended there, and the time of its end in ms.
         self._ended = BoundedMap[tuple[str, str, int], tuple[Called, int]](MAX_ENDED)
-        # The index up to which the tombstones are in ``_ended``.
+        # The log index up to which tombstones have been added to ``_ended``.
         self._index = 0
 
     def of_id(self, service: str, service_id: str) -> Called | None:

@@ -1,4 +1,7 @@
-"""How calls count for breakers. ``selection.results`` says what they mean."""
+"""Turns the results of calls into the counts that circuit breakers use.
+
+``selection.results`` decides whether a result is a success or a failure.
+"""
 
 from enum import StrEnum
 
@@ -8,7 +11,8 @@ from registry.selection.results import ERROR, OK, SLOW, meaning_of
 
 NOTHING = Counts()
 CONNECT_ERROR = Counts(connect_errors=1, trailing=1, trailing_connect=1)
-# A trial call without a report, or with one that counts as nothing.
+# The counts of a trial call that was never reported, or whose result is neither a
+# success nor a failure, such as a cancelled call.
 UNREPORTED = Counts(expired=1)
 
 
@@ -92,7 +96,7 @@ class Tally:
         self.trailing = self.trailing_connect = 0
 
     def add(self, counts: "Counts | Tally") -> None:
-        """Add calls that ended after the present ones."""
+        """Add calls that ended after all the calls counted so far."""
         ok, errors = counts.ok, counts.errors
         if ok:
             self.ok += ok

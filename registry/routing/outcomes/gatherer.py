@@ -4,7 +4,7 @@
     Outcomes of other replicas -> heard -> reports for our own picks -> add
 
 While all calls pass, nothing is written. One command is in flight at a time, the next
-one follows a quarter of a second later at the earliest, and without news no task wakes
+one follows a quarter of a second later at the earliest, and idle tasks do not wake
 up. Outcomes are sent again only if the log has certainly not taken them: a failure that
 counts twice could eject a good instance.
 """
@@ -42,13 +42,13 @@ SEND_EACH_S = 0.25
 GRACE_S = 0.5
 # The pause after a command that the log has not taken.
 RETRY_S = 1.0
-# Leases are ended together, at most this often.
+# The leases of picks are ended in batches, with at least this pause between batches.
 END_EACH_S = 0.05
-# The most waiting reports on our picks that came through other replicas. Further
-# reports are dropped, and their leases time out.
+# The most queued reports that other replicas have forwarded for this replica's picks.
+# Further reports are dropped, and their leases time out.
 MAX_ENDED = 100_000
 
-# The reporter of trial calls without a report.
+# The reporter's name that is used for a trial call whose lease expired unreported.
 NO_REPORTER = ""
 # The breaker states in which calls do not count.
 NOT_COUNTED = frozenset(
@@ -61,7 +61,7 @@ _log = structlog.stdlib.get_logger("registry.routing")
 
 
 class Target(msgspec.Struct, frozen=True, gc=False):
-    """An instance, with all that decides how its calls count."""
+    """An instance's key, with the breaker state and settings for its calls."""
 
     key: Key
     epoch: int
@@ -87,14 +87,15 @@ class OutcomeGatherer(Listener):
         self._pending = PendingOutcomes()
         self._skips = LocalSkips()
         self._ended_elsewhere: deque[tuple[str, PickReport]] = deque()
-        # Instances that may be gone, or have another epoch.
+        # Instances that have changed in the catalog. ``end_leases`` drops their pending
+        # calls if the instance is gone or its breaker has had a transition.
         self._changed: set[Key] = set()
         # Set when outcomes are due earlier than the sender expected.
         self._send_soon = asyncio.Event()
         # Set when ``end_leases`` has work, or a lease ends earlier than expected.
         self._end_soon = asyncio.Event()
         leases.ends_earlier = self._end_soon.set
-        # How long the last outcomes had waited until they were in the log.
+        # For the last batch of outcomes, the time from being due to being in the log.
         self._lag_s = 0.0
         self._sent = 0
         self._lost = 0
@@ -113,8 +114,9 @@ class OutcomeGatherer(Listener):
     def add(self, key: Key, epoch: int, reporter: str, counts: Counts) -> None:
         """Count calls that have just ended.
 
-        The calls are ignored if the breaker's ``epoch`` has changed since the pick, if
-        the instance is ejected, or if the breakers of its service are off.
+        The calls are ignored if the breaker has had a transition since the pick (its
+        ``epoch`` differs), if the instance is ejected, or if the breakers of its
+        service are off.
         """
         self.settle()
         instance = self._catalog.shown(key)
@@ -129,7 +131,10 @@ class OutcomeGatherer(Listener):
         self.add(lease.key, lease.epoch, reporter, counts)
 
     def target(self, instance: Instance) -> Target:
-        """Return how calls count until the instance or its policy changes."""
+        """Return the breaker state and settings that apply to an instance's calls.
+
+        The result is valid until the instance or its service's policy changes.
+        """
         key, breaker = key_of(instance.registration), instance.breaker
         state = BreakerState.CLOSED if breaker is None else breaker.state
         settings = self.settings(key[0])
@@ -172,7 +177,7 @@ class OutcomeGatherer(Listener):
         self._send_soon.set()
 
     def is_skipped(self, key: Key) -> bool:
-        """Return whether picks avoid an instance until the cluster has decided."""
+        """Return whether this replica skips an instance after connect errors."""
         if not self._skips:
             return False
         self.settle()
@@ -181,7 +186,7 @@ class OutcomeGatherer(Listener):
         return self._skips.is_skipped(key, epoch, self._clock.now_s())
 
     def restored(self) -> None:
-        """Do nothing: pending calls and skips of an outdated epoch have no effect."""
+        """Do nothing: calls and skips from before a breaker changed are ignored."""
 
     def changed(self, keys: list[Key]) -> None:
         self.settle()
@@ -280,9 +285,10 @@ class OutcomeGatherer(Listener):
             await asyncio.sleep(END_EACH_S)
 
     def end_leases(self) -> None:
-        """End the leases that other replicas reported or whose time is over.
+        """End the leases of picks that were reported to other replicas, or expired.
 
-        Drop pending outcomes of instances that are gone or have changed.
+        Also drop the pending outcomes of instances that are gone, or whose breaker has
+        had a transition.
         """
         for _ in range(len(self._ended_elsewhere)):
             replica, report = self._ended_elsewhere.popleft()
@@ -310,5 +316,6 @@ class OutcomeGatherer(Listener):
             latency_ms=report.latency_ms,
             settings=self.settings(lease.key[0]),
         )
-        # The client that reported is not known here, so its replica stands for it.
+        # A forwarded report does not name its client, so the forwarding replica counts
+        # as the reporter.
         self.add_leased(lease, f"replica {replica}", counts)

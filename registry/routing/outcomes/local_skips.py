@@ -3,7 +3,7 @@
 A decision of the leader takes time, as it goes through the log, and without a leader
 there is no decision. So after a few connect errors in a row, reported to this replica,
 its own picks skip the instance. The skip ends with the first call that connects, with
-any decision of the leader (a newer epoch), or after ``open_ms``.
+any transition of the instance's breaker, or after ``open_ms``.
 """
 
 from dataclasses import dataclass
@@ -19,7 +19,7 @@ MAX_SKIPS = 10_000
 
 @dataclass(slots=True, eq=False)
 class _Run:
-    """Failures to connect in a row."""
+    """One instance's streak of consecutive connect errors."""
 
     epoch: int
     count: int = 0
@@ -45,7 +45,7 @@ class LocalSkips:
         settings: BreakerSettings,
         now_s: float,
     ) -> None:
-        """Count calls of the breaker's present epoch."""
+        """Count an instance's connect errors, and skip it after enough in a row."""
         if (counts.ok or counts.errors) and self._runs:
             self._runs.pop(key, None)
         if not counts.trailing_connect:
@@ -59,10 +59,10 @@ class LocalSkips:
             run = _Run(epoch)
         self._runs.put(key, run)
         if now_s < run.until_s:
-            return  # Not extended, as the leader may have decided to keep the instance.
+            return  # Do not extend the skip: the leader may want to keep the instance.
         run.count += counts.trailing_connect
         if run.count >= enough:
-            # After the pause, as many failures are needed again.
+            # Reset the count, so that the next skip needs a full new streak.
             run.count, run.until_s = 0, now_s + settings.open_ms / 1000
 
     def is_skipped(self, key: Key, epoch: int, now_s: float) -> bool:

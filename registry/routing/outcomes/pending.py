@@ -34,7 +34,8 @@ MAX_PICKS = 10_000
 MAX_REPORTERS = 8
 OTHERS = "others"
 
-# The most items, and the most forwarded reports, in one command.
+# The most items (the counts of one instance and reporter) and the most forwarded
+# reports in one ``Outcomes`` command.
 ITEMS_AT_ONCE = 500
 PICKS_AT_ONCE = 500
 # The approximate size limit of one command. A log entry has 256 KiB, which other
@@ -51,7 +52,7 @@ _encoder = msgspec.msgpack.Encoder()
 
 @dataclass(slots=True, eq=False)
 class Bucket:
-    """A part of a window."""
+    """The calls in one slice of a sliding window, counted for each reporter."""
 
     # In a time window, the number of the bucket's time span. In a count window, a
     # running number.
@@ -61,9 +62,13 @@ class Bucket:
 
 
 class PendingWindow:
-    """The pending calls of one instance, for one epoch of its breaker and one policy.
+    """One instance's reported calls that have not been sent to the leader yet.
 
-    Invariant: all buckets together have at most ``MAX_REPORTERS`` names and OTHERS.
+    A new window replaces this one when the breaker has a transition (a new epoch), or
+    the policy's window settings change.
+
+    Invariant: all buckets together name at most ``MAX_REPORTERS`` reporters, plus
+    OTHERS.
     """
 
     __slots__ = (
@@ -81,7 +86,7 @@ class PendingWindow:
         self.window = window
         self._buckets: list[Bucket] = []
         self._reporters: set[str] = set()
-        # Tallies that end with failures in a row.
+        # The tallies whose latest calls failed. A success resets their streaks.
         self._failing: list[Tally] = []
         # The time of the last failure, and the number of calls since then.
         self._failed_s = _NEVER_S
@@ -97,12 +102,12 @@ class PendingWindow:
         return sum([bucket.calls for bucket in self._buckets])
 
     def is_of(self, epoch: int, window: Window) -> bool:
-        """Return whether calls of this epoch and policy belong in here."""
+        """Return whether this window has the given breaker epoch and settings."""
         is_same = self.window is window or self.window == window
         return self.epoch == epoch and is_same
 
     def add(self, reporter: str, counts: Counts, now_s: float) -> int:
-        """Count calls that have just ended. Return the change in ``tallies``."""
+        """Count calls that have just ended. Return the change in the tally count."""
         count, added = calls(counts), 0
         bucket = self._buckets[-1] if self._buckets else None
         if bucket is None or _is_over(bucket, self.window, now_s):
@@ -169,7 +174,7 @@ class PendingWindow:
         return now_s - self._failed_s < self.window.size / 1000
 
     def expire(self, now_s: float) -> int:
-        """Drop the buckets that have left the window. Return their tallies."""
+        """Drop the buckets that are too old. Return how many tallies they held."""
         buckets, window, expired = self._buckets, self.window, 0
         if window.type is _COUNT:
             left = self.calls
@@ -204,7 +209,7 @@ class PendingWindow:
         return taken
 
     def give_back(self, taken: list[Bucket]) -> None:
-        """Put back what was taken out last, and has not been sent."""
+        """Put back the buckets from the last ``take_out``, as they were not sent."""
         kept = self._buckets
         if taken and kept and kept[0].number <= taken[-1].number:
             # The last returned bucket and the first kept bucket cover the same part of
@@ -247,7 +252,10 @@ def _number(former: Bucket | None, window: Window, now_s: float) -> int:
 
 @dataclass(slots=True, eq=False)
 class Batch:
-    """What one `Outcomes` command sends, and where it was taken from."""
+    """The contents of one `Outcomes` command, and the buckets that they came from.
+
+    The buckets are kept so that they can be put back if the log refuses the command.
+    """
 
     items: list[Heard]
     picks: list[PickReport]
@@ -274,7 +282,7 @@ class PendingOutcomes:
     ) -> None:
         self._max_instances = max_instances
         self._max_tallies = max_tallies
-        # The instance without calls for the longest time comes first.
+        # The windows in LRU order: the least recently reported instance comes first.
         self._windows: OrderedDict[Key, PendingWindow] = OrderedDict()
         self._tallies = 0
         self._due: OrderedDict[Key, None] = OrderedDict()
@@ -289,7 +297,7 @@ class PendingOutcomes:
 
     @property
     def waiting(self) -> int:
-        """The number of instances and picks that are due."""
+        """The number of instances and forwarded reports that wait to be sent."""
         return len(self._due) + len(self._picks)
 
     @property
@@ -307,7 +315,11 @@ class PendingOutcomes:
         is_on_trial: bool,
         now_s: float,
     ) -> None:
-        """Add calls of the breaker's epoch. With ``is_on_trial``, all are sent."""
+        """Add calls that were picked since the breaker's last transition (``epoch``).
+
+        Successes are normally sent only after a failure. With ``is_on_trial`` (the
+        breaker is half open or in the state ``monitor``), every call is due at once.
+        """
         pending = self._windows.get(key)
         if pending is None or not pending.is_of(epoch, window):
             self.drop(key)
@@ -343,7 +355,7 @@ class PendingOutcomes:
             self.due_s = min(self.due_s, now_s)
 
     def forward(self, report: PickReport, now_s: float) -> None:
-        """Add a report for the replica that picked."""
+        """Queue a report, to forward it to the replica that made the pick."""
         self._picks.append(report)
         if len(self._picks) > MAX_PICKS:
             self._picks.popleft()
@@ -351,12 +363,12 @@ class PendingOutcomes:
         self.due_s = min(self.due_s, now_s)
 
     def epoch(self, key: Key) -> int | None:
-        """Return the epoch of an instance's pending calls; None without any."""
+        """Return the breaker epoch of an instance's window; None without a window."""
         pending = self._windows.get(key)
         return None if pending is None else pending.epoch
 
     def drop(self, key: Key) -> int:
-        """Drop an instance. Return how many of its calls were due."""
+        """Drop an instance's window. Return how many calls were waiting to be sent."""
         pending = self._windows.pop(key, None)
         if pending is None:
             return 0
@@ -366,7 +378,7 @@ class PendingOutcomes:
         return pending.calls if was_due else 0
 
     def take(self, now_s: float) -> Batch:
-        """Take what fits in one command; the rest is due at once."""
+        """Remove the due outcomes that fit in one command. The others stay due."""
         batch = Batch([], [], [])
         size = 0
         while self._picks and len(batch.picks) < PICKS_AT_ONCE:
@@ -401,7 +413,8 @@ class PendingOutcomes:
                 self.dropped += 1
         for key, pending, taken in reversed(batch.taken):
             if self._windows.get(key) is not pending:
-                # Its breaker has changed meanwhile, or it was dropped for lack of room.
+                # The instance's window is gone: its breaker has changed meanwhile, or
+                # the window was evicted for lack of room.
                 self.dropped += sum([bucket.calls for bucket in taken])
                 continue
             before = pending.tallies

@@ -3,7 +3,7 @@
     the report names                          then
     a pick of this replica, in flight         its lease ends, and the call counts
     a pick of this replica, reported before   nothing counts
-    a pick of another replica                 it is forwarded there if it matters
+    a pick of another replica                 it is forwarded if a breaker may need it
     a service and an instance                 the calls count
 
 A report takes O(1) in memory and waits for nothing. The leader decides later, on the
@@ -12,7 +12,8 @@ reports to all replicas, whether a breaker changes.
 For the traffic metrics of a service (rate, errors, latency), a call counts at the
 replica that got its report, whatever has become of its instance, lease or breaker. The
 call also counts for its version and its instance, if ``attribution`` finds them. A call
-to another datacenter counts only as traffic, and for this replica's skips.
+to another datacenter counts only as traffic, and towards this replica's own decision to
+skip an unreachable instance (``local_skips``).
 
 The most common report, one success of a named instance, has a fast path. A replica
 wakes up for each such report with cold CPU caches, so it responds at once and counts
@@ -65,8 +66,8 @@ from registry.wire.routing import ReportAnswer
 
 # Reports are ignored in these states. Trial calls of a half-open breaker do count.
 _OPEN = frozenset((BreakerState.OPEN, BreakerState.FORCED_OPEN))
-# Traffic metrics cover this time. A report about a longer time counts only in
-# proportion.
+# Traffic metrics cover this time. If a report covers a longer time, its counts are
+# scaled down to this length.
 TRAFFIC_WINDOW_MS = 60_000
 # The fast path buffers successes for at most this long, and at most this many.
 SETTLE_S, MAX_WAITING = 0.05, 128
@@ -114,10 +115,12 @@ class Report:
     slow: int = 0
     # How many of the ``error`` calls failed without a 5xx response.
     unanswered: int = 0
-    # Further calls, whose status the policy ignores. They count only as traffic.
+    # The number of calls whose HTTP status the policy ignores. They are not in ``ok``
+    # or ``error``, and count only as traffic.
     ignored: int = 0
-    # Further calls, which the caller gave up on. Breakers count the ``hung`` calls as
-    # failures.
+    # The calls that the caller gave up on, which are not in the counts above. Those
+    # that had hung are in ``hung``, and breakers count them as failures. The others are
+    # in ``given_up``.
     given_up: int = 0
     hung: int = 0
     # How many of the ``timeout`` calls had also hung.
@@ -128,7 +131,8 @@ class Report:
     window_ms: int = 0
     # The latencies of some of the counted calls.
     sample_ms: tuple[float, ...] = ()
-    # None: the client does not tell first tries from retries.
+    # The statistics of first attempts, without retries. None if the client does not
+    # distinguish the two.
     first_tries: Sequence[Tries] | None = None
 
     @property
@@ -171,11 +175,12 @@ class Reports(Listener):
         self._counter = counter
         self._attribution = Attribution(context.catalog, context.clock)
         self._stand_ins = StandIns(context.catalog, context.clock)
-        # The latest picks that were counted as traffic, so that none counts twice. The
-        # leases remember only the picks that they ended.
+        # The ids of the latest picks that were counted as traffic, so that a repeated
+        # report does not count twice. ``PickLeases`` cannot tell that for expired
+        # leases, or for the picks of other replicas.
         self._in_traffic: OrderedDict[str, None] = OrderedDict()
-        # The clients that have reported a success for a service. Only a hash of both is
-        # stored, so that no names stay in memory.
+        # The pairs of a service and a client that has reported a successful call to it.
+        # Only the pair's hash is stored, so that no names stay in memory.
         self._with_successes: OrderedDict[int, None] = OrderedDict()
         self._now_s = context.clock.now_s
         self._waiting: list[_Success] = []
@@ -186,7 +191,8 @@ class Reports(Listener):
         self._targets_room = 0
         self._keys: Cache[Key, BadKeys] = Cache(MAX_KEYED, unit_bytes=0)
         self._service_keys: Cache[str, ServiceKeys] = Cache(MAX_KEYED, unit_bytes=0)
-        # Called for each report of one call; see ``Pools.measured``.
+        # Called for each report of a single call, to pass its latency and result to the
+        # adaptive load balancers (``Pools.measured``).
         self.measured: Callable[[Key, float, float, bool | None], None] = lambda *_: (
             None
         )
@@ -201,7 +207,11 @@ class Reports(Listener):
         reporter: str,
         add_traffic: AddTraffic | None = None,
     ) -> ReportAnswer:
-        """Take the reports of one client. Breakers limit each reporter's weight."""
+        """Process the reports of one client.
+
+        ``reporter`` identifies the client, as breakers limit how much one client's
+        reports can weigh.
+        """
         answers: Counter[str] = Counter()
         ended: Counter[str] = Counter()
         others: frozenset[str] = frozenset()
@@ -287,7 +297,11 @@ class Reports(Listener):
         return True
 
     def _find_target(self, service: str, name: str) -> Target | None:
-        """Return one of our instances whose breaker is closed, and remember it."""
+        """Look up an instance for the fast path, and cache the result.
+
+        Returns None unless the instance is in this datacenter and its breaker is
+        closed.
+        """
         instance = self._instance(service, name)
         if instance is None or instance.registration.datacenter:
             return None
@@ -309,7 +323,11 @@ class Reports(Listener):
         self._targets = {}
 
     def settle(self) -> None:
-        """Count the buffered successes. Of the catalog, this reads only the index."""
+        """Count the successes that the fast path has buffered.
+
+        This reads nothing from the catalog except its log index, so it is safe to call
+        after the instances have changed.
+        """
         if not self._waiting:
             return
         if self._timer is not None:
@@ -353,10 +371,11 @@ class Reports(Listener):
     def _called(
         self, report: Report, service: str, named: Instance | None
     ) -> Called | None:
-        """Return the instance of a report, if this replica can tell.
+        """Return the address and version that a reported call went to, if known.
 
-        Only the replica that picked knows the instance of a pick. Elsewhere, a report
-        that does not name it counts for no version, be it a success or a failure.
+        Only the replica that made a pick can find the instance from the pick's id. On
+        other replicas, the call counts for a version only if the report also names the
+        instance.
         """
         if report.pick:
             if (lease := self._leases.lease_of(report.pick)) is not None:
@@ -400,7 +419,7 @@ class Reports(Listener):
             given_up = round(report.given_up * share) * has_given_up + hung
             sample_ms = report.sample_ms
             if share < 1:
-                first = None  # Only a share of these calls counts.
+                first = None  # The counts were scaled down; first tries are left out.
         if every := total + given_up + round(report.ignored * share):
             server_errors = errors and round(report.server_errors * share)
             timeouts = errors and round(report.timeouts * share) * has_given_up
@@ -455,8 +474,9 @@ class Reports(Listener):
     def _matters(self, report: Report) -> bool:
         """Return whether the replica that picked needs this report.
 
-        Without the report, the lease ends by its time. This replica knows the instance
-        only if the client has named it besides the pick.
+        It needs failures, and calls to instances whose breaker is half open or in the
+        state ``monitor``. Without the report, the pick's lease simply expires. This
+        replica knows the instance only if the report names it besides the pick's id.
         """
         service = self.service_of(report) or report.service
         settings = self._gatherer.settings(service)
@@ -504,7 +524,11 @@ class Reports(Listener):
         return self._catalog.shown(keys[0]) if keys else None
 
     def _take(self, key: Key, report: Report, key_hash: int) -> Counts:
-        """Learn from the calls to an instance; return what its breaker counts."""
+        """Return the counts that a report adds to an instance's breaker.
+
+        This also updates the adaptive load balancers and the record of failing routing
+        keys. Errors that are blamed on the routing key do not count for the breaker.
+        """
         settings, now_s = self._gatherer.settings(key[0]), self._now_s()
         counts = self._counts(report, settings)
         if report.outcome:
@@ -537,7 +561,8 @@ class Reports(Listener):
             # Calls that ended before the window began must not count.
             share = window.size / report.window_ms
         ok = int(report.ok * share)
-        # A leader of 0.5.0 would judge hung calls without comparing instances.
+        # Count hung calls only once the cluster's schema supports them. A leader of
+        # version 0.5.0 would judge them without comparing the instance with its peers.
         hung = report.hung * self._catalog.rules.given_up_calls
         failed = report.error + report.timeout + hung - report.excused
         errors = int(max(0, failed) * share)

@@ -25,10 +25,11 @@ MAX_EXPLAINED = 1_000
 # A failed pick looks for reasons among this many instances of each failover service.
 MAX_SAMPLED = 50
 LEADER_STAYS = "calls for the leader stay in this datacenter"
-# The reasons that only a pick has.
+# Reasons that apply only to picks: the caller has excluded the instance, or this
+# replica skips the instance after connect errors.
 EXCLUDED, SKIPPED = "excluded", "skipped"
-# Readable texts for the reasons whose codes would be unclear after a count of
-# instances.
+# The texts that replace unclear reason codes in error messages, as in "3 in another
+# zone".
 IN_WORDS = {
     SUBSET: "outside the subset that a route of the policy asks for",
     FILTER: "without what the request asks for (tag, version, metadata)",
@@ -46,9 +47,9 @@ def candidacies(
     excluded: Collection[str],
     is_skipped: Callable[[Key], bool],
 ) -> tuple[Candidacy, ...]:
-    """Say why each instance is kept or skipped; at most for the first 1,000.
+    """Say for each instance whether it could have been picked, and if not, why.
 
-    The chosen instance is always among them.
+    The result covers the first 1,000 instances, and always the chosen instance.
     """
     destination, side = choice.destination, choice.side
     places = {} if side is None else {key: n for n, key in enumerate(side.keys)}
@@ -76,7 +77,7 @@ def candidacies(
 
 
 def reasons(first: Destination, excluded: Collection[str]) -> dict[str, int]:
-    """Return, for a service without a candidate, the number of instances by reason."""
+    """Count a service's instances by the reason why they could not be picked."""
     counts: Counter[str] = Counter()
     for instance in first.instances_for(0):
         reason = first.reason(instance, first.split.substitutes)

@@ -4,8 +4,9 @@
       '-----timeout--> expired: a later report finds no call
 
 A call counts as in flight only if its caller asked for a lease, so the count always
-returns to 0. Leases are in memory only. A restarted replica has none, and its new
-incarnation in the ids shows that an older id is not its own.
+returns to 0. Leases are in memory only, so a restarted replica has none. Each pick's id
+contains an incarnation, which differs in each process, so an id from before a restart
+never matches a new lease.
 """
 
 import heapq
@@ -26,13 +27,18 @@ ENDED_KEPT = 10_000
 # How many entries of ended leases may stay in the heap, in addition to one for each
 # lease in flight.
 SLACK = 1_000
-# An instance of another datacenter has no breaker. With an epoch that no breaker has,
-# its calls never count for one of our instances at the same address.
+# The breaker epoch for instances of other datacenters, which have no breaker here. No
+# real breaker has this epoch, so calls to a remote instance never count for a local
+# instance at the same address.
 REMOTE_EPOCH = -1
 
 
 def epoch_of(instance: Instance) -> int:
-    """Return the epoch that the calls to an instance count for."""
+    """Return the epoch of an instance's breaker; REMOTE_EPOCH for a remote instance.
+
+    The epoch is the log position of the breaker's last transition. A call counts for
+    the breaker only while the epoch is the same as at the pick.
+    """
     return REMOTE_EPOCH if instance.registration.datacenter else instance.epoch
 
 
@@ -46,15 +52,19 @@ class PickLease:
     pick: str
     key: Key
     service_id: str
-    # The instance's ``epoch_of`` at the time of the pick.
+    # The epoch of the instance's breaker (the log position of its last transition) at
+    # the time of the pick. If the epoch has changed since, the breaker ignores the
+    # call.
     epoch: int
     # Whether it is a trial call to a half-open instance.
     is_permit: bool
     began_s: float
     ends_s: float
-    # True if the client has prefetched this permit, and may never make the call.
+    # True for a trial call whose permit the client has fetched in advance. The client
+    # may never make that call.
     is_ahead: bool = False
-    # The picker sets these two, for the comparison of versions.
+    # Whether the call is a retry, and the hash of its routing key. The picker sets
+    # both, for the statistics that compare the versions of a service.
     is_retry: bool = False
     key_hash: int = 0
 
@@ -62,8 +72,9 @@ class PickLease:
 class PickLeases:
     """The leases of one replica. Owned by the event loop; each step is O(log n).
 
-    Invariant: ``load`` is the number of leases of an address. The heap holds each lease
-    once, and at most as many ended ones plus ``SLACK``.
+    Invariant: ``load`` is the number of leases of an address. The heap ``_ends`` holds
+    each lease in flight once. ``end`` rebuilds the heap when its ended leases outnumber
+    the leases in flight by more than ``SLACK``.
     """
 
     def __init__(
@@ -83,7 +94,8 @@ class PickLeases:
         self.retries = ExpectedRetries()
         # Called with the instance of each lease that ends.
         self.released: Callable[[Key], None] = lambda _: None
-        # Called when a new lease ends before all others: ``next_end_s`` is earlier now.
+        # Called when a new lease will expire before all others, so that the expiry task
+        # can wake up earlier.
         self.ends_earlier: Callable[[], None] = lambda: None
 
     @property
@@ -92,7 +104,7 @@ class PickLeases:
 
     @property
     def next_end_s(self) -> float | None:
-        """When ``expire`` is needed next; None without leases."""
+        """The time at which ``expire`` must be called next; None without leases."""
         return self._ends[0][0] if self._ends else None
 
     def load(self, name: str, address: str) -> int:
@@ -146,11 +158,11 @@ class PickLeases:
         return self._in_flight.get(pick) or self._expired.get(pick)
 
     def service_of(self, pick: str) -> str | None:
-        """Return the service of a call, which its id names; "" if this is no id.
+        """Return the service that a pick's id names; "" if the id is not valid.
 
         Returns None if a replica of an older version made the pick, because then only
-        that replica knows the service. An id with a wrong service does no harm, as its
-        replica knows no such id.
+        that replica knows the service. An id that names the wrong service does no harm,
+        as no replica has a lease with that id.
         """
         issuer = self.issuer(pick)
         if issuer is None:
@@ -173,7 +185,8 @@ class PickLeases:
         if len(self._ended) > ENDED_KEPT:
             self._ended.popitem(last=False)
         self._release(lease)
-        # Ended leases stay in the heap until they are too many.
+        # Ended leases are not removed from the heap one by one. Rebuild the heap when
+        # they have become too many.
         if len(self._ends) > 2 * len(self._in_flight) + SLACK:
             self._ends = [(x.ends_s, x.pick) for x in self._in_flight.values()]
             heapq.heapify(self._ends)

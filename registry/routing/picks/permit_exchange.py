@@ -1,11 +1,14 @@
 """Carries requests for trial permits, and the permits, from replica to replica.
 
-They travel through the log as items of ``Outcomes``, which changes no state and so
-needs no schema. The item has the negative of the round's epoch. No breaker has such an
-epoch, so a version that does not know these items ignores them as stale.
+A permit allows one trial call to a half-open instance. Transfers travel through the log
+as items of ``Outcomes``, a command that changes no state and so needs no new schema. A
+transfer's item has the negative of the breaker's epoch (the log position of its last
+transition). No breaker has a negative epoch, so a version that does not know these
+items ignores them as stale.
 
-A transfer is sent at most once: a lost permit only delays the breaker until the next
-round, but one that arrives twice would break R3.
+A transfer is sent at most once. A lost permit only delays the breaker until the next
+round of trial calls. A permit that arrives twice would break invariant R3: at most
+``half_open_permits`` trial calls are in flight in the whole cluster.
 """
 
 import asyncio
@@ -28,7 +31,10 @@ SEND_EACH_S = 0.05
 
 
 class Transfer(NamedTuple):
-    """Permits of one round for another replica; without ``to``, a request for some."""
+    """A message that gives trial permits to the replica ``to``.
+
+    If ``to`` is empty, the message asks the other replicas for permits.
+    """
 
     key: Key
     epoch: int
@@ -48,7 +54,7 @@ def transfers(command: Outcomes) -> Iterator[Transfer]:
 
 
 class PermitExchange:
-    """Sends the transfers of one replica."""
+    """Sends this replica's trial permits, and its requests for permits, to the log."""
 
     def __init__(self, context: ReplicaContext) -> None:
         self._context = context
@@ -61,7 +67,7 @@ class PermitExchange:
         self._wake.set()
 
     def take(self) -> Outcomes | None:
-        """Remove the next transfers, and return their command; None if none wait."""
+        """Dequeue the next transfers as one command; None if the queue is empty."""
         count = min(AT_ONCE, len(self._waiting))
         taken = [self._waiting.popleft() for _ in range(count)]
         if not taken:

@@ -1,11 +1,12 @@
 """Picks an instance for a call: on any replica, from memory, without waiting. Hot path.
 
-It goes through the call's destinations (``selection.destinations``). At each of them:
+The picker tries the call's destinations in order: the service, then its failover
+services (``selection.destinations``). At each destination it takes these steps:
 
 trial     a half-open instance that may get a trial call comes first  (trial_calls)
-group     of the share that the call has drawn, or the next group
-side      the caller's zone, or the other zones                       (choosing)
-policy    picks one; again if that one is not allowed                 (balancing)
+group     draw a share of the traffic split; take its instances, or the next share's
+side      choose between the caller's zone and the other zones        (choosing)
+policy    pick an instance; pick again if it is not allowed           (balancing)
 """
 
 from collections.abc import Callable, Collection
@@ -45,9 +46,11 @@ from registry.selection.destinations import (
 from registry.selection.pools import ROUND_ROBIN, PickPool, ServicePools, address_of
 from registry.selection.results import key_hash_of
 
-# The balancing policies that use the calls in flight. Their responses show that number.
+# The balancing policies that choose by the number of calls in flight. With these
+# policies, the response to a pick includes that number.
 BY_LOAD = frozenset(("least_connections", "p2c", "adaptive"))
-# How often plain picks look for skipped instances.
+# How often the round-robin shortcut (``Picker.plain``) checks whether this replica is
+# skipping an instance because of connect errors.
 LOOK_EACH_S = 0.25
 
 _NONE: frozenset[str] = frozenset()
@@ -55,7 +58,7 @@ _PLAIN = CallKind(EVERY)
 
 
 class _Trial(Choice, frozen=True, gc=False):
-    """The choice of a half-open instance, with its permit."""
+    """A half-open instance that was chosen for a trial call, with the call's lease."""
 
     lease: PickLease
 
@@ -91,10 +94,10 @@ class Picker:
         leases.released = self.pools.released
 
     def pick(self, wanted: PickRequest, user: str = "") -> Picked:
-        """Pick an instance. A lease counts for ``user``.
+        """Pick an instance. If the caller asks for a lease, it counts against ``user``.
 
-        Raises UnknownService, NoAvailableInstance, InvalidField (the policy needs a
-        key), or Overloaded (too many leases).
+        Raises UnknownService, NoAvailableInstance, InvalidField (the balancing policy
+        needs a routing key), or Overloaded (too many leases).
         """
         choice = self._choose(wanted)
         picked = self._picked(choice, wanted, user)
@@ -129,16 +132,16 @@ class Picker:
         return None if service.has_skipped else pool
 
     def picked_plainly(self, name: str, index: int, instance: Instance) -> Picked:
-        """Return the pick of an instance from ``plain``."""
+        """Build the result for an instance taken from the pool that ``plain`` gave."""
         weight = float(instance.registration.weight or 1)
         retry = self._catalog.policies.in_force(name).retry
         return Picked(name, index, ROUND_ROBIN, instance, weight, retry)
 
     def permit_ahead(self, name: str, instances: Collection[str]) -> PickLease | None:
-        """Lease a trial call ahead, for a client that picks instances by itself.
+        """Reserve a trial call in advance, for a client that picks instances itself.
 
         The call goes to one of ``instances``. Returns None if this replica has no
-        permit now. Raises Overloaded.
+        permit for such a trial call now. Raises Overloaded.
         """
         if name not in self._permits:
             return None
@@ -172,7 +175,10 @@ class Picker:
         wanted: PickRequest,
         now_s: float,
     ) -> Choice:
-        """Choose from the destinations after the first, or raise why there is none."""
+        """Choose from the fallback destinations, as the first gave no instance.
+
+        Raises UnknownService or NoAvailableInstance if no fallback has an instance.
+        """
         is_fresh, services = wanted.is_fresh or wanted.is_explained, {own.name: own}
 
         def find(name: str) -> Callee | None:
@@ -185,7 +191,8 @@ class Picker:
         own.count()
         tried: dict[str, Destination] = {}
         for destination in destinations_after(first, own.callee, call, find, vacated):
-            # The stale pool may lack an instance that could take the call.
+            # The cached pool is out of date and may lack an instance that could take
+            # the call. Choose again from current pools before falling back.
             if service.is_stale:
                 return self._choose(replace(wanted, is_fresh=True))
             service = services[destination.name]
@@ -209,7 +216,8 @@ class Picker:
         if policy in NEED_KEYS and not key:
             if name == wanted.name:
                 raise InvalidField(f"key is missing: {policy} needs it", field="key")
-            # The caller asked for another service, and so gave no routing key.
+            # This is a failover service. The caller could not know that its balancing
+            # policy needs a routing key, so use round robin.
             policy = ROUND_ROBIN
         share = at.split.draw(key, self._random)
         excluded = self._addresses(name, wanted.exclude) if wanted.exclude else _NONE
@@ -221,7 +229,9 @@ class Picker:
         if usual is None:
             return None
         if service.is_stale:
-            # Stale pools serve only the drawn share, or a release's proven versions.
+            # An out-of-date pool may serve only the share of the split that the call
+            # drew or, during a release, the proven versions. For any other group,
+            # return None, so that the pick is repeated with current pools.
             is_meant = usual.share == share or (at.split.is_release and not usual.risk)
             if usual.is_panic or not is_meant:
                 return None
@@ -243,7 +253,7 @@ class Picker:
         excluded: frozenset[str],
         now_s: float,
     ) -> Choice | None:
-        """Use a trial call for this request, if one is left for a suitable instance."""
+        """Make this request a trial call, if a suitable instance has a permit left."""
 
         def is_suitable(instance: Instance) -> bool:
             is_allowed = address_of(key_of(instance.registration)) not in excluded
@@ -299,7 +309,8 @@ class Picker:
             ):
                 place = registration.host, registration.port
             if place is not None:
-                # A stand-in is not stored, and has the canonical text of its host.
+                # A stand-in is not in the store of instances, so build its key here.
+                # Such keys use the canonical form of the host.
                 stand_in = ServiceName(name), canonical_host(place[0]), place[1]
                 keys = self._catalog.instances.keys_of(name, *place) or [stand_in]
                 addresses.update(map(address_of, keys))

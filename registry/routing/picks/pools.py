@@ -1,4 +1,4 @@
-"""The pools of all services that a replica picks from. Bounded."""
+"""A bounded cache of pools: the lists of instances that picks choose from."""
 
 from collections import OrderedDict
 from collections.abc import Callable
@@ -12,8 +12,8 @@ from registry.selection.destinations import Callee
 from registry.selection.pools import ServicePools, address_of
 
 MAX_POOLS = 20_000
-# The instances in all pools together. Beyond either limit, the pools of the service
-# that was picked from longest ago are dropped.
+# The most instances in all pools together. Beyond this limit or ``MAX_POOLS``, the
+# pools of the least recently used service are dropped.
 MAX_CANDIDATES = 300_000
 # The approximate memory of a service, a pool and a candidate.
 SERVICE_BYTES, POOL_BYTES, CANDIDATE_BYTES = 2_500, 2_300, 200
@@ -51,7 +51,7 @@ class Pools:
     def of(
         self, name: str, now_s: float, *, is_fresh: bool = False
     ) -> ServicePools | None:
-        """Return the pools of a service; None without instances and a failover.
+        """Return a service's pools; None if it has neither instances nor a failover.
 
         The pools of a large service may be stale for a moment, unless ``is_fresh``.
         """
@@ -80,7 +80,8 @@ class Pools:
                 shown=self._catalog.instance_at,
                 resized=self._resize,
             )
-        # Without instances, a service has no index that would tell of a change.
+        # Compare the view and the policy themselves: a service without instances has no
+        # log index that would show a change.
         if view is not service.callee.view or policy is not service.policy:
             service.update(Callee(name, view, policy, former=service.callee), now_s)
         service.is_stale = False
@@ -97,7 +98,9 @@ class Pools:
     def forget(self, name: str) -> None:
         """Drop the pools of a service.
 
-        A service with instances keeps its balancers if new ones would repeat a pick.
+        A service that has instances keeps its balancers unless all of them are round
+        robin, which starts at a random instance. Other balancers could repeat their
+        first picks after each restart.
         """
         if (service := self._services.get(name)) is not None:
             service.clear()

@@ -19,7 +19,7 @@ class PickRequest:
     """What a caller asks for."""
 
     name: str
-    # Empty: the service's policy decides.
+    # The load balancing strategy. If it is empty, the service's policy decides.
     policy: str = ""
     # The routing key, such as a user or session: the same key is routed the same way.
     key: str = ""
@@ -36,8 +36,8 @@ class PickRequest:
     # How long the call counts as in flight without a report. With 0, it is not counted.
     lease_ms: int = 0
     is_explained: bool = False
-    # If True, no stale pool is used: every instance registered so far must be a
-    # candidate.
+    # If True, the pick may not use an out-of-date cache of the instances: every
+    # instance registered so far must be considered.
     is_fresh: bool = False
 
 
@@ -56,7 +56,8 @@ class Picked(msgspec.Struct, frozen=True, gc=False):
     """The instance to call, and what the caller should know about it."""
 
     service: str
-    # The index of the service's last change that the pick considered; see `pools`.
+    # The log index of the service's last change that the pick considered. It can lag
+    # for a moment, as the instances of large services are cached (`pools.py`).
     index: int
     policy: str
     instance: Instance
@@ -69,6 +70,6 @@ class Picked(msgspec.Struct, frozen=True, gc=False):
     in_flight: int | None = None
     alternates: tuple[Instance, ...] = ()
     lease: PickLease | None = None
-    # The service that was asked for, if it had no instance to pick.
+    # After a failover, the service that the caller asked for; otherwise empty.
     failover_from: str = ""
     candidacies: tuple[Candidacy, ...] = ()

@@ -12,14 +12,14 @@ from registry.catalog.records import key_of
 from registry.model import ServiceName, Status
 from registry.replication.context import ReplicaContext
 
-# The longest slow start; older times are not needed.
+# The longest slow start that a policy can set. Start times older than this are dropped.
 MAX_S = 3_600.0
 # Old times are dropped each time that this many new ones have been added.
 CLEAN_EACH = 1_000
 
 
 class SlowStart(Listener):
-    """Follows only services with a slow start in their policy.
+    """Records when instances became available, in services that use slow start.
 
     Invariant: all instances in ``_since`` are in ``_available``.
     """
@@ -35,7 +35,7 @@ class SlowStart(Listener):
         context.listen(self)
 
     def restored(self) -> None:
-        """Follow the catalog of a snapshot; none of its instances is starting."""
+        """Start over from a restored snapshot, whose instances get no slow start."""
         self._since.clear()
         self._available.clear()
         for name in self._catalog.policies.names():
@@ -46,7 +46,10 @@ class SlowStart(Listener):
         return self._since.get(key)
 
     def policy_changed(self, name: ServiceName) -> None:
-        """Begin or stop following a service. Its present instances are not starting."""
+        """Begin or stop tracking a service, as its policy turns slow start on or off.
+
+        Instances that are already available when tracking begins get no slow start.
+        """
         if self._catalog.policies.in_force(name).balancing.slow_start_ms <= 0:
             for key in self._available.pop(name, ()):
                 self._since.pop(key, None)
@@ -69,7 +72,7 @@ class SlowStart(Listener):
                 available.add(key)
                 if (
                     is_new is None
-                ):  # Until it has caught up, a replica replays the past.
+                ):  # Old log entries, replayed to catch up, begin no slow start.
                     is_new = self._context.view().caught_up
                 if is_new:
                     self._since[key] = self._context.clock.now_s()

@@ -1,7 +1,8 @@
 """The trial calls to half-open instances that this replica may make.
 
 The transition to half open deals permits to the replicas. A permit stands for one call
-in flight, and is never copied, so R3 holds wherever it goes:
+in flight, and is never copied. So invariant R3 holds: at most ``half_open_permits``
+trial calls are in flight in the whole cluster. A permit has these states:
 
     dealt --> idle --a pick--> in flight --failed, or no report--> gone
               ^ | ^               |
@@ -22,7 +23,7 @@ A replica that was stopped, was partitioned or has just started may apply a tran
 late. Its permits would then overlap with the next round, or were already used before
 its restart, so it takes no part in that round. A replica that has kept up with the log
 for ``LATE_S`` without a break cannot be later than ``LATE_S``, and the leader waits
-that long.
+that much longer before it begins the next round.
 """
 
 import math
@@ -56,12 +57,14 @@ class Deal:
     epoch: int
     # The number of idle permits.
     left: int
-    # Until when a trial call may begin, and when all must have ended.
+    # A trial call may begin until ``until_s``. All trial calls of the round must have
+    # ended by ``ends_s``.
     until_s: float
     ends_s: float
     round_s: float
     passed: int = 0
-    # When a pick could last have gone to the instance.
+    # The last time that a pick on this replica could have used a permit for the
+    # instance. A replica gives its permits away only if that was a while ago.
     wanted_s: float = -math.inf
     asks_from_s: float = -math.inf
 
@@ -75,7 +78,10 @@ class Deal:
 
 
 class TrialPermits(Listener):
-    """Bounded by the number of half-open instances."""
+    """Holds this replica's permits for trial calls to half-open instances.
+
+    Its memory is bounded by the number of half-open instances.
+    """
 
     def __init__(self, context: ReplicaContext, steady_s: Callable[[], float]) -> None:
         """``steady_s()``: how long this replica has kept up with the log."""
@@ -98,10 +104,11 @@ class TrialPermits(Listener):
     def find(
         self, name: str, now_s: float, is_suitable: Callable[[Instance], bool]
     ) -> tuple[Deal, Instance] | None:
-        """Return an instance with a permit, without using the permit up.
+        """Find a half-open instance for which this replica has an idle trial permit.
 
-        ``is_suitable``: whether the pick could go to an instance. If a suitable one has
-        no permit here, the other replicas are asked for theirs.
+        The permit stays idle until ``use`` is called. ``is_suitable`` says whether the
+        pick could go to an instance. If a suitable instance has no permit here, the
+        other replicas are asked for theirs.
         """
         deals = self._deals.get(name, {})
         some = list(islice(deals.values(), MAX_PER_PICK))
@@ -113,7 +120,7 @@ class TrialPermits(Listener):
     def find_at(
         self, name: str, now_s: float, addresses: Collection[str]
     ) -> tuple[Deal, Instance] | None:
-        """Like ``find``, for the instances at these addresses."""
+        """Find a half-open instance with an idle permit among these addresses."""
         deals = self._deals.get(name, {}).values()
         some = [deal for deal in deals if address_of(deal.key) in addresses]
         return self._first(some, now_s, lambda _: True)
@@ -139,14 +146,18 @@ class TrialPermits(Listener):
         return None
 
     def use(self, deal: Deal, *, is_ahead: bool = False) -> None:
-        """Use one permit that ``find`` returned. ``is_ahead``: see ``PickLease``."""
+        """Use one permit that ``find`` returned.
+
+        ``is_ahead`` means that a client has fetched the permit in advance, and may
+        never make the call.
+        """
         deal.left -= 1
         # Ask for no more permits until the report comes: a caller that never reports
         # would waste them all. A permit that was fetched ahead may just stay unused.
         deal.asks_from_s = self._clock.now_s() + ASK_EACH_S if is_ahead else math.inf
 
     def ended(self, lease: PickLease, counts: Counts) -> None:
-        """Take note of the report on a trial call."""
+        """Handle the report of a trial call: a success frees its permit for reuse."""
         deal = self._deal(lease.key, lease.epoch)
         if deal is None or counts.expired:
             return
@@ -161,7 +172,7 @@ class TrialPermits(Listener):
         deal.until_s = max(deal.until_s, deal.ends_s - max(deal.quarter_s, took_s))
 
     def heard(self, position: int, command: Outcomes) -> None:
-        """Take the permits that are given to this replica, and give idle ones away."""
+        """Accept permits from other replicas, and give them idle permits on request."""
         if not self._deals or command.replica == self._node_id:
             return
         now_s = self._clock.now_s()

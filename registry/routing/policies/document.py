@@ -11,15 +11,16 @@ from registry.catalog.policies.policy import DEFAULT, Policy
 
 Document = dict[str, object]
 
-# The defaults of the fields that 0.5.0 does not know.
+# The defaults of the policy fields that were added after version 0.5.0.
 _NEWER: Document = {"breaker": {"compare": True}, "timeout_ms": 0, "explicit": []}
 
 
 def full(policy: Policy) -> Document:
     """Return the document of a policy, with all defaults.
 
-    Empty fields of routes are left out, as they mean no condition. So are the newer
-    fields while they have their defaults, as an older replica would refuse them.
+    Empty fields of routes are left out, as they mean no condition. Fields added after
+    version 0.5.0 are left out while they have their defaults, as an older replica would
+    refuse them.
     """
     document = _fields_of(policy)
     document["routes"] = [_without_empty(_fields_of(route)) for route in policy.routes]

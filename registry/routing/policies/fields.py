@@ -1,8 +1,8 @@
-"""The lists and objects of a policy document. Pure.
+"""Validators (``Kind``) for the lists and objects of a policy document. Pure.
 
-Other request bodies are refused at their first mistake. The kinds in this file keep
-checking, so that an author can correct all mistakes at once: their context is the list
-of mistakes.
+Other request bodies are refused at their first mistake. These validators keep checking,
+so that an author can correct all mistakes at once. They add each mistake to a list,
+which they get as the last argument of ``check``.
 """
 
 from collections.abc import Callable, Iterable
@@ -16,7 +16,7 @@ from registry.errors import InvalidField
 from registry.fields import Field, Kind, invalid, list_schema, map_schema, object_schema
 from registry.parsing.spelling import Names
 
-# How much of an unknown name a mistake shows.
+# The most characters of a field's name that an error message shows.
 MAX_SHOWN_CHARS = 64
 # How many mistakes are listed; the others are only counted.
 MAX_MISTAKES = 50
@@ -32,7 +32,7 @@ def _checked(kind: Kind[Any], value: object, path: str, mistakes: list[str]) -> 
 
 
 def many(item: Kind[Any], max_items: int) -> Kind[tuple[object, ...]]:
-    """Return the kind of a list."""
+    """Return a validator for a list of at most ``max_items`` items."""
 
     def check(value: object, path: str, mistakes: list[str]) -> tuple[object, ...]:
         if not isinstance(value, list) or len(value) > max_items:
@@ -45,12 +45,12 @@ def many(item: Kind[Any], max_items: int) -> Kind[tuple[object, ...]]:
 
 
 def once_each(item: Kind[Any], max_items: int) -> Kind[tuple[object, ...]]:
-    """Return the kind of a list, from which duplicates are removed."""
+    """Return a validator for a list, which also removes duplicates."""
     return many(item, max_items).then(lambda items: tuple(dict.fromkeys(items)))
 
 
 def named(item: Kind[Any], max_keys: int) -> Kind[dict[str, object]]:
-    """Return the kind of an object with any names."""
+    """Return a validator for a JSON object whose keys the author chooses."""
     longest = limits.MAX_METADATA_KEY_LENGTH
 
     def check(value: object, path: str, mistakes: list[str]) -> dict[str, object]:
@@ -71,7 +71,7 @@ def struct(
     *table: Field[Any],
     conflicts: Callable[[Any], Iterable[str]] = lambda made: (),
 ) -> Kind[object]:
-    """Return the kind of an object with fixed names. Null means absent.
+    """Return a validator for an object with fixed fields. A null field is absent.
 
     The defaults are those of the type ``made_as``. ``conflicts`` finds mistakes that
     concern several fields, once each of them is valid.
@@ -131,12 +131,13 @@ def struct(
 
 
 def _with_default(field: Field[Any], default: object) -> Field[Any]:
-    """Return a row whose schema shows the default."""
+    """Return a copy of a field whose JSON schema includes the default value."""
     schema = field.kind.schema
     if default is None:
         schema = {"anyOf": [schema, {"type": "null"}]}
     elif isinstance(default, str | int | float | tuple) and default not in ("", ()):
-        # An object has no default here, because its fields show theirs.
+        # Nested objects get no default in the schema, because each of their fields
+        # shows its own default.
         schema = {**schema, "default": msgspec.to_builtins(default)}
     return replace(field, kind=Kind(field.kind.check, schema))
 

@@ -1,4 +1,4 @@
-"""The last policies of a service as clients see them."""
+"""The history of a service's policy, in the form that clients get."""
 
 from collections.abc import Callable, Iterator
 
@@ -22,7 +22,8 @@ def history_of(
 ) -> PolicyChanges:
     """Return a service's policy history, newest first.
 
-    ``author`` turns a token's name into what the client may see.
+    ``author`` takes the name of the token that made a change, and returns the name that
+    this client may see.
     """
     kept = catalog.policies.changes(name)
     changes = [

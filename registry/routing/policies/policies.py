@@ -1,8 +1,8 @@
 """Reads and changes the policies of services. The service need not exist yet.
 
-A policy is identified by the position of its command; 0 means the default policy. A
-change can name the position that it expects, and is refused if the policy has changed
-since.
+A policy is identified by the log position of the command that set it; 0 means the
+default policy. A change can name the position that it expects, and is refused if the
+policy has changed since.
 """
 
 from contextlib import nullcontext
@@ -28,15 +28,17 @@ from registry.routing.policies.rules import read
 from registry.wire.versions import feature_is_off
 from registry.wording.enumerations import in_words
 
-# The ``expected`` position of a change that replaces any policy.
+# Pass this as ``expected`` to replace the policy without checking whether it has
+# changed since it was read.
 WHATEVER = -1
-# The position of the default policy.
+# The log position that stands for the default policy: the service has no policy of its
+# own.
 NONE = 0
 
 
 @dataclass(frozen=True, slots=True)
 class PolicyWritten:
-    """A change that took effect: the new position, and its log index."""
+    """A policy change that took effect, with its log position and its log index."""
 
     position: int
     index: int
@@ -68,7 +70,7 @@ class Policies:
 
     @property
     def index(self) -> int:
-        """The log index of this replica's answers."""
+        """The log index that this replica's catalog has reached."""
         return self._catalog.index
 
     def get(self, name: ServiceName) -> PolicyRecord | None:
@@ -87,9 +89,10 @@ class Policies:
         restores: int | None = None,
         user: str = "",
     ) -> PolicyWritten:
-        """Replace the expected policy of a service; None returns to the default.
+        """Set a service's policy; None returns the service to the default policy.
 
-        Raises PolicyChanged, TooManyPolicies, or UpgradePending.
+        ``expected`` is the log position that the current policy must have. Raises
+        PolicyChanged, TooManyPolicies, or UpgradePending.
         """
         is_linked = policy is not None and any(map(is_remote, policy.failover))
         if is_linked and not (rules := self._proposals.agreed_rules()).links:
@@ -157,9 +160,9 @@ class Policies:
     async def note_applied(
         self, name: ServiceName, route: Route | None, expected: int, deadline_s: float
     ) -> int:
-        """Record the default route of an applied file, and return the log index.
+        """Record the default route of a file that ``registry apply`` has applied.
 
-        Raises PolicyChanged, or UpgradePending.
+        Returns the log index of the write. Raises PolicyChanged, or UpgradePending.
         """
         at_ms = self._clock.wall_ms()
         command = NoteApplied(name=name, route=route, expected=expected, at_ms=at_ms)
@@ -169,10 +172,10 @@ class Policies:
         return proposed.index
 
     def former(self, name: ServiceName, to: int, latest: int | None) -> PolicyChange:
-        """Return the change at a position of a service's history.
+        """Return the change at the log position ``to`` in a service's policy history.
 
-        Raises PolicyChanged if that change is no longer kept, or if ``latest`` is not
-        the position of the last change.
+        Raises PolicyChanged if that change is no longer kept, or if ``latest`` is given
+        and is not the log position of the last change.
         """
         kept = self._catalog.policies.changes(name)
         if kept and latest not in (None, kept[-1].position):
@@ -191,7 +194,10 @@ class Policies:
         deadline_s: float,
         by: str,
     ) -> PolicyWritten:
-        """Bring a former policy back, with its release. Raises like ``put``."""
+        """Bring back a former policy, with the state that its canary release had.
+
+        Raises PolicyChanged, TooManyPolicies, or UpgradePending.
+        """
         if expected == WHATEVER:
             record = self.get(name)
             expected = NONE if record is None else record.position
@@ -206,7 +212,7 @@ class Policies:
         )
 
     def has_restored(self, name: ServiceName, position: int) -> bool:
-        """True if the last change by a person has brought this policy back."""
+        """True if the last manual change restored the policy from this log position."""
         newest_first = reversed(self._catalog.policies.changes(name))
         last = next((one for one in newest_first if not one.is_automatic), None)
         return last is not None and last.restores == position

@@ -27,12 +27,12 @@ MAX_WARNINGS = 20
 
 
 class Previewer:
-    """Previews one policy. A large service takes long, so this pauses in between."""
+    """Previews one policy. It yields to the event loop, as large services take long."""
 
     def __init__(
         self, context: ReplicaContext, name: str, policy: Policy, strategy: str
     ) -> None:
-        """``strategy`` balances the calls if the policy names none."""
+        """``strategy`` is the load balancing strategy if the policy sets none."""
         self._catalog, self._lane = context.catalog, context.pacer.lane("previews")
         self._name, self._policy, self._strategy = name, policy, strategy
         self._present = self._catalog.policies.in_force(name)
@@ -49,7 +49,10 @@ class Previewer:
         )
 
     async def preview(self, position: int | None = None) -> PolicyPreview:
-        """Return the preview. For an undo, ``position`` names the former policy."""
+        """Return the preview.
+
+        For an undo, ``position`` is the log position of the policy to bring back.
+        """
         routes: list[RoutePreview] = []
         warnings: list[str] = []
         if self._ends_release:
@@ -85,7 +88,10 @@ class Previewer:
         return PolicyPreview(self._name, changes, routes, warnings[:MAX_WARNINGS])
 
     def _without_listed(self, routes: list[RoutePreview]) -> Iterator[str]:
-        """Say where the calls go, and then name the routes whose calls differ."""
+        """Warn that no instance is listed, and say where the calls go instead.
+
+        The default route comes first, then each route whose calls go elsewhere.
+        """
         usual = routes[-1]
         for one in (usual, *(r for r in routes if r.failover != usual.failover)):
             calls, fate = calls_text(Route(one.match)), _fate({}, one.failover)

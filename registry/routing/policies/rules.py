@@ -50,7 +50,7 @@ from registry.routing.policies.fields import (
     struct,
 )
 
-# The size of a policy as JSON, without defaults.
+# The largest size of a policy as JSON, not counting fields that have their defaults.
 MAX_POLICY_BYTES = 16 * 1024
 MAX_ROUTES, MAX_SHARES, MAX_MATCH, MAX_FAILOVER = 32, 16, 16, 3
 # The most items in a list of statuses or errors.
@@ -61,8 +61,8 @@ MAX_ATTRIBUTE_LENGTH = 256
 RETRIED = ("connect_error", "reset", "timeout", "rejected")
 
 _HOUR_MS, _DAY_MS = 3_600_000, 86_400_000
-# A trial permit may be used in the first half of ``half_open_timeout_ms``, and its call
-# takes the second half.
+# The lower limit of ``half_open_timeout_ms``. A trial call may begin in the first half
+# of that time, and needs the second half to finish.
 _MIN_HALF_OPEN_MS = 2_000
 _MIN_BUCKET_MS = 100
 _SIZES = {WindowType.TIME: (1_000, _HOUR_MS), WindowType.COUNT: (1, 10_000)}

@@ -1,4 +1,4 @@
-"""Finds the destination that takes the calls of a route, for answers about versions."""
+"""Finds the service that gets a route's calls, to report each version's share."""
 
 from registry.budgets.pacer import Lane
 from registry.catalog.policies.policy_texts import Conditions
@@ -11,11 +11,15 @@ from registry.selection.lookups import destinations_in
 async def paced_taker(
     catalog: Catalog, service: Callee, conditions: Conditions, lane: Lane
 ) -> Destination | None:
-    """Like ``taker``, but it pauses, as a policy may have hundreds of subsets."""
+    """Return the first destination that has instances for a route's calls, or None.
+
+    Unlike ``destinations.taker``, this yields to the event loop between subsets, as a
+    policy may have hundreds of them.
+    """
     call = CallKind(attributes=dict(conditions))
     for found in destinations_in(catalog, service, call):
         for share in found.split.substitutes:
-            found.group(share)  # Looks at every instance, and keeps the result.
+            found.group(share)  # Scans all instances, and caches the share's group.
             await lane.pause()
         if not found.is_empty:
             return found

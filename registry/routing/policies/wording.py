@@ -1,4 +1,4 @@
-"""A policy, and a change of it, in sentences. Pure."""
+"""Describes policies and their changes in English sentences. Pure."""
 
 from collections.abc import Iterator, Mapping
 
@@ -28,7 +28,7 @@ def ending(before: Release | None, after: Release | None = None) -> list[str]:
 
 
 def changes(before: Policy, after: Policy) -> list[str]:
-    """Say what differs, in the present tense. The list is empty if nothing does."""
+    """Return a sentence for each difference between two policies."""
     said = [_route_change(*pair, after) for pair in texts.changed_routes(before, after)]
     if texts.is_reordered(before, after):
         said.append("The routes have another order.")
@@ -42,7 +42,7 @@ def changes(before: Policy, after: Policy) -> list[str]:
 
 
 def described(policy: Policy) -> list[str]:
-    """Say all that differs from the defaults."""
+    """Describe a policy's routes, and its settings that differ from the defaults."""
     routes = texts.routes_of(policy).values() if policy.routes else ()
     return [*(route_sentence(route, policy) for route in routes), *settings(policy)]
 
@@ -61,7 +61,10 @@ def settings(policy: Policy) -> Iterator[str]:
 
 
 def calls_of(route: Route, policy: Policy, *, is_first: bool = False) -> str:
-    """Name the calls of a route. ``is_first``: at the beginning of a sentence."""
+    """Return a phrase for the calls that a route matches, such as "other calls".
+
+    ``is_first`` capitalizes the phrase, for the beginning of a sentence.
+    """
     calls = texts.calls_text(route)
     if not route.match and any(one.match for one in policy.routes):
         calls = "other calls"
@@ -69,7 +72,7 @@ def calls_of(route: Route, policy: Policy, *, is_first: bool = False) -> str:
 
 
 def version_text(version: str) -> str:
-    """Name a version; the empty one stands for the instances without any."""
+    """Return a phrase for a version; "" stands for instances without a version."""
     return f"version {version}" if version else "instances without a version"
 
 
