@@ -101,7 +101,7 @@ def best_host(routes: Iterable[NetworkRoute]) -> str:
        own URLs first
     4. IPv4
 
-    >>> best_host([Route("::1"), Route("10.0.0.7"), Route("10.0.0.7")])
+    >>> best_host([*map(NetworkRoute, ("::1", "10.0.0.7", "10.0.0.7"))])
     '10.0.0.7'
     """
     known = list(routes)
