@@ -77,6 +77,11 @@ class SmallService:
             with contextlib.suppress(ConnectionError):
                 await writer.wait_closed()
 
+    def stop_accepting(self) -> None:
+        """Call this a turn before ``close``, or asyncio may leak a new connection."""
+        for listener in self._server.sockets if self._server else ():
+            asyncio.get_running_loop().remove_reader(listener.fileno())
+
     def close(self) -> None:
         """Listen no more, and break what is connected."""
         if self._server is not None:
@@ -122,6 +127,9 @@ class SmallServices:
             await service.open()
         self._is_open.set()
         await self._over.wait()
+        for service in self.services:
+            service.stop_accepting()
+        await asyncio.sleep(0)
         while True:  # A connection that was just accepted is not open yet.
             for service in self.services:
                 service.close()
