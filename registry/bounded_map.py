@@ -14,7 +14,7 @@ V = TypeVar("V")
 class BoundedMap(OrderedDict[K, V]):
     """Keeps the ``most`` entries that were ``put`` last, the oldest first."""
 
-    # Of all maps in this process.
+    # The number of entries that all maps in this process have evicted.
     evictions: ClassVar[int] = 0
 
     def __init__(self, most: int) -> None:

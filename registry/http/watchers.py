@@ -44,8 +44,8 @@ MEMORY_SHARE = 0.95
 # The memory is measured again after so many bytes to streams. If it is running out,
 # the heaviest user loses its streams for so long.
 MEASURE_EACH_BYTES, SHEDS_FOR_S = 1024**2, 0.5
-# Of so many clients in a race, one learns of a change first, and the others so much
-# later. Fewer all learn at once, as one of two may be the holder that watches its lock.
+# If at least CROWD clients wait for a lock, one is woken first, and the others after
+# HEAD_START_S. Two clients are woken together, because one may be the lock's holder.
 CROWD, HEAD_START_S = 3, 0.025
 # Changes of tokens are polled for, as another thread reads their file.
 CHECK_TOKENS_S = 0.1

@@ -26,9 +26,7 @@ COLUMNS = ("time", "replica", "who", "from", "result", "request", "details")
     help="Only changes that need an administrator, operations such as drains and"
     " policies, other writes, or refusals.",
 )
-@click.option(
-    "--since", type=WholeSeconds(min=1), metavar="TIME", help="An age, such as 2h."
-)
+@click.option("--since", type=WholeSeconds(min=1), help="An age, such as 2h.")
 @click.option(
     "--limit",
     metavar="NUMBER",

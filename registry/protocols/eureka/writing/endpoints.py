@@ -45,7 +45,7 @@ class Writes:
     def __init__(self, context: Context, id_behind: IdBehind) -> None:
         self._context = context
         self._id_behind = id_behind
-        # When a heartbeat arrived that is committed by now.
+        # The arrival time of the heartbeat that was committed last.
         self._renewed_s = -inf
 
     def routes(self) -> list[Route]:
@@ -167,7 +167,10 @@ class Writes:
         return writer
 
     def _refuse_if_cut_off(self) -> None:
-        """Spring abandons a heartbeat that outlasts its interval, and stays here."""
+        """Refuse at once if this replica is partitioned, so that clients try another.
+
+        Spring abandons a heartbeat that outlasts its interval, and keeps this replica.
+        """
         context = self._context
         if not context.registrar.is_holding():  # This spares a costly look at the view.
             longest_s = context.config.request_deadline_seconds

@@ -61,6 +61,7 @@ async def warm(steps, **given):
             for step in scripts.pop(0) if scripts else [OK]:
                 if step == CLOSE:
                     return
+                # The pause only makes each step arrive as a read of its own.
                 await (reader.read() if step == HANG else asyncio.sleep(0.01))
                 writer.write(b"" if step == HANG else step)
 
@@ -78,7 +79,7 @@ async def effects(pieces, steps, responses, **given):
     async with warm(steps, **given) as (proxy, reader, writer, seen, log):
         for piece in pieces:
             writer.write(piece)
-            await asyncio.sleep(0.003)
+            await asyncio.sleep(0.003)  # So that each piece is a read of its own.
         received = b""
         for _ in range(responses):
             head = await reader.readuntil(END_OF_HEAD)
