@@ -34,12 +34,14 @@ from registry.client.locking.locks import Locks, Run
 from registry.client.presence.signals import DEPARTURES
 from registry.client.presence.unentered import Reminder
 
-# If a block keeps running after its cancellation, it is cancelled again after this
-# share of the TTL, or shortly before the lock can pass on, whichever is later.
+# A block may keep running after the loss of its lock has cancelled it. It is then
+# cancelled again after this share of the TTL, or shortly before the registry can give
+# the lock to another client, whichever is later.
 AGAIN_SHARE = 1 / 5
 _SIGNAL_LOOK_S = 0.05
 
-# A factory that creates the contender with the given ``on_change`` callback.
+# Creates a ``Contender``: the object that waits for a lock, holds it and releases it.
+# The second argument becomes the contender's ``on_change`` callback.
 NewContender = Callable[[Locks, Callable[[Lock], None]], Contender]
 
 _log = logging.getLogger("registry.client")
@@ -53,7 +55,10 @@ _nesting = _Nesting()
 
 
 class LockBlock:
-    """A single-use lock block: ``async with`` for AsyncRegistry, else ``with``."""
+    """The context manager that holds a lock while its block runs. Single use.
+
+    Use ``async with`` for ``AsyncRegistry``, and ``with`` for ``Registry``.
+    """
 
     def __init__(
         self,
@@ -64,7 +69,7 @@ class LockBlock:
         wait_s: float | None,
         is_election: bool = False,
     ) -> None:
-        """``call`` is the method that the program has called, for messages."""
+        """``call`` names the method that the program called; error messages show it."""
         self._call = call
         self._locks = locks
         self._new = new
@@ -148,8 +153,10 @@ class LockBlock:
                         with suppress(ClientClosed):
                             run(contender.release())
         except (LockLost, ClientClosed):
-            # Only the outermost block waits for the signal. The signal is held until
-            # the outer blocks end, and they need this error to end.
+            # After a SIGTERM, delay this error until the program has got the signal, so
+            # that it ends without a traceback. Only the outermost lock block may wait
+            # here: the library holds the signal back until the outer blocks have ended,
+            # and it is this error that ends them.
             while _nesting.depth == 1 and DEPARTURES.holds_signal:
                 time.sleep(_SIGNAL_LOOK_S)
             raise
@@ -162,16 +169,19 @@ class LockBlock:
         async def stop() -> None:
             await asyncio.wait([contender.stop("the process has got SIGTERM")])
 
-        if self._is_election:  # The candidate is stopped when its registration leaves.
+        if self._is_election:
+            # An election needs no SIGTERM hook of its own: its candidate is stopped
+            # when the instance deregisters.
             return nullcontext()
         return DEPARTURES.last(stop, loop, within_s=STOP_S)
 
 
 class _Canceller:
-    """Cancels a block's task when the lock is lost, and raises LockLost instead.
+    """Cancels the task in a lock's block when the lock is lost.
 
-    It counts its cancellations like ``asyncio.timeout``, so cancellations from other
-    sources pass through.
+    The block then raises LockLost instead of CancelledError. Like ``asyncio.timeout``,
+    this class counts its own cancellations, so a cancellation from another source still
+    raises CancelledError.
     """
 
     def __init__(self) -> None:

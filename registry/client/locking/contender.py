@@ -68,7 +68,7 @@ class Group:
 
     def __init__(self) -> None:
         self.members: set[Contender] = set()
-        # Why the group has ended; empty until then.
+        # Why the group has ended; empty while it has not ended.
         self.why_ended = ""
 
     def end(self, why: str) -> list[asyncio.Future[None]]:
@@ -82,7 +82,11 @@ class Group:
 
 
 class Contender:
-    """Call ``acquire`` until it succeeds, and in any case ``release`` at the end."""
+    """Waits for a lock, renews it while it is held, and releases it.
+
+    Call ``acquire`` until it succeeds. Always call ``release`` at the end, even if
+    ``acquire`` never succeeded.
+    """
 
     def __init__(
         self,
@@ -96,10 +100,13 @@ class Contender:
         on_change: Callable[[Lock], None] = lambda _lock: None,
         groups: Sequence[Group] = (),
     ) -> None:
-        """``on_change`` is called on the loop after each renewal, and at a loss.
+        """Prepare to ask for the lock ``name``. Raises InvalidRequest.
 
-        If ``on_change`` raises, the lock is lost. If ``address`` returns an address, a
-        candidate leads only while its id is registered there. Raises InvalidRequest.
+        ``on_change`` is called on the event loop after each renewal, and when the lock
+        is lost. If it raises an exception, the lock is lost.
+
+        In an election, ``service_id`` is the candidate. If ``address()`` is not empty,
+        the candidate leads only while that id is registered at that address.
         """
         _check_name(name, is_election=bool(service_id))
         self._requests = requests
@@ -120,11 +127,11 @@ class Contender:
         self._groups = groups
         self._pid = os.getpid()
         self._lock: Lock | None = None
-        # The replica that has answered last.
+        # The URL of the replica that answered last.
         self._url = ""
         # True once a request for the lock may have succeeded.
         self._may_hold = False
-        # Why the contender has stopped waiting and renewing; empty until then.
+        # Why the contender has stopped waiting and renewing; empty while it is active.
         self._why_ended = ""
         self._doubt = asyncio.Event()
         # The tasks that wait for the lock, or that renew and watch it.
@@ -162,12 +169,15 @@ class Contender:
         raise ClientClosed(f"the lock {self._name} is not taken: {why}")
 
     def lose(self, why: str) -> None:
-        """Tell the holder to stop. The lock passes on at ``release``, or by its TTL."""
+        """Mark the lock as lost, which tells the holder to stop its work.
+
+        The registry frees the lock only when ``release`` is called or the TTL expires.
+        """
         if self._guard is not None:
             self._end(why)
 
     def stop(self, why: str) -> asyncio.Future[None]:
-        """Tell the holder to stop its work, or end a wait for the lock. for the lock.
+        """Tell the holder to stop its work, or end the wait for the lock.
 
         The returned future is done when the lock is released, or after STOP_S at the
         latest.
@@ -176,9 +186,10 @@ class Contender:
         return self._over_within(STOP_S)
 
     async def release(self) -> None:
-        """Let the lock pass on. The work must have stopped. It never raises.
+        """Release the lock. Call this only after the work has stopped. Never raises.
 
-        If no replica answers soon, or if this is cancelled, a task keeps trying.
+        If no replica answers soon, or if this call is cancelled, a background task
+        keeps trying.
         """
         if self._pid != os.getpid():
             return
@@ -223,8 +234,8 @@ class Contender:
                 queue.release()
 
     async def _take(self, within_s: float) -> Lock:
-        # A grant can arrive too late to rely on. Repeating the same request then renews
-        # the lock.
+        # A slow response can use up so much of the TTL that the lock is not safe to
+        # use. In that case, send the same request once more, which renews the lock.
         for limit_s in (within_s, TRY_S):
             may_hold, self._may_hold = self._may_hold, True
             query = f"?address={quote(own)}" if (own := self._address()) else ""
@@ -302,10 +313,11 @@ class Contender:
                 self._on_change(lock)
 
     async def _watch(self, lock: Lock) -> None:
-        """Watch the lock, to notice at once if it is broken or its holder drained.
+        """Watch the lock, to notice at once if the registry takes it away.
 
-        A change only triggers a renewal. The renewal's response decides whether the
-        lock is lost.
+        That happens if an operator breaks the lock, or if the holder's instance is
+        drained. A change only triggers a renewal. The renewal's response decides
+        whether the lock is lost.
         """
         async with self._requests.watches_of_holders:
             while True:
@@ -392,7 +404,8 @@ class Contender:
             async with asyncio.timeout(self._ttl_s):
                 await self._insist("DELETE", lambda _failure: None)
         except TimeoutError:
-            # Only holders keep trying: an outage can leave any number of contenders
+            # Only a contender that held the lock keeps trying after a whole TTL. The
+            # others give up, because a long outage can produce any number of contenders
             # that never got the lock.
             if self._lock is None:
                 raise
@@ -408,7 +421,8 @@ class _Waiter:
         self._ttl_s = ttl_s
         self._logged: set[str] = set()
         self._rotation = Rotation()
-        # When the wait began, or when it was last an ordinary wait for another holder.
+        # When the wait began, or when the waiter last finished an ordinary wait, in
+        # which another client held the lock. ``UNLISTED_S`` counts from this time.
         self._usual_s = requests.clock()
         # This pause grows while a replica shows the lock as free, but then refuses it.
         self._pause_s = 0.0
@@ -435,8 +449,9 @@ class _Waiter:
         if code not in self._logged and not (code == "not_listed" and is_recent):
             self._logged.add(code)
             _log.warning("Still waiting for the lock %s: %s", self._name, error)
-        # A drain can keep thousands of candidates off the list. They need not ask again
-        # while another instance leads.
+        # An unlisted instance cannot win an election, and one drain can unlist
+        # thousands of candidates. So they do not poll while another instance leads:
+        # they wait until the lock is free.
         if code != "not_listed" or not await self._until_free():
             await pause()
 

@@ -18,8 +18,8 @@ from collections.abc import Callable
 from registry.client.errors import LockLost
 
 RENEW_SHARE, GIVE_UP_SHARE = 1 / 4, 2 / 3
-# By this share of the TTL the program must have got LockLost, as the lock is about to
-# pass on.
+# When this share of the TTL has passed without a renewal, the program must have got
+# LockLost, because the registry will soon give the lock to another client.
 LAST_SHARE = 9 / 10
 # How often a holder checks by the clock whether its lock is still valid. One long timer
 # would not do, as timers stand still while a machine is suspended.
@@ -120,8 +120,9 @@ class Lost(threading.Event):
 
     It reads the clock itself, so it is on time even if the client's thread is stuck.
 
-    Like any event, the object is always truthy. Otherwise ``stop or Event()`` would
-    replace it, and the work would never stop.
+    Do not add ``__bool__``: like any event, this object must always be truthy. Code
+    such as ``stop = stop or Event()`` would otherwise replace it with a new event, and
+    would never notice the loss.
     """
 
     def __init__(self, lock: Lock, wake: threading.Event) -> None:

@@ -22,20 +22,22 @@ from registry.client.asking.asker import Asker, decoded, now_s
 from registry.client.errors import ClientClosed, Refused, RegistryError
 from registry.client.locking.lock import steady_s
 
-# The most blocking reads of one client for held locks. Awaited locks have a separate
-# limit of the same size.
+# The most blocking reads that one client keeps open to watch the locks that it holds.
+# The locks that it waits for have a separate limit of the same size.
 MAX_WATCHES = 64
-# The shortest and the longest wait of one blocking read of a lock. If a replica hangs,
-# the read times out 3 s after that wait, so a waiter may get the lock about one TTL
-# late. A holder still learns of a loss from its renewals.
+# A blocking read of a lock waits for a time between these two limits; a waiter uses the
+# lock's TTL. If a replica hangs, the read times out 3 s after that wait, so a waiter
+# may get the lock about one TTL late. A holder is not affected, as its renewals also
+# tell it of a loss.
 MIN_WATCH_S, MAX_WATCH_S = 5.0, 30.0
 # The mean pause after a failure, and while the instance of a candidate is not listed.
 PAUSE_S = 0.5
 # A replica gets this share of the TTL to answer before the next one is asked, too.
 HEDGE_SHARE, MIN_HEDGE_S, MAX_HEDGE_S = 1 / 16, 0.2, 1.0
-# Limits for the releases of one client that are still retried after the lock's TTL: how
-# many may wait, how many may send requests at a time, and for how long. Any further
-# lock expires by its TTL.
+# During an outage, a release is retried in the background even after the lock's TTL.
+# One client keeps at most MAX_LATE such releases, sends requests for at most
+# MAX_LATE_ASKING of them at a time, and gives each up after LATE_S. A lock that is not
+# released expires by its TTL.
 MAX_LATE, MAX_LATE_ASKING, LATE_S = 1_000, 4, 86_400.0
 # These statuses end the retries of a release that has failed for a whole TTL. They show
 # that the registry is up, so the lock will expire by its TTL.
@@ -98,9 +100,11 @@ class LockRequests:
         on_failure: Callable[[str], None] = lambda _failure: None,
         final_statuses: Container[int] = (),
     ) -> LockResponse:
-        """Renew or release until a replica answers; the caller sets the deadline.
+        """Send a renewal or a release to one replica after another, until it succeeds.
 
-        Raises Refused if the lock is not held or at a final status, or ClientClosed.
+        There is no timeout here, so the caller must set one. Raises Refused if the lock
+        is not held, or if a response has one of the ``final_statuses``. Raises
+        ClientClosed if the client is closed.
         """
 
         async def ask(url: str) -> LockResponse | RegistryError:
@@ -158,7 +162,8 @@ class LockRequests:
     ) -> bool:
         """Watch a lock with blocking reads until ``is_wanted`` accepts its state.
 
-        Return False if the first read was already accepted. Raises RegistryError.
+        Return True after a wait, and False if the lock was in that state from the
+        start. Raises RegistryError.
         """
         index = 0
         while True:
@@ -166,7 +171,9 @@ class LockRequests:
             answer = await self._asker.read(path, waits_s=wait_s if index else 0.0)
             if is_wanted(decoded(answer, Shown)):
                 return bool(index)
-            if answer.index in (0, index):  # A proxy may not let the replica wait.
+            if answer.index in (0, index):
+                # If the index has not moved, the response may have come at once, for
+                # example from a proxy. Pause, to avoid a busy loop.
                 await pause(0.01 if index else PAUSE_S)
             index = answer.index
 

@@ -30,11 +30,13 @@ T = TypeVar("T")
 MAX_AGE_S = 3_600.0
 # The pause between two rounds of writes.
 PAUSE_S = 1.0
-# An unchanged list is written again after this time, or a tenth of the maximum age.
+# An unchanged list is written again after this time, or after a tenth of the cache's
+# maximum age if that is shorter.
 RENEW_S = 60.0
 # Timeouts of a read, and of the last writes when the client closes.
 LOAD_S = CLOSE_S = 1.0
-# A disk that hangs costs this many threads for reads, and one for writes.
+# The most file reads that run at once. So a disk that hangs blocks only this many
+# threads, plus one thread for writes.
 MAX_LOADS = 4
 # The most alternative spellings that are kept for one service, such as its name in
 # lower case or with a port.
@@ -84,11 +86,11 @@ def files_for(
 
 
 class DiskCache:
-    """Saves and loads lists; without ``files`` it does nothing.
+    """Saves and loads the instance lists of services; does nothing without ``files``.
 
-    It also implements ``learning.Memory``.
+    It also saves the cluster's id and members (the protocol ``learning.Memory``).
 
-    Invariant: only ``_task`` changes the files, so no write overtakes a deletion.
+    Invariant: only ``_task`` changes the files, so writes and deletions stay in order.
     """
 
     def __init__(self, files: ListFiles | None = None) -> None:
@@ -158,7 +160,7 @@ class DiskCache:
             self._wake()
 
     def alias(self, spelling: str, name: str) -> None:
-        """Note that a name in a URL means this followed service."""
+        """Save ``spelling``, as used in a URL, as an alias of the service ``name``."""
         if spelling != name and name in self._shown:
             known = self._aliases.setdefault(name, set())
             if spelling not in known and len(known) < MAX_ALIASES:
@@ -175,7 +177,10 @@ class DiskCache:
             self._wake()
 
     def delete(self, name: str = "") -> None:
-        """Delete the list of a service, or all lists, until a replica confirms them."""
+        """Delete the saved list of a service, or all saved lists if ``name`` is empty.
+
+        A list is saved again when a replica next confirms it.
+        """
         if not self.is_on:
             return
         if not name:
@@ -191,7 +196,8 @@ class DiskCache:
     async def load(self, name: str, *, is_in_url: bool = False) -> SavedList | str:
         """Return a usable list, or the reason why there is none.
 
-        The result for an alias contains only the service's real name.
+        With ``is_in_url``, ``name`` may be an alias. The result is then a ``SavedList``
+        without instances, whose ``name`` is the service's real name.
         """
         saved = await self._load(name)
         if is_in_url and (isinstance(saved, str) or not saved.entries):

@@ -21,7 +21,11 @@ class Garbage(Exception):
 
 @dataclass(frozen=True, slots=True)
 class Event:
-    """One event; ``id`` is empty unless it ends a block."""
+    """One server-sent event.
+
+    The registry sends all events of one log index together, as a *block*. Only the last
+    event of a block has an ``id``.
+    """
 
     kind: str
     data: bytes

@@ -12,17 +12,20 @@ from functools import partial
 from registry.client.errors import ClientClosed, Refused, RegistryError
 from registry.client.watching.view import View
 
-# How long a new policy is held back while the views of its failover services load. The
-# policy may send calls to those services only.
+# A new policy takes effect once the instances of its failover services have loaded, but
+# after this time at the latest. It waits because the failover services may be the only
+# ones to which it can send calls.
 LOADING_S = 1.0
-# The pause before the next try to read a standby that could not be read.
+# The pause before the next try to read a failover service that could not be read.
 AGAIN_S = 5.0
 
 _log = logging.getLogger("registry.client")
 
 
 class Failovers:
-    """Loads the standby views of each view, and keeps them in step with its policy.
+    """For each view, keeps views of the failover services that its policy names.
+
+    These are called the view's *standbys*.
 
     Invariant: each open view whose policy has a failover is in ``_loaders``.
     """
@@ -90,8 +93,9 @@ class Failovers:
         while errors:
             view.has_run_out = False
             await asyncio.sleep(AGAIN_S)
-            # Refusals appear in the registry's log, so repeat a refused read only if a
-            # call has needed the failover.
+            # Each refused read adds a line to the registry's log. So if all reads were
+            # refused, repeat them only if a call has needed the failover since the last
+            # try.
             is_refused = all(isinstance(error, Refused) for error in errors.values())
             if view.has_run_out or not is_refused:
                 errors = await self._open_missing(view, names)
@@ -115,8 +119,8 @@ class Failovers:
         return errors
 
     def _release(self, view: View) -> None:
-        # Replace the policy before closing standbys, because threads may pick by the
-        # former policy until then.
+        # Apply the new policy first, and close the unneeded failover views afterwards.
+        # Until the policy is replaced, other threads may still pick from those views.
         view.release_policy()
         _keep(view, () if view.is_closed else view.failover)
         if view in self._loading:

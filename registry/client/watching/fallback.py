@@ -22,15 +22,16 @@ T = TypeVar("T")
 
 PATIENCE_S = 0.1
 PROBE_S = 0.7
-# How much longer to wait for a read if some replica is ready. The read needs this time
-# to give up on a frozen replica, and to ask the next replica.
+# If the probe finds a ready replica, wait this much longer for the read before using
+# the list on disk. The read needs this time to give up on a frozen replica, and to ask
+# the next replica.
 LAST_WAIT_S = URGENT_TRY_S + 0.4
 # How long the result of a probe is reused for other services.
 REMEMBERED_S = 3.0
 
 
 class Fallback:
-    """Races a client's first reads against its lists on disk."""
+    """Uses a list from disk if the first read of a service fails or takes too long."""
 
     def __init__(self, asker: Asker, transport: Transport, cache: DiskCache) -> None:
         self._asker, self._transport, self._cache = asker, transport, cache

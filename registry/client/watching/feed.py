@@ -40,7 +40,8 @@ from registry.client.watching.view import SIGN_S, Freshness, View
 from registry.names.remote_names import is_remote
 from registry.selection.defaults import DEFAULTS_HEADER, Defaults
 
-# A working replica sends something every 15 s.
+# A stream counts as broken after this long without data. A working replica sends
+# something every 15 s.
 SILENCE_S = 40.0
 # Timeout of the first event. A replica may first have to catch up (5 s).
 FIRST_S = 8.0
@@ -55,8 +56,8 @@ MAX_NAMED_CHARS = 7_000
 # The period doubles after each failed try.
 POLLED_S = 60.0
 MAX_POLLED_S = 3_600.0
-# After a replica has refused the stream, the client keeps trying streams for REFUSED_S.
-# Then plain reads replace the events for at least READ_FOR_S.
+# After a replica has refused the stream, the client keeps trying to open a stream for
+# REFUSED_S. Then it polls with non-blocking reads for at least READ_FOR_S.
 REFUSED_S, READ_FOR_S = 1.5, 10.0
 # The pause after a refusal of the token doubles between these times.
 FIRST_DENIED_S, MAX_DENIED_S = 0.1, 5.0
@@ -65,8 +66,8 @@ CHECK_S = 2.0
 # The clients of a lost replica spread their reconnections over this time.
 SPREAD_S = 0.25
 _STREAM = "text/event-stream"
-# The request kind of event streams, by which the backoff for overloaded replicas is
-# tracked.
+# The client backs off from an overloaded replica separately for each kind of request.
+# This is the kind of the requests that open event streams.
 KIND = "events"
 # How many bytes of a refusal are read.
 _MAX_REFUSAL_BYTES = 4_096
@@ -110,11 +111,12 @@ class Feed:
         on_forbidden: Callable[[str], None] = lambda _: None,
         cache: DiskCache | None = None,
     ) -> None:
-        """``on_new_cluster`` is called if the cluster lost its data and began again.
+        """Create a feed that follows no service yet.
 
-        ``is_unnoted`` returns True if the registry must not record the client as a
-        caller for the next stream.
-        ``on_forbidden`` gets each service that the token may no longer discover.
+        - ``on_new_cluster`` is called if the cluster lost its data and began again.
+        - ``is_unnoted`` is called before each new stream. If it returns True, the
+          registry is told not to record this client as a caller of the services.
+        - ``on_forbidden`` gets each service that the token may no longer discover.
         """
         self._is_unnoted = is_unnoted
         self._asker = asker
@@ -155,8 +157,9 @@ class Feed:
         # When polling last read each service.
         self._read_s: dict[str, float] = {}
         self._is_closed = False
-        # True if the open stream lacks a watched service. Its ``reset`` event would
-        # empty that service's list.
+        # True if a service was added, or a newer list was read, after the stream was
+        # opened. The stream's events must then be ignored: its ``reset`` event would
+        # empty the list of a service that the stream does not cover.
         self._is_outdated = False
         self._task: asyncio.Task[None] | None = None
         self._span: asyncio.Timeout | None = None
@@ -164,13 +167,18 @@ class Feed:
     def add(
         self, name: str, first: Listing | SavedList, *, is_cache: bool = False
     ) -> View:
-        """Follow a service, from a list just read or loaded. Raises ClientClosed."""
+        """Start following a service, and return a view of it. Raises ClientClosed.
+
+        ``first`` is the initial list, just read from a replica or loaded from disk.
+        """
         if self._is_closed:
             raise ClientClosed("the client was closed during the call")
         view = View(name, self._freshness, self._remove)
         listing = first if isinstance(first, Listing) else first.listing()
         is_new = name not in self._views
-        if not self._views:  # Not for other views, as their lists were not read now.
+        # All views share one freshness. So only the first view may set it: reading this
+        # service says nothing about the age of the other views' lists.
+        if not self._views:
             age_s = 0 if isinstance(first, Listing) else time.time() - first.confirmed_s
             self._freshness.heard(is_live=listing is first, ago_s=max(0, age_s))
         if is_new:
@@ -185,7 +193,9 @@ class Feed:
         if is_cache:
             self._caches.add(view)
         elif self._views[name] <= self._caches:
-            self._end_stream()  # The client becomes a caller.
+            # No view has made the client a caller of this service yet. Reconnect, so
+            # that the registry records the client as a caller.
+            self._end_stream()
         self._views[name].add(view)
         self._show({name})
         view.saved_s = self._saved_s.get(name)
@@ -224,12 +234,14 @@ class Feed:
             self._end_stream()
 
     def _put_if_newer(self, name: str, listing: Listing) -> None:
-        """Use a list of a watched service if the stream has not reached its index."""
+        """Store a list that was read, if it is newer than what the stream delivered."""
         if listing.index > max(self._min_index, self._mirror.index):
             before = next(iter(self._views[name])).policy, self._mirror.defaults[name]
             self._mirror.put(name, listing)
             if (listing.policy.whole(), listing.defaults) != before:
-                # During an upgrade, only one of the two replicas may send policies.
+                # The read and the stream disagree about the policy. During an upgrade,
+                # they may come from replicas of different versions, of which only one
+                # sends policies. Start a new stream at this index.
                 self._min_index = listing.index
                 self._reconnect()
 
@@ -248,7 +260,7 @@ class Feed:
             await asyncio.wait([task])
 
     def _remove(self, view: View) -> None:
-        """Forget a closed view. The stream ends with the last one."""
+        """Forget a closed view. When the last view is gone, close the stream."""
         views = self._views[view.name]
         views.discard(view)
         self._caches.discard(view)
@@ -360,7 +372,9 @@ class Feed:
 
     def _on_no_answer(self) -> None:
         self._freshness.lost()
-        if self._is_gentle:  # This is an outage, so plain reads do not help either.
+        if self._is_gentle:
+            # No replica answers. Polling does not help in an outage, so go back to
+            # trying the stream.
             self._stop_polling()
 
     def _on_refused_query(self, name: str, error: Refused) -> None:
@@ -384,7 +398,8 @@ class Feed:
     async def _follow(self, url: str) -> None:
         """Handle one replica's events until either side ends the stream."""
         parser, began_s = EventParser(), now_s()
-        # Whether the stream is open, and whether it has delivered a whole block.
+        # Whether the stream is open, and whether it has delivered a whole block (all
+        # the events of one log index).
         is_open = is_heard = False
         self._is_outdated = False
         try:
@@ -422,7 +437,7 @@ class Feed:
             raise
 
     async def _is_alive(self, url: str) -> bool:
-        """Tell if a replica answers plain requests, whatever it answers."""
+        """Tell if a replica responds to ``GET /ready`` with a status below 500."""
         try:
             answer = await self._transport.exchange(
                 url, "GET", "/ready", None, within_s=CHECK_S
@@ -456,7 +471,8 @@ class Feed:
     def _path(self) -> str:
         options = [("service", name) for name in sorted(self._views)]
         if len(options) > MAX_NAMED or len(urlencode(options)) > MAX_NAMED_CHARS:
-            # A stream without names has remote services only if it asks for them.
+            # Too many names for the URL, so ask for all services. That includes the
+            # services of other datacenters only with ``datacenter=*``.
             options = [("datacenter", "*")] if any(map(is_remote, self._views)) else []
         if self._min_index and not self._mirror.last_id:
             options.append(("min_index", str(self._min_index)))
@@ -521,7 +537,10 @@ class Feed:
         return True
 
     def _handle_new_cluster(self) -> None:
-        """Register again; the mirror keeps the former instances for a while."""
+        """React to a cluster that has lost its data: make the client register again.
+
+        The views keep showing the former cluster's instances for ``HELD_S``.
+        """
         _log.warning("The registry lost its data and began again; registering again")
         self._min_index = 0
         self._disk.delete()
@@ -544,7 +563,8 @@ class Feed:
             self._freshness.heard(is_live=is_live, ago_s=ago_s)
             self._mirror.put(name, msgspec.structs.replace(listing, index=0))
             self._denied_s = 0.0
-            if self._is_gentle:  # The next stream must not begin before this list.
+            if self._is_gentle:
+                # The next stream must not start at a lower index than this list has.
                 self._min_index = max(self._min_index, listing.index)
                 self._mirror.restart()
             self._show({name})
@@ -559,7 +579,10 @@ class Feed:
         self._disk.confirm(names, age_s)
 
     def _hold(self, name: str) -> None:
-        """Keep the present list, as the next response comes from a new cluster."""
+        """Keep a service's instances for a while, as polling has found a new cluster.
+
+        That cluster has lost its data, so its list may still lack running instances.
+        """
         if self._mirror.hold(name, now_s()):
             self._handle_new_cluster()
 

@@ -37,14 +37,17 @@ MAX_FILES, MAX_FOLDER_BYTES = 4_000, 128 * 1024 * 1024
 # If a saved list is dated more than this many seconds into the future, a clock is
 # wrong. The list's age is then unknown, so it is not used.
 MAX_AHEAD_S = 60.0
-# An older temporary file belongs to a process that has died.
+# A temporary file that is older than this was left behind by a process that died.
 ABANDONED_S = 600.0
 _OURS = re.compile(r"[0-9a-f]{32}-[0-9a-f]{32}\.(list|cluster)(\.[0-9a-f]{16})?")
 NO_FILE = "there is none for this caller and cluster"
 
 
 class Cluster(msgspec.Struct, frozen=True):
-    """A client's given URLs, sorted, with the last known cluster id and members."""
+    """What is saved about a cluster: its last known id and member URLs.
+
+    ``given`` has the URLs with which the client was configured, sorted.
+    """
 
     given: tuple[str, ...] = ()
     id: str = ""
@@ -153,7 +156,7 @@ class ListFiles:
             raise failure
 
     def delete(self, keys: Collection[str] | None) -> None:
-        """Delete these lists, or all lists of this owner if ``keys`` is None."""
+        """Delete these lists, or all files of this caller if ``keys`` is None."""
         with suppress(FileNotFoundError), self._opened() as folder:
             for name in _listed(folder) if keys is None else map(self._name, keys):
                 if name.startswith(self._prefix):
@@ -194,7 +197,8 @@ class ListFiles:
         count = total_bytes = 0
         for age_s, size, name in sorted(files):
             count, total_bytes = count + 1, total_bytes + size
-            # Expire only our own lists, as other owners may allow a different age.
+            # Delete only this caller's lists for their age. Other callers that share
+            # the folder may allow a different maximum age.
             is_expired = name.startswith(self._prefix) and age_s > self.max_age_s
             is_old = is_expired if name.count(".") == 1 else age_s > ABANDONED_S
             if is_old or count > MAX_FILES or total_bytes > MAX_FOLDER_BYTES:

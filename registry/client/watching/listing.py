@@ -25,7 +25,8 @@ class Entry(msgspec.Struct, frozen=True):
     instance: Instance
     listed: bool = True
     breaker: str = ""
-    # Separate instances at this address, which a route or a tag may select.
+    # Further instances at the same address, as Consul's and Eureka's clients can
+    # register several ids there. A route or a tag may select one of them.
     others: tuple[Instance, ...] = ()
     # True if an instance here has the tag ``leader`` by an election.
     is_elected: bool = False
@@ -71,9 +72,10 @@ class PolicyEvent(msgspec.Struct, frozen=True, kw_only=True):
     # For how many milliseconds each instance in slow start has been available.
     starting: dict[str, float] = {}
     vacated: frozenset[tuple[str, int]] = frozenset()
-    # ``breaker`` carries only the HTTP statuses that count as errors or are ignored.
-    # Replicas before 0.6.0 do not send ``breaker_settings``, ``timeout_ms`` or
-    # ``explicit``.
+    # Some policy fields are sent beside ``policy``, and ``whole`` merges them into it.
+    # ``breaker`` has only the HTTP statuses that count as errors or are ignored, while
+    # ``breaker_settings`` has all settings of the breakers. Replicas before 0.6.0 do
+    # not send ``breaker_settings``, ``timeout_ms`` or ``explicit``.
     breaker: BreakerSettings = DEFAULT.breaker
     breaker_settings: BreakerSettings | None = None
     timeout_ms: int = 0
@@ -126,8 +128,8 @@ class Routing(msgspec.Struct, frozen=True):
     # The monotonic time at which each instance became available, by ``host:port``. Slow
     # start counts from that time.
     since_s: Mapping[str, float] = {}
-    # The addresses that the service has left by a failure or during a drain; see
-    # ``selection.destinations``.
+    # The addresses at which an instance of this service was lost, or ended while it was
+    # drained. A failover must avoid them; see ``selection.destinations``.
     vacated: frozenset[tuple[str, int]] = frozenset()
 
     @classmethod
@@ -137,7 +139,7 @@ class Routing(msgspec.Struct, frozen=True):
 
 
 def listed_in(entries: Iterable[Entry]) -> tuple[Instance, ...]:
-    """Return the instances that a plain list shows."""
+    """Return the listed instances: those that a lookup of the service returns."""
     return tuple([entry.instance for entry in entries if entry.listed])
 
 

@@ -36,15 +36,17 @@ from registry.selection.defaults import USUAL, Defaults
 # How long the instances of a former cluster stay listed. Services that use this library
 # register again sooner, at their next heartbeat.
 HELD_S = 20.0
-# Enough for a service of half a million instances.
+# The size limit for the events of one log index. It is enough for a service of half a
+# million instances.
 MAX_BLOCK_BYTES = 256 * 1024 * 1024
 
 Address = tuple[str, int]
 Service = dict[Address, Entry]
-# The kind, the common fields, and the instance or policy, if the event has one.
+# An event's kind, the service and address that it is about, and its instance or policy
+# (None if it has neither).
 ParsedEvent = tuple[str, "_Head", Entry | PolicyEvent | None]
 # A policy, the time at which each instance began its slow start, and the addresses that
-# the service has left by a failure or during a drain.
+# a failover must avoid (see ``Routing.vacated``).
 _KeptPolicy = tuple[Policy, dict[str, float], frozenset[Address]]
 
 
@@ -60,16 +62,17 @@ class Mirror:
     """The instances and policies of the watched services."""
 
     def __init__(self) -> None:
-        # The id of the last block, ``CLUSTER-INDEX``. A stream can resume from it on
-        # any replica.
+        # The id of the last block, which is the group of events of one log index. It
+        # has the form ``CLUSTER-INDEX``. A stream can resume from it on any replica.
         self.last_id = ""
         # The cluster that sent the last block.
         self.cluster = ""
         self._services: dict[str, Service] = {}
         # The index at which each list was read; it includes all events up to there.
         self._read_at: dict[str, int] = {}
-        # Services with an address that is not in its canonical form. A registry of an
-        # earlier version keeps each spelling as an instance of its own.
+        # The services that have a host that is not spelled in its canonical form. Older
+        # registries treat each spelling as a different instance, so ``entries`` must
+        # remove the duplicates.
         self._respelled: set[str] = set()
         self._held: dict[str, Service] = {}
         self._held_until_s: float | None = None
@@ -100,11 +103,13 @@ class Mirror:
         return Routing(policy, self.entries(name), dict(since_s), vacated)
 
     def entries(self, name: str) -> list[Entry]:
-        """Return all addresses of a service, sorted, so that changes keep the order."""
+        """Return a service's entries, sorted by address so that the order is stable."""
         shown = self._former(name) | self._services.get(name, {})
         in_order = sorted(shown)
         if name in self._respelled:
-            # An address in its canonical form is the newer registration.
+            # Keep one entry of those that spell the same address differently. Prefer a
+            # listed entry, and then the canonical spelling, which belongs to the newer
+            # registration.
             in_order.sort(key=lambda one: (shown[one].listed, _place(one) == one))
             in_order = sorted({_place(one): one for one in in_order}.values())
         return [shown[address] for address in in_order]
@@ -141,9 +146,9 @@ class Mirror:
         changed = self._apply(block, at, now_s if is_other else None)
         is_reset = any(kind == "reset" for kind, _, _ in block)
         changed |= self._apply_policies(block, at, has_all=is_first or is_reset)
-        # After ``restart``, ``last_id`` is empty until a ``reset`` event arrives. An
-        # earlier block comes from the former stream, which lacks some services, so the
-        # next stream must not resume from that block.
+        # After ``restart``, leave ``last_id`` empty until a ``reset`` event arrives.
+        # Any block before that event still comes from the old stream, which may lack
+        # some services, so the next stream must not resume from it.
         if self.last_id or is_reset:
             self.last_id = event.id
         return changed
@@ -154,7 +159,7 @@ class Mirror:
         self._is_first_block = False
 
     def restart(self) -> None:
-        """Get the whole state with the next stream; the lists stay until then."""
+        """Make the next stream send the whole state. Until then, keep the lists."""
         self.last_id = ""
         self.discard_block()
 
@@ -179,10 +184,10 @@ class Mirror:
         self._respelled.discard(name)
 
     def hold(self, name: str, now_s: float) -> bool:
-        """Keep the present instances for a while, as a query found a new cluster.
+        """Keep showing a service's current instances after the cluster lost its data.
 
-        Return False if the new cluster was noticed before. All held lists are released
-        at the same time.
+        Return True for the first such service. That starts one timer of ``HELD_S`` for
+        all of them, after which ``release`` drops the kept instances.
         """
         self._held[name] = dict(self._services.get(name, {}))
         if self._held_until_s is not None:

@@ -28,15 +28,16 @@ from registry.names.leader_tag import LEADER
 from registry.selection.defaults import Defaults
 
 WAIT_S = 15
-# The shortest wait of a blocking query. Below this, plain reads do as well.
+# The shortest wait of a blocking query. If a proxy allows only shorter waits, the
+# client uses non-blocking reads instead.
 MIN_WAIT_S = 3
 # The pause after a response that came at once without a change: the registry, or a
 # proxy in front of it, does not support waiting.
 PAUSE_S = 2.0
 # The pause after a response with a change, as some services change all the time.
 CHANGED_PAUSE_S = 0.2
-# With more services than this, no query blocks, because the program's other reads need
-# connections.
+# A client that follows more services than this uses non-blocking reads. Each blocking
+# query occupies a connection, and the program's other reads need connections too.
 MAX_WAITING = MAX_CONNECTIONS // 2
 READS_PER_S = 25.0
 # The rate of reads for replicas that refuse watchers, as they may be overloaded.
@@ -64,7 +65,7 @@ async def listing_of(
     instances: list[Instance],
     min_index: int = 0,
 ) -> Listing:
-    """Add the policy and the hidden instances to a list that was just read.
+    """Add the policy and the unlisted instances to a list that was just read.
 
     Raises Refused or Unavailable.
     """
@@ -115,7 +116,10 @@ class Polling:
         self._pause_s = PAUSE_S
 
     async def follow(self, names: Collection[str], used: Collection[str] = ()) -> None:
-        """Follow these services until cancelled, as a caller of those in ``used``."""
+        """Poll these services until cancelled.
+
+        The registry records the client as a caller only of the services in ``used``.
+        """
         # Try longer waits again: the proxy or its settings may have changed.
         self._wait_s = min(WAIT_S, 2 * max(MIN_WAIT_S, self._wait_s))
         if len(names) > MAX_WAITING:
@@ -129,7 +133,10 @@ class Polling:
     async def follow_gently(
         self, names: Collection[str], used: Collection[str], index: int
     ) -> None:
-        """Like ``follow``, but by evenly spaced plain reads, from this index on."""
+        """Like ``follow``, but with infrequent, evenly spaced non-blocking reads.
+
+        ``index`` is the log index that the client has already seen.
+        """
         self._wait_s = 0
         self._pause_s = max(PAUSE_S, len(names) / GENTLE_READS_PER_S)
         async with asyncio.TaskGroup() as group:
@@ -176,7 +183,8 @@ class Polling:
 
     async def _ask(self, name: str, index: int, wait_s: int) -> ReplicaResponse:
         path = f"/services/{quote(name, safe='')}?index={index}&wait={wait_s}s"
-        # Time out soon after the wait, or a proxy that drops queries costs minutes.
+        # Time out soon after the wait should have ended. Otherwise, a proxy that
+        # silently drops the query would delay updates by minutes.
         async with asyncio.timeout(wait_s + TRY_S):
             return await self._asker.read(path, waits_s=wait_s)
 

@@ -27,9 +27,10 @@ from registry.client.watching.polling import InstanceList, listing_of
 from registry.client.watching.rechecks import Rechecks
 from registry.client.watching.view import View
 
-# Many services watch others first, and register afterwards. So the registry is told not
-# to record the stream of an unnamed client for this time. Otherwise it would show the
-# client as two callers for a day.
+# A client without a name gets one when it registers, and many programs watch other
+# services before they register. So for this long, an unnamed client tells the registry
+# not to record it as a caller. Otherwise the registry would show the client twice for a
+# day: once without its name, and once with it.
 NAME_WAIT_S = 10.0
 # Settings of ``refresh``: how long a read counts as fresh, its timeout, and the pause
 # after a failure, so that an outage of the registry delays few calls.
@@ -83,8 +84,9 @@ class ViewSource:
 
     async def watch(self, name: str) -> View:
         """Follow a service. The client is its caller until the view is closed."""
-        # A later registration may name the client. Only the stream can be renamed then,
-        # so an unnamed client's first read is not recorded.
+        # An unnamed client may get a name later, when it registers. It can then reopen
+        # its stream under that name, but it cannot change a read that was already
+        # recorded. So it tells the registry not to record its first read.
         is_unnamed = not self._caller.name
         view = await self._follow(name, is_cache=False, is_unnoted=is_unnamed)
         if is_unnamed and not view.instances:
@@ -100,9 +102,10 @@ class ViewSource:
         return await self._failovers.follow(view)
 
     async def refresh(self, view: View) -> None:
-        """Read a service and its failover again, as the stream may have stood still.
+        """Read a service and its failover services again, as the lists may be stale.
 
-        If a read fails, the lists stay, and refreshes are skipped for a while.
+        They can be stale if the thread that reads the stream was paused. If a read
+        fails, the lists stay, and refreshes are skipped for a while.
         """
         try:
             async with asyncio.timeout(REFRESH_WITHIN_S):

@@ -38,12 +38,14 @@ from registry.selection.destinations import (
 from registry.selection.retries import groups_to_try, retry_rules
 from registry.selection.subsets import has_tags
 
-# A replica sends a sign of life every 15 s.
+# The lists count as up to date for this long after the stream last sent something. A
+# replica sends a sign of life every 15 s.
 SIGN_S = 20.0
 # Outages that last longer than this are logged. The restart of a replica is shorter.
 LOG_AFTER_S = 3.0
-# After a tag has gone, calls wait this long for another instance to get it. That covers
-# a leader under `registry run`, which drains for a second before its program ends.
+# When an instance loses a tag, such as ``leader``, calls that need the tag wait up to
+# this long for another instance to get it. That is enough for a leader under `registry
+# run`, which drains for a second before its program ends.
 HAND_OVER_S = 3.0
 
 _Update = tuple[tuple[Instance, ...], Routing | None, Sequence[Entry], Defaults]
@@ -91,7 +93,10 @@ def _finder(known: set[Tags]) -> Callable[[Tags], bool]:
 
 
 class _Plan(NamedTuple):
-    """The destinations of a call, in order and by service."""
+    """The destinations to try for one kind of call, cached while ``inputs`` is equal.
+
+    ``destinations`` has them in order, and ``by_name`` groups them by service.
+    """
 
     inputs: object
     destinations: list[Destination]
@@ -109,7 +114,8 @@ class Freshness:
         self._lost_s: float | None = None
         # Whether this outage has been logged, and whether a refusal of the token has.
         self._is_logged = self._is_refusal_logged = False
-        # Why a replica has refused the token, since changes last arrived.
+        # The reason that a replica gave for refusing the token. It is cleared when
+        # changes arrive again.
         self.refusal = ""
         # How old the data of our replica may be; above 0 if it hears no leader.
         self.replica_age_s = 0.0
@@ -304,7 +310,8 @@ class View:
     ) -> tuple["View", Instance]:
         """Like ``pick``, but also return the view that has the instance.
 
-        ``wait_s``: how long this thread may wait for a hand-over of the tags.
+        If no instance has the ``tags`` because they may be moving to another instance,
+        as when a leader changes, this blocks the thread for at most ``wait_s``.
         """
         with self._lock:
             if tags and (wait_s := min(wait_s, self._hand_over_left_s())) > 0:
@@ -315,8 +322,9 @@ class View:
         plan = self._plan_for(zone, headers, attributes, tags)
         is_retry = isinstance(exclude, Tried) and bool(exclude)
         unreached = exclude.unreached if isinstance(exclude, Tried) else ()
-        # Relax the constraints step by step: an unreachable instance, and after that an
-        # excluded instance, is better than no instance.
+        # Relax the constraints step by step. If no other instance is left, pick one
+        # that was recently unreachable, and as a last resort one that the caller
+        # excluded.
         for left_out in (*filter(None, (exclude, unreached)), ()):
             for avoids in (True, False):
                 for at, group, repeats in groups_to_try(
@@ -349,10 +357,12 @@ class View:
         attributes: Mapping[str, object] | None,
         tags: Tags,
     ) -> _Plan:
-        with self._lock:  # The standbys must be those of this policy.
+        # Read the policy and its failover views under one lock, so that they match.
+        with self._lock:
             callees, wanted = [self._router.callee()], self._router.headers
             standbys, routing = self.standbys, self._latest[1]
-        # Only one lock is held at a time, as two services may name each other.
+        # Hold only one view's lock at a time. Two services may be each other's
+        # failover, so nested locks could deadlock.
         for standby in standbys:
             with standby._lock:
                 callees.append(standby._router.callee())
@@ -455,7 +465,10 @@ class View:
             self._router.began(instance, call)
 
     def hangs(self, call: CallState) -> bool:
-        """Tell if a call that is still running has hung."""
+        """Tell if a running call has waited so long that it counts as hung.
+
+        ``selection.hung_calls`` has the rules.
+        """
         with self._lock:
             return self._router.hangs(call)
 

@@ -10,7 +10,10 @@ from registry.catalog.policies.policy import BreakerSettings
 
 
 def ejections_left(ejections: int, open_ms: int, closed_s: float) -> int:
-    """Return ``ejections``, less one for each ``open_ms`` spent closed."""
+    """Forgive one ejection for each ``open_ms`` that the breaker has stayed closed.
+
+    Return the number of ejections that remain.
+    """
     if open_ms <= 0:
         return ejections
     return max(0, ejections - int(closed_s * 1_000 // open_ms))
@@ -19,9 +22,10 @@ def ejections_left(ejections: int, open_ms: int, closed_s: float) -> int:
 def open_time_ms(
     settings: BreakerSettings, ejections: int, random: Callable[[], float]
 ) -> int:
-    """Return ``open_ms * open_multiplier ** ejections``, at most ``open_max_ms``.
+    """Return ``open_ms * open_multiplier ** ejections``, plus random jitter.
 
-    The jitter is only added, and the result is never less than ``open_ms``.
+    Before the jitter is added, the time is limited to ``open_max_ms``. The result is
+    never less than ``open_ms``.
     """
     try:
         grown = settings.open_ms * settings.open_multiplier**ejections

@@ -44,18 +44,19 @@ from registry.selection.outliers import (
 from registry.selection.results import ERROR
 from registry.selection.sliding_window import SlidingWindow
 
-# The delay that is allowed for a replica to apply the log entry that begins a round of
-# trial calls, or to report the round's last call.
+# The leader waits this much longer for a round of trial calls to end. A replica may
+# apply the log entry that begins the round late, and the report of the round's last
+# call takes time too.
 LATE_S = 1.0
-# After this many rounds in a row without a trial call, the breaker closes, as the
-# clients apparently do not use picks. After a first ejection one round is enough, as
-# most faults are short.
+# A half-open breaker closes after this many rounds in a row without a trial call, as
+# the callers apparently do not use picks, and so will never make one. After an
+# instance's first ejection, one such round is enough, as most faults are short.
 UNUSED_ROUNDS = 3
 # A breaker can close without any trial call. For this long afterwards the instance is
 # on probation: its first call counts like a trial call.
 PROBATION_S = 120.0
-# After an instance's first failure, the other replicas report its successes within this
-# time.
+# Replicas send an instance's successes to the leader only after they have learned that
+# one of its calls failed. Those successes arrive within this time of the first failure.
 SUCCESSES_S = 0.3
 
 CLOSED, OPEN, HALF_OPEN = BreakerState.CLOSED, BreakerState.OPEN, BreakerState.HALF_OPEN
@@ -106,7 +107,7 @@ class CircuitBreaker:
     def __init__(
         self, settings: BreakerSettings, record: Breaker | None, now_s: float
     ) -> None:
-        """Start with the catalog's record. A mode of None means ``enforce``."""
+        """Start with the catalog's record. If no mode is set, ``enforce`` applies."""
         self._settings = settings
         self._record = record
         self._restart(now_s)
@@ -174,9 +175,9 @@ class CircuitBreaker:
         if is_untried and record and record.state is CLOSED and record.ejections:
             self._probation_ends_s = now_s + PROBATION_S
         if trial.failed and self.state is CLOSED and self._mode is BreakerMode.ENFORCE:
-            # The failed trial was excused, as the peers do no better. Record the
-            # failure, or the empty window would make the instance look like a healthy
-            # peer.
+            # A trial call failed, but the breaker closed because the other instances do
+            # no better. Record the failure: with an empty window, this instance would
+            # look healthy when the others are compared with it.
             self._window.add("", ERROR, now_s)
         return True
 
@@ -367,7 +368,8 @@ class CircuitBreaker:
         if self._mode is BreakerMode.DISABLED:
             return None
         # The instance is on probation if its breaker has recently closed without a
-        # trial call. Then a new failure continues the streak from before the ejection.
+        # trial call. One failure then counts as if ``consecutive_errors`` failures had
+        # come before it.
         is_failing = self._window.consecutive and now_s < self._probation_ends_s
         before = self._settings.consecutive_errors if is_failing else 0
         cause = reason_to_eject(

@@ -35,7 +35,8 @@ from registry.names.parts import Part
 from registry.ports import Applied
 from registry.replication.context import ReplicaContext
 
-# How often an order is tried on a breaker that keeps changing.
+# How many times an operator's order (open, close or reset) is tried if the breaker
+# keeps changing concurrently.
 TRIES = 4
 
 _SHOWN_CHARS = 300

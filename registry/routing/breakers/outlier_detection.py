@@ -47,8 +47,9 @@ from registry.routing.picks.permit_exchange import is_transfer
 from registry.selection.outliers import REPORTED_S, Lead, compares
 from registry.selection.sliding_window import SlidingWindow
 
-# Reports up to this age still count for a new leader. It is about the time from the
-# loss of a leader until the duties of the next leader have started.
+# A new leader also counts the reports that it received up to this long before it took
+# over. This is about the time from the loss of one leader until the next leader starts
+# its outlier detection.
 UNJUDGED_S = 1.0
 # A new leader waits this long before it hands out trial permits. Replicas accept no
 # permits until they have followed it for ``LATE_S``.
@@ -158,7 +159,8 @@ class OutlierDetection(Listener):
     def _only_trials(self, command: Outcomes) -> Outcomes:
         """Return the command with only the calls to half-open instances.
 
-        Trial calls count for their whole round, so a new leader uses older reports too.
+        A new leader applies this to reports older than ``UNJUDGED_S``. It ignores
+        ordinary calls of that age, but a trial call counts until its round ends.
         """
 
         def is_trial(item: Heard) -> bool:
@@ -176,24 +178,28 @@ class Judged:
 
     key: Key
     breaker: CircuitBreaker
-    # A counter that rotates which replica is first in line for the next round's trial
-    # permits; see `shared_out`.
+    # Decides which replica gets the first permit for a trial call in the next round. It
+    # grows with each round, so that the replicas take turns; see `shared_out`.
     turn: int
     # When the instance's health check was last brought forward.
     checked_soon_s: float = -math.inf
     not_before_s: float = -math.inf
-    # False from when the catalog refuses to eject the instance, as too many are ejected
-    # already, until more calls are reported.
+    # Set to False when the catalog refuses to eject this instance because too many are
+    # ejected already. The leader tries again only after new reports, or a change of the
+    # breaker or the policy, have set it back to True.
     has_updates: bool = True
     # Refusals in a row because too many instances of the service are ejected.
     refusals: int = 0
 
     def resume(self) -> None:
-        """Allow proposals at once: the record or the policy has changed."""
+        """End the back-off for proposals, as the breaker or the policy has changed."""
         self.not_before_s, self.has_updates, self.refusals = -math.inf, True, 0
 
     def refused(self, now_s: float) -> None:
-        """Back off after a refused ejection; a retry also needs new reports."""
+        """Back off after the catalog has refused an ejection.
+
+        The next try waits for both the end of the pause and new reports.
+        """
         wait_s = min(LONGEST_WAIT_S, FIRST_WAIT_S * 2 ** min(self.refusals, 3))
         self.not_before_s = now_s + wait_s
         self.has_updates = False
@@ -513,8 +519,9 @@ class _Leadership:
         opened_s = self._opened_s.get(name, self._deals_from_s)
         if now_s >= opened_s + judged.breaker.settings.open_max_ms / 1_000:
             return False
-        # Check whether a failover service gets the calls. ``reach.is_replaced`` is
-        # avoided here, as it would read all instances after each transition.
+        # Check whether a failover gets the calls. This approximates
+        # ``reach.is_replaced``, which is too slow here: it would read all instances
+        # after each transition.
         others = catalog.policies.in_force(name).failover
         if catalog.is_panic(name) and any(catalog.counts(one)[1] for one in others):
             return True

@@ -130,8 +130,9 @@ def _weight(one: Registration, split: Split) -> float:
 def _can_get_calls(one: Registration, policy: Policy) -> bool:
     """True if the policy can route calls to an instance.
 
-    With a failover this is always true: an instance that no route uses then stands for
-    the failover services' instances, which would take over the calls.
+    If the policy has a failover, this is true even of an instance that no route uses.
+    In the comparison, that instance represents the failover services, which would take
+    over the calls after an ejection.
     """
     if policy.failover or not policy.routes or policy.routes[-1].match:
         return True

@@ -50,8 +50,9 @@ class Step:
     open_ms: int
     # Trial calls to share out among all replicas.
     permits: int = 0
-    # How long this round of trial calls lasts or, after a failed trial, how long the
-    # last round may still last.
+    # For a transition to half open: the length of the new round of trial calls. For a
+    # transition back to open: the length of the round that failed, as its other trial
+    # calls may still be running.
     limit_ms: int = 0
 
 

@@ -50,10 +50,11 @@ class Attribution:
     def of_name(
         self, service: str, name: str, present: Instance | None, latency_ms: float
     ) -> Called | None:
-        """Return the address and version that a call by id or address went to.
+        """Return the address and version that a call went to.
 
-        ``present`` is the instance that has this id or address now. A call that began
-        before the former registration ended went to the former registration.
+        ``name`` is the id or address in the report, and ``present`` is the instance
+        that has it now. If ``present`` has replaced an earlier registration at that
+        address, and the call began before that one ended, the earlier one counts.
         """
         if present is None:
             ended = self._ended_at(service, name)

@@ -37,12 +37,14 @@ from registry.routing.outcomes.pending import PendingOutcomes
 from registry.routing.picks.leases import REMOTE_EPOCH, PickLease, PickLeases, epoch_of
 
 SEND_EACH_S = 0.25
-# How long to wait beyond a proposal's deadline. The consensus layer answers before
-# that, and knows more about the outcome than a timeout here would.
+# How long to wait beyond a proposal's deadline. This lets the Raft layer report its own
+# timeout first: unlike a timeout here, its error can say whether the command may be in
+# the log.
 GRACE_S = 0.5
 # The pause after a command that the log has not taken.
 RETRY_S = 1.0
-# The leases of picks are ended in batches, with at least this pause between batches.
+# A tracked pick has a lease, which counts its call as in flight. The task that ends
+# these leases works in batches, with at least this pause between them.
 END_EACH_S = 0.05
 # The most queued reports that other replicas have forwarded for this replica's picks.
 # Further reports are dropped, and their leases time out.
@@ -186,7 +188,11 @@ class OutcomeGatherer(Listener):
         return self._skips.is_skipped(key, epoch, self._clock.now_s())
 
     def restored(self) -> None:
-        """Do nothing: calls and skips from before a breaker changed are ignored."""
+        """Do nothing after a snapshot is restored.
+
+        Pending calls and skipped instances carry their breaker's epoch, so they are
+        ignored anyway if the snapshot has changed that breaker.
+        """
 
     def changed(self, keys: list[Key]) -> None:
         self.settle()
@@ -198,10 +204,12 @@ class OutcomeGatherer(Listener):
                 self._end_soon.set()
 
     def heard(self, position: int, command: Outcomes) -> None:
-        """Take the reports on our own picks, and note where calls have failed.
+        """Process the outcomes that any replica has written to the log.
 
-        If calls failed on another replica, this replica sends its successes for the
-        same instance, as the leader needs them for its failure rates.
+        Forwarded reports on this replica's picks are queued, to end their leases.
+
+        If another replica reports failed calls to an instance, this replica sends its
+        own successes for that instance, as the leader needs them for the failure rate.
         """
         self.settle()
         if command.replica != self._node_id and self._pending.instances:

@@ -59,7 +59,9 @@ class LocalSkips:
             run = _Run(epoch)
         self._runs.put(key, run)
         if now_s < run.until_s:
-            return  # Do not extend the skip: the leader may want to keep the instance.
+            # The instance is being skipped already. Do not extend that time: the leader
+            # may have decided not to eject the instance.
+            return
         run.count += counts.trailing_connect
         if run.count >= enough:
             # Reset the count, so that the next skip needs a full new streak.

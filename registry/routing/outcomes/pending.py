@@ -156,7 +156,7 @@ class PendingWindow:
         self._failing.clear()
 
     def note_failure(self, now_s: float) -> None:
-        """Note a failure, so that successes are sent too for the window's length."""
+        """Note a failure. While it is in the sliding window, successes are sent too."""
         self._failed_s, self._since_failure = now_s, 0
 
     def has_failed(self, now_s: float) -> bool:
@@ -345,7 +345,10 @@ class PendingOutcomes:
             self._make_room()
 
     def failed_elsewhere(self, key: Key, epoch: int, now_s: float) -> None:
-        """Send the calls that passed here, as calls through another replica failed."""
+        """Make an instance's successes due, as another replica has reported failures.
+
+        The leader needs both to calculate the instance's failure rate.
+        """
         pending = self._windows.get(key)
         if pending is None or pending.epoch != epoch:
             return

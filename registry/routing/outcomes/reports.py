@@ -185,8 +185,8 @@ class Reports(Listener):
         self._now_s = context.clock.now_s
         self._waiting: list[_Success] = []
         self._timer: asyncio.TimerHandle | None = None
-        # The fast path's cache: by service, and by the name that a report gives the
-        # instance.
+        # The fast path's cache of instances: first by service, and then by the id or
+        # address with which a report names the instance.
         self._targets: dict[str, dict[str, Target]] = {}
         self._targets_room = 0
         self._keys: Cache[Key, BadKeys] = Cache(MAX_KEYED, unit_bytes=0)
@@ -333,8 +333,9 @@ class Reports(Listener):
         if self._timer is not None:
             self._timer.cancel()
         waiting, self._waiting, self._timer = self._waiting, [], None
-        # A sample of latencies represents all calls of its group, so the calls without
-        # a latency get a group of their own.
+        # The traffic metrics treat a list of latencies as a sample of all the calls
+        # that are added with it. So calls without a latency are added as a separate
+        # group.
         groups: dict[tuple[AddTraffic, str, bool], list[float]] = defaultdict(list)
         count = self._counter.add_success
         for at_s, target, reporter, add, latency_ms, status in waiting:
@@ -505,7 +506,10 @@ class Reports(Listener):
     def _instance(
         self, service: str, name: str, report: Report | None = None
     ) -> Instance | None:
-        """Return the instance with an id or an address; it may be a former stand-in."""
+        """Return the instance whose id or address is ``name``, or None.
+
+        For an address, this may be a stand-in that has ended since the call was made.
+        """
         if (shown := self._catalog.instance(name)) is not None:
             one = shown.registration
             if one.name == service:

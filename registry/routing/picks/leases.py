@@ -21,11 +21,11 @@ from registry.model import Instance
 from registry.selection.retries import ExpectedRetries
 
 MAX_LEASES = 100_000
-# How many ids of reported calls are remembered. The same limit applies to expired
-# leases.
+# How many ids of reported picks are remembered, to detect repeated reports. The same
+# number of expired leases is remembered.
 ENDED_KEPT = 10_000
-# How many entries of ended leases may stay in the heap, in addition to one for each
-# lease in flight.
+# Ended leases stay in the expiry heap for a while. The heap is rebuilt when they
+# outnumber the leases in flight by more than this.
 SLACK = 1_000
 # The breaker epoch for instances of other datacenters, which have no breaker here. No
 # real breaker has this epoch, so calls to a remote instance never count for a local

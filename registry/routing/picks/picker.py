@@ -76,10 +76,10 @@ class Picker:
         strategy: str,
         is_skipped: Callable[[Key], bool],
     ) -> None:
-        """``strategy``: the balancing policy where the service's policy names none.
+        """``strategy`` is the load balancing strategy if a service's policy sets none.
 
-        ``is_skipped(key)``: whether this replica saw an instance fail, and the cluster
-        has not decided yet.
+        ``is_skipped(key)`` tells if this replica avoids an instance after connect
+        errors, while the leader has not yet decided whether to eject it.
         """
         self._catalog = catalog = context.catalog
         self._leases = leases
@@ -229,9 +229,10 @@ class Picker:
         if usual is None:
             return None
         if service.is_stale:
-            # An out-of-date pool may serve only the share of the split that the call
-            # drew or, during a release, the proven versions. For any other group,
-            # return None, so that the pick is repeated with current pools.
+            # The cached pools are out of date. Use them only for the share of the
+            # traffic split that was drawn for this call or, during a canary release,
+            # for the proven versions. In all other cases return None, so that the pick
+            # is repeated with current pools.
             is_meant = usual.share == share or (at.split.is_release and not usual.risk)
             if usual.is_panic or not is_meant:
                 return None
@@ -266,7 +267,9 @@ class Picker:
         try:
             lease = self._lease(instance, deal.lease_s(now_s), now_s, is_permit=True)
         except Overloaded:
-            return None  # A trial call must be counted as in flight.
+            # There is no room for another lease. A trial call needs one, so make an
+            # ordinary pick instead.
+            return None
         self._permits.use(deal)
         share = at.trial_share(instance, drawn, key) or 0
         group = at.group(share) or at.group(share, Rank.CUT_OFF)

@@ -98,9 +98,10 @@ class Pools:
     def forget(self, name: str) -> None:
         """Drop the pools of a service.
 
-        A service that has instances keeps its balancers unless all of them are round
-        robin, which starts at a random instance. Other balancers could repeat their
-        first picks after each restart.
+        If the service still has instances, its load balancers are kept: new balancers
+        could begin with the same picks each time, which would be unfair. If they are
+        all round robin, they are dropped too, as round robin begins at a random
+        instance.
         """
         if (service := self._services.get(name)) is not None:
             service.clear()

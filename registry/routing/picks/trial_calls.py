@@ -55,7 +55,7 @@ class Deal:
 
     key: Key
     epoch: int
-    # The number of idle permits.
+    # The number of this replica's trial permits that no call is using.
     left: int
     # A trial call may begin until ``until_s``. All trial calls of the round must have
     # ended by ``ends_s``.
@@ -152,8 +152,10 @@ class TrialPermits(Listener):
         never make the call.
         """
         deal.left -= 1
-        # Ask for no more permits until the report comes: a caller that never reports
-        # would waste them all. A permit that was fetched ahead may just stay unused.
+        # Do not ask other replicas for more permits until this call is reported,
+        # because a caller that never reports would waste them all. But a permit that
+        # was fetched in advance may never be used, so in that case ask again after
+        # ``ASK_EACH_S``.
         deal.asks_from_s = self._clock.now_s() + ASK_EACH_S if is_ahead else math.inf
 
     def ended(self, lease: PickLease, counts: Counts) -> None:
@@ -205,8 +207,9 @@ class TrialPermits(Listener):
             if self._deal(key, breaker.epoch) is not None:
                 continue
             self._drop(key)
-            # Later changes of the instance must not bring used permits back, so only
-            # the log entry that is being applied can hand out permits.
+            # Take permits only while applying the log entry that made the breaker half
+            # open. Otherwise any later change of the instance would bring back permits
+            # that were already used.
             is_dealt_now = breaker.epoch >> POSITION_BITS == self._catalog.index
             if is_dealt_now and self._steady_s() >= LATE_S:
                 own = (n for node_id, n in breaker.permits if node_id == self._node_id)

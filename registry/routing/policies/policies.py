@@ -74,7 +74,7 @@ class Policies:
         return self._catalog.index
 
     def get(self, name: ServiceName) -> PolicyRecord | None:
-        """Return a service's policy in this replica's catalog; None: the default."""
+        """Return a service's policy on this replica, or None if it has the default."""
         return self._catalog.policies.get(name)
 
     async def put(

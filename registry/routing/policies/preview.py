@@ -90,7 +90,8 @@ class Previewer:
     def _without_listed(self, routes: list[RoutePreview]) -> Iterator[str]:
         """Warn that no instance is listed, and say where the calls go instead.
 
-        The default route comes first, then each route whose calls go elsewhere.
+        The first warning is for the default route. Another route gets a warning only if
+        its calls go to a different place than those of the default route.
         """
         usual = routes[-1]
         for one in (usual, *(r for r in routes if r.failover != usual.failover)):

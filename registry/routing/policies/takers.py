@@ -27,9 +27,10 @@ async def paced_taker(
 
 
 def within(name: str, found: Destination | None) -> Destination | None:
-    """Return a destination only if it is this service, in any datacenter.
+    """Return ``found`` if it is the service ``name`` in any datacenter, else None.
 
-    Another service's `v2` is not our `v2`, and the token may lack the permission to
-    discover that service.
+    The versions of a failover service with another name must not be shown: its `v2` has
+    nothing to do with this service's `v2`, and the token may lack the permission to
+    discover it.
     """
     return found if found and plain_name(found.name) == plain_name(name) else None
