@@ -45,16 +45,18 @@ class Appends:
     def send(
         self, peer: str, next_index: int, term: int, commit_index: int, *, alive: bool
     ) -> int:
-        """Send entries from ``next_index`` on, as far as the window allows.
+        """Send entries from ``next_index`` on, and return the peer's new next index.
 
-        With ``alive``, send at least an empty append. Returns the peer's new next
-        index.
+        Sending stops once WINDOW_BYTES of entries are unacknowledged. If ``alive`` is
+        true and no entry can be sent, an empty append goes out as a heartbeat.
         """
         journal = self._journal
         sent = False
         if next_index <= journal.first_index:
             self._offer_snapshot(peer)
-            # The peer's answer moves the next index back.
+            # Until the peer has the snapshot, it gets only empty appends, which refer
+            # to the end of our log. Its ack to one of them says which entry it needs
+            # next, and sets the next index back to that entry.
             next_index = journal.last_index + 1
         elif not self._is_receiving(peer):
             while next_index <= journal.handed_index and self._has_room(peer):

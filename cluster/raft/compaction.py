@@ -26,16 +26,18 @@ from cluster.raft.recovery import Recovery, restore_in_slices
 from cluster.storage.exhaustion import lacking
 from cluster.storage.snapshot_file import SnapshotMeta
 
-# A snapshot is due when the log is this many times as long as the last snapshot, as in
-# Redis's append-only file. So the log in memory, and the time to replay it, stay in
-# proportion to the state. Snapshots then cost at most as many bytes as the log (more if
-# the state exceeds ``snapshot_log_max_bytes``), but a tenth of its processor time, as
-# entries must be applied and snapshots only encoded.
+# A snapshot is due when the log written since the last snapshot is this many times as
+# large as that snapshot (Redis has the same rule for its append-only file). So the log
+# in memory, and the time to replay it, stay in proportion to the state. With a ratio of
+# 1, snapshots write at most as many bytes as the log does, unless the state exceeds
+# ``snapshot_log_max_bytes``. They take only a tenth of the log's processor time, since
+# encoding a snapshot is cheaper than applying entries.
 SNAPSHOT_RATIO = 1
-# A leader keeps this many snapshot intervals of log for slow followers. (An interval is
-# the log written between two snapshots.) A snapshot may be one interval old when its
-# transfer begins, and a link that is faster than the writes sends it within one more.
-# The other two intervals allow for the install and for pauses.
+# For slow followers, a leader keeps up to this many intervals of old log. An interval
+# is the amount of log written between two snapshots. A follower that gets a snapshot
+# also needs all later entries: the snapshot may be one interval old when its transfer
+# begins, and the transfer takes at most one more if the network is faster than the
+# writes. The other two intervals are a margin for installing it, and for pauses.
 CATCH_UP_RATIO = 4
 # Pause after a failed snapshot.
 RETRY_S = 10.0
@@ -96,9 +98,9 @@ class Compaction:
         # How many bytes of log had been written at the newest snapshot.
         self._log_bytes = 0
         self._needed = needed
-        # Index and ``_log_bytes`` of each snapshot that the log reaches back to. These
-        # marks give the size of the log without reading its entries, of which there may
-        # be a million.
+        # Pairs of (a snapshot's index, bytes of log written until then), for the
+        # snapshots within the log that we still keep. They let us estimate the size of
+        # the log without reading its entries, of which there may be a million.
         self._marks = [(0, 0)]
         # True while extra log is kept for a follower that is catching up.
         self._is_keeping = False
@@ -115,8 +117,9 @@ class Compaction:
         due_bytes = log_kept_bytes(self.newest, limits)
         if self._room.is_low:
             due_bytes = min(due_bytes, limits.segment_bytes)
-        # A restored cluster replaces its initial snapshot at once. If the log were
-        # lost, that snapshot would start the cluster a second time.
+        # The snapshot from which a cluster was restored is marked as the beginning of a
+        # new cluster. Replace it at once by an ordinary snapshot. Otherwise a replica
+        # that later lost its log would find that mark, and found the cluster again.
         is_first = self.newest is not None and self.newest.begins_cluster
         if is_first or self._wal.bytes_written - self._log_bytes >= due_bytes:
             self.make()
@@ -193,7 +196,11 @@ class Compaction:
         )
 
     def _trailing_from(self, index: int) -> int:
-        """Return the oldest index that every replica keeps after a snapshot."""
+        """Return the index from which the log is kept after a snapshot at ``index``.
+
+        Every replica keeps a few entries that the snapshot covers, up to the limits
+        ``trailing_entries`` and ``trailing_bytes``.
+        """
         oldest, first = index - self._limits.trailing_entries, self._journal.first_index
         left_bytes = self._limits.trailing_bytes
         trailing = self._journal.log[max(oldest - first, 0) : max(index - first + 1, 0)]
@@ -203,7 +210,12 @@ class Compaction:
         return oldest
 
     def _kept_from(self, newest: SnapshotMeta, usual: int) -> int:
-        """Return the oldest index that a follower needs, within ``catch_up_bytes``."""
+        """Return the index from which to keep the log for the sake of slow followers.
+
+        A follower is ignored if it needs more than ``catch_up_bytes`` of old log, or if
+        our disk is nearly full. Returns ``usual`` if no other follower needs older
+        entries.
+        """
         max_bytes = 0 if self._room.is_low else catch_up_bytes(newest, self._limits)
         for index, peer in sorted(self._needed()):
             if not self._journal.first_index <= index < usual:
@@ -216,7 +228,8 @@ class Compaction:
         return usual
 
     def _not_dropped(self, error: BaseException) -> None:
-        # If the disk only lacks a resource, the next snapshot tries the removal again.
+        # Old log files could not be deleted. After a temporary error, such as a full
+        # disk, the next snapshot tries again. Any other error is fatal.
         if not lacking(error):
             self._fatal(f"the disk failed: {error}")
 
@@ -225,8 +238,9 @@ class Compaction:
     def is_known(self, index: int, term: int) -> bool:
         """True if our state or log contains the offered snapshot's last entry.
 
-        A snapshot covers committed entries only, so the log is then committed up to
-        there. Otherwise the leader would offer the snapshot for ever.
+        If that entry is in our log, this also advances our commit index to it. That is
+        safe, since a snapshot covers only committed entries. Without this step, the
+        leader would offer the snapshot for ever.
         """
         core = self._core
         if core.applied_index >= index:

@@ -31,15 +31,18 @@ def _deny(_: Members) -> Denial:
 
 
 class RaftCore(LibraryCore):
-    """One replica's Raft state; its node ticks it on the event loop.
+    """One replica's Raft state. `RaftNode` calls ``tick`` on the event loop.
 
     ``apply_entry(index, entry)`` applies one entry and returns its result. It must not
     raise: it ends the process itself if the replica must stop.
 
+    Invariants:
+
     1. ``applied_index <= commit_index``, except while a snapshot is being installed.
-    2. As leader, nothing beyond ``durable_index`` is applied here or announced as
-       committed, although the library may count such entries already.
-    3. Each entry is applied once: the index moves before any proposal is answered.
+    2. A leader neither applies an entry nor announces it as committed until the entry
+       is on the leader's own disk. The library's ``commit_index`` may be further.
+    3. Each entry is applied once, because ``applied_index`` advances before the
+       callbacks of the entry's proposal run.
     """
 
     # Returns why a change of members is refused now, None if it is not.
@@ -71,7 +74,7 @@ class RaftCore(LibraryCore):
         self._apply_entry = apply_entry
         self._on_state_changed = state_changed
         self._want_tick = want_tick
-        # True while proposals may wait in the library's queue.
+        # False only if the library's queue of proposals is known to be empty.
         self.has_proposals = False
         # True once an entry that this process proposed was applied while the proposer
         # was still waiting for it.
@@ -81,8 +84,10 @@ class RaftCore(LibraryCore):
         # followers.
         self._sent_commit = 0
         self._sent_index = 0
-        # `Election` decides before each tick. The library checks its deadline again
-        # within the tick, and the deadline may pass in between.
+        # Whether the library may start an election in this tick. `Election` sets this
+        # before each tick. The flag is needed because the election deadline may pass
+        # just after `Election` has checked it. The library would then start an election
+        # without a pre-vote.
         self.may_campaign = True
         # False while a snapshot replaces the state.
         self.applying = True
@@ -90,7 +95,9 @@ class RaftCore(LibraryCore):
         applied_index, self.applied_term = applied
         conf = library.SyncObjConf(
             autoTick=False,
-            appendEntriesUseBatch=True,  # `send_updates` sends them
+            # Do not send an append for each new entry: `send_updates` sends them
+            # together.
+            appendEntriesUseBatch=True,
             appendEntriesPeriod=timing.append_period_s,
             raftMinTimeout=timing.election_min_s,
             raftMaxTimeout=timing.election_max_s,
@@ -99,7 +106,8 @@ class RaftCore(LibraryCore):
             connectionTimeout=max(2.0, timing.election_max_s),
             commandsWaitLeader=False,
             commandsQueueSize=COMMANDS_QUEUE,
-            dynamicMembershipChange=True,  # enables `may_change_members`
+            # Without this option, the library never calls `may_change_members`.
+            dynamicMembershipChange=True,
             useFork=False,
             onStateChanged=self.state_changed,
         )
@@ -139,8 +147,9 @@ class RaftCore(LibraryCore):
         super().queue_proposal(command, answer, kind)
 
     def take_proposals(self) -> None:
-        """See LibraryCore. While the lead is handed over, proposals wait for the new
-        leader.
+        """Append queued proposals as leader, or forward them to the leader.
+
+        During a leadership transfer, proposals stay in the queue for the new leader.
         """
         if not self.has_proposals:
             return
@@ -148,7 +157,8 @@ class RaftCore(LibraryCore):
         if self.is_leader and began_s < self._quiet_until_s:
             return
         super().take_proposals()
-        # The library stops after an append period, though more may wait.
+        # The library works on its queue for at most one append period (heartbeat
+        # interval). If it used all that time, proposals may be left in the queue.
         self.has_proposals = library.now_s() - began_s >= self._append_period_s
 
     def forget(self, answer: LibraryCallback) -> None:
@@ -173,8 +183,10 @@ class RaftCore(LibraryCore):
     def committed_index(self) -> int:
         """The last index that this replica and its followers may apply.
 
-        The library counts the leader's own copy at once. A leader that is the only
-        voter, or was a moment ago, would commit what is not on its disk.
+        On a leader, this is at most the last index on its own disk. The library's
+        ``commit_index`` can be higher, because the library counts the leader's copy of
+        an entry before it is synced. That happens if the leader is the only voter, or
+        was until a moment ago.
         """
         commit = self.commit_index
         return min(commit, self._journal.durable_index) if self.is_leader else commit
@@ -241,9 +253,10 @@ class RaftCore(LibraryCore):
                 break
 
     def installed(self, index: int, term: int) -> None:
-        """A snapshot up to ``index`` has replaced the state.
+        """Note that a snapshot up to ``index`` has replaced the state.
 
-        The outcome of proposals up to there stays unknown.
+        Proposals that still wait at or before ``index`` are answered with "unknown
+        outcome", since the snapshot does not say whether they took effect.
         """
         self.applied_index = index
         self.applied_term = term
@@ -284,7 +297,9 @@ class RaftCore(LibraryCore):
     def state_changed(self, old: int, new: int) -> None:
         """See LibraryCore."""
         super().state_changed(old, new)
-        self._sent_index = 0  # other leaders may have written in between
+        # Forget which entry was sent last: another leader may replace that entry before
+        # this replica leads again.
+        self._sent_index = 0
         if old == library.LEADER:
             self._forget_unsynced_commits()
         self._on_state_changed(old, new)

@@ -37,7 +37,9 @@ _TEXTS = {
     NO_DESCRIPTORS: "no file descriptor is free",
 }
 
-# A replica needs about ten files. Other programs may take the rest within a second.
+# With fewer free inodes than this, the replica takes no writes. It needs only about ten
+# files. The rest is a margin for other programs, which may use up inodes between two of
+# our checks.
 MIN_INODES = 100
 # Seconds to wait after the reserve file could not be allocated. Each attempt may fill
 # the disk for a moment, so attempts must be rare.
@@ -55,7 +57,10 @@ class DiskRoom:
         *,
         log_lacks: Callable[[], str],
     ) -> None:
-        """``log_lacks()`` returns the `exhaustion` code that blocks the log, or ""."""
+        """``log_lacks()`` returns why the log cannot be written, or "" if it can.
+
+        The reason is a code of the module `exhaustion`, such as DISK_FULL.
+        """
         self.free_bytes: int | None = None
         # None while unknown, and if the file system does not limit inodes.
         self.free_inodes: int | None = None
@@ -70,8 +75,9 @@ class DiskRoom:
         self._log_lacks = log_lacks
         self._is_reserve_refused = False
         self._ask_at_s = 0.0
-        # `disk_low` and its causes as ``check`` found them. The code of a failed log
-        # write is not included.
+        # The problem codes that the last ``check`` found: `disk_low`, and maybe
+        # `inodes_low` or `quota_low`. Empty if there is enough room. The property
+        # ``codes`` adds the code of a failed log write.
         self._scarce: tuple[str, ...] = ()
         self._reported: tuple[str, ...] = ()
         self._is_unknown = False
@@ -107,7 +113,10 @@ class DiskRoom:
         return f"{_TEXTS[codes[-1]]} to take writes"
 
     def check(self) -> None:
-        """Measure the free space, and take the reserve if there is enough room."""
+        """Measure the free space; if there is plenty, allocate the reserve file.
+
+        The reserve file holds disk space that is released when the disk gets full.
+        """
 
         def look() -> tuple[int, int | None]:
             return self._files.free_bytes(), self._files.free_inodes()

@@ -25,7 +25,10 @@ class Divergence:
         return next(reversed(checks.items())) if checks else (0, 0)
 
     def leader_said(self, index: int, crc: int) -> None:
-        """Compare with the leader's CRC at ``index``, as soon as we have our own."""
+        """Compare the leader's CRC at ``index`` with our own CRC at that index.
+
+        If we have not applied ``index`` yet, the comparison waits until we have.
+        """
         if index == 0:
             return
         if index in self._ledger.checks:

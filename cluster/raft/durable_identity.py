@@ -60,15 +60,17 @@ class DurableIdentity:
             self.adopt(self._newest.with_members(member_list))
 
     async def become_member(self, core: RaftCore) -> None:
-        """End joining: vote from now on, but not in this term.
+        """Turn this joining replica into a full member, which votes in later terms.
 
-        This replica may have voted in this term before its disk was lost.
+        It must not vote in the current term, because it may have voted in that term
+        before its disk was lost.
         """
         me = self.identity
         core.adopt_vote(core.leader or me.node_id)
         await self._writer.wait_synced()
         member = msgspec.structs.replace(self._newest, standing=Standing.MEMBER)
-        # An event and not a future, since this task may be cancelled first.
+        # Use an event, because this task may be cancelled before the write ends.
+        # Setting the result of a cancelled future would raise an error.
         written = asyncio.Event()
         self.adopt(member, written.set)
         await written.wait()

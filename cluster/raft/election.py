@@ -19,16 +19,18 @@ from cluster.raft.wire import NewerTerm, PreVote, PreVoteGranted
 
 SOON_MIN_S = 0.02
 SOON_SPREAD_S = 0.12
-# Two replicas are rivals if they ask for pre-votes at about the same time: within this
-# fraction of the shortest election timeout.
+# Two replicas count as asking for pre-votes at the same time if they ask within this
+# fraction of the shortest election timeout. With equal logs, the replica with the
+# smaller id then campaigns first.
 RIVAL_SHARE = 0.2
 
 
 class Election:
-    """Rounds of pre-votes of one replica.
+    """Runs this replica's pre-vote rounds, and answers the pre-votes of its peers.
 
-    `Eligibility` answers ``may_vote`` and ``may_campaign``. ``leader_age_s`` returns
-    the seconds since the last append of a leader, None before the first.
+    ``may_vote()`` and ``may_campaign()`` say whether this replica may do so now (see
+    `Eligibility`). ``leader_age_s()`` returns the seconds since the last append from a
+    leader, or None if no append has arrived yet.
     """
 
     def __init__(
@@ -123,9 +125,10 @@ class Election:
             self._outbox.send_when_synced(peer, PreVoteGranted(message.round))
 
     def _goes_before(self, peer: str) -> bool:
-        """True if we go before ``peer``, which asks at the same time with an equal log.
+        """True if we should campaign before ``peer``, whose log is as new as ours.
 
-        The smaller id goes first.
+        That is the case if we have just asked for pre-votes too, or have won them, and
+        our id is the smaller one.
         """
         asked_ago_s = library.now_s() - self._asked_s
         is_rival = self._won or asked_ago_s < RIVAL_SHARE * self._election_min_s
@@ -175,13 +178,16 @@ class Election:
         )
 
     def leader_heard(self) -> None:
-        """An append arrived: end the present round."""
+        """Abandon the current pre-vote round, since an append from a leader arrived."""
         self._is_link_down = False
         self._has_yielded = False
         self._void_round()
 
     def on_newer_term(self, _: str, message: NewerTerm) -> None:
-        """Adopt a newer term; a leader does so only in answer to its own append."""
+        """Adopt the newer term that a peer reports.
+
+        A leader ignores the report unless it is the answer to one of its appends.
+        """
         if not self._core.is_leader or message.to_append:
             self.learn_term(message.term)  # A newer term also makes a leader step down.
 

@@ -22,8 +22,8 @@ from cluster.raft.log_writer import LogWriter
 # A sync that takes this long ends the process.
 DISK_HANGS_S = 30.0
 ASK_EVERY_S = 0.3
-# A leader that is to be removed offers the lead to others, and does not seek it, for
-# this long.
+# A leader that is asked to remove itself from the cluster tries for this long to
+# transfer its leadership, and avoids campaigning.
 LEAVE_S = 3.0
 
 
@@ -74,10 +74,11 @@ class Eligibility:
         return self._is_fit() or self._is_leaderless()
 
     def _lacks_beginning(self) -> bool:
-        """True if the cluster began with a restored state that this replica lacks.
+        """True if the cluster was restored from a backup whose data this replica lacks.
 
-        Two founding members with empty disks are a majority of three. Neither may lead
-        instead of the third, which has that state.
+        Such a replica must not lead. For example, a backup is restored on one of three
+        replicas. The two others have empty disks and form a majority. If they elected
+        one of themselves, the restored data would be lost.
         """
         return self._core.last_index < first_index(self._identity().cluster_id)
 
@@ -86,7 +87,7 @@ class Eligibility:
 
     @property
     def is_leaving(self) -> bool:
-        """True if this replica stops, or is to be removed."""
+        """True if this replica is shutting down, or is about to be removed."""
         until_s = self._is_leaving_until_s
         return self.is_stopping or (until_s > 0.0 and library.now_s() < until_s)
 
@@ -124,10 +125,11 @@ class Eligibility:
         self.check_quorum()
 
     def check_quorum(self) -> None:
-        """Step down, and end the links, if no majority answers.
+        """Step down and disconnect from the voters if no majority answers this leader.
 
-        The majority must be silent at two checks, an append period apart: after a pause
-        of the process, answers have arrived and are not read yet.
+        The leader first waits one more append period (heartbeat interval), and checks
+        again. If its own process was paused, the answers may have arrived and just not
+        have been read yet.
         """
         now_s = library.now_s()
         silent_s = now_s - self._core.quorum.heard_s()

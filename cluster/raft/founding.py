@@ -48,11 +48,15 @@ class Seen(NamedTuple):
 
 
 class Founding:
-    """Asks the peers in rounds until no replica is empty, or an election was held.
+    """Founds a new cluster, or lets a replica with an empty disk join a cluster.
+
+    To found a cluster, it queries the peers repeatedly, and invites those with empty
+    disks. The queries end with the first election.
 
     ``adopt(identity)`` writes an identity to the disk and then uses it, and
-    ``current()`` returns the one in use. ``learn_term(term)`` rejects older terms. The
-    disk gets both in the order of the calls.
+    ``current()`` returns the identity in use. ``learn_term(term)`` raises our Raft term
+    to ``term``. The writes of ``adopt`` and ``learn_term`` reach the disk in the order
+    of the calls.
     """
 
     def __init__(
@@ -81,12 +85,12 @@ class Founding:
         self.founded_s: float | None = None
         self._round = 0
         self._next_round_s = 0.0
-        # The identity that replaces ``empty``, once it is decided. It is decided only
-        # once per process.
+        # The identity that this replica takes on when it founds or joins a cluster;
+        # None until then. It is set only once per process.
         self._becoming: Identity | None = None
         self._answers: dict[str, FoundState] = {}
-        # Peers in clusters that have held an election, while this replica has no
-        # cluster.
+        # While this replica has no cluster: what the peers said in their hellos, by
+        # peer. Only peers whose cluster has held an election are included.
         self._seen: dict[str, Seen] = {}
         # Peers that belong to a cluster but are not in our settings. While there are
         # any, our settings may be outdated, so we take no part in founding a cluster.
@@ -138,8 +142,9 @@ class Founding:
         if standing is Standing.MEMBER:
             self.founded_s = library.now_s()
         self._report(event, {"cluster_id": cluster_id})
-        # The term must reach the disk first: a replica that is no longer empty does not
-        # ask for it again.
+        # Write the term to disk before the identity. If we crashed with only the
+        # identity written, we would restart as part of the cluster, and would not ask
+        # the peers for the term again.
         self._learn_term(term)
         self._adopt(self._becoming)
 
@@ -187,9 +192,10 @@ class Founding:
             self._become(me, message.cluster_id, Standing.MEMBER, "founded")
 
     def on_cluster_seen(self, peer: str, seen: Seen) -> None:
-        """Take a peer's hello; join its cluster if enough of its members were heard.
+        """Record a peer's hello; join its cluster once enough members have sent one.
 
-        The peers' member list is used, since ours comes only from the settings.
+        The newest member list in those hellos decides how many are enough. Our own list
+        is not used, since it comes only from our settings.
         """
         me = self._current()
         # Forget what the peer said before: it may have restarted and lost its disk
@@ -219,7 +225,11 @@ class Founding:
         return library.now_s() >= self._joins_from_s
 
     def must_hear(self, peer: str) -> bool:
-        """True if we may join now, but still need a new hello from ``peer``."""
+        """True if we may join a cluster now, but need a new hello from ``peer``.
+
+        A replica may join only ``vote_counts_s`` after its start. Hellos that arrived
+        before then do not count.
+        """
         return self._may_join() and peer not in self._seen
 
     @property

@@ -49,8 +49,8 @@ _BEFORE_A_CLUSTER = (
 # These messages say what a peer knows, and ask for nothing.
 _STATUS_MESSAGES = (wire.KeepAlive, wire.LogEnd, wire.Condition)
 _OF_VOTERS = (wire.RequestVote, wire.PreVote)
-# These messages rarely give the Raft node more work. So after handling them, a turn of
-# the node is scheduled only if something is due.
+# These messages rarely give the Raft node more work. So after handling one, we wake the
+# node only if it has something to do.
 _ROUTINE = (
     wire.Append,
     wire.Ack,
@@ -100,10 +100,10 @@ class Node(Protocol):
         """Save the members' addresses to disk if they have changed."""
 
     def wake(self) -> None:
-        """Schedule a turn of the node (see `cluster.raft.node`)."""
+        """Schedule a turn: one pass of the node's work (see `cluster.raft.node`)."""
 
     def wake_if_due(self) -> None:
-        """Schedule a turn of the node if a turn would have work to do."""
+        """Like ``wake``, but only if the node has work to do."""
 
 
 class Gateway:
@@ -120,9 +120,9 @@ class Gateway:
         self._next_keep_alive_s = 0.0
         self._dialled = frozenset(node.config.peers)
         self._table: dict[type, _Handler] = {}
-        # The leaders that sent entries which contradict our committed entries: node id
-        # to process id (incarnation). Only that process is refused, since the leader
-        # may restart with another disk.
+        # The leaders that sent entries which contradict our committed entries. Maps the
+        # leader's node id to the id of its process (its incarnation). We refuse only
+        # that process, since the leader may restart with another disk.
         self._contradicting: dict[str, bytes] = {}
         self.peers = Peers(
             node.config.peers,
@@ -133,9 +133,7 @@ class Gateway:
         )
 
     def open(self) -> None:
-        """Assign each message to its handler; called once all parts of the node
-        exist.
-        """
+        """Assign a handler to each message type. Call this once the node is built."""
         node = self._node
         transport, founding = node.transport, node.founding
         self._table = {
@@ -248,8 +246,9 @@ class Gateway:
         )
 
     def _on_new_life(self, peer: str) -> None:
-        """Handle a peer's restart, even if its former links still look alive."""
-        # Save the high-water marks before the acks are forgotten.
+        """Handle a peer's restart: drop its former process's acks and connections."""
+        # First record how far the peer's log reached according to its acks, because the
+        # next line discards those acks.
         self._node.note_acks()
         self._node.transport.forget_acks(peer)
         self._node.outbox.forget(peer)
@@ -327,7 +326,8 @@ class Gateway:
         node = self._node
         term = node.core.term
         if message.term < term:
-            # The library would not answer, and the old leader would go on.
+            # Tell the outdated leader our term, so that it steps down. The library
+            # would ignore this append, and the sender would go on leading.
             answer = wire.NewerTerm(term, to_append=True)
             node.outbox.send_when_synced(peer, answer)
             return
@@ -338,8 +338,9 @@ class Gateway:
         node.transport.on_append(peer, message)
 
     def _replaces_committed(self, message: wire.Append) -> bool:
-        """True if the append names another term for an index committed here."""
-        # Only entries up to our commit index can conflict; most appends have none.
+        """True if the append conflicts with an entry that is committed in our log."""
+        # Check only the entries up to our commit index. Most appends begin after that
+        # index, so there is nothing to check.
         known = self._node.core.commit_index - message.prev_index
         if known < 0:
             return False
@@ -352,7 +353,9 @@ class Gateway:
         journal = self._node.journal
         if index > self._node.core.commit_index:
             return False
-        if index < journal.first_index:  # Compacted. Terms never go back in a log.
+        if index < journal.first_index:
+            # Our entry was compacted away, so its term is unknown. But terms never
+            # decrease in a log, so it was at most the term of our oldest entry.
             return term > journal.log[0][2]
         return journal.term_at(index) not in (None, term)
 
@@ -366,7 +369,8 @@ class Gateway:
 
     def _on_offer(self, peer: str, message: wire.SnapshotOffer) -> None:
         node = self._node
-        # A new leader may send the offer before its first append.
+        # Ignore offers from older terms only. Our term may be behind the offer's, since
+        # a new leader may send the offer before its first append.
         if message.term < node.core.term:
             return
         if self._is_other_committed(message.index, message.snapshot_term):
@@ -381,13 +385,14 @@ class Gateway:
         known.schema = message.schema
         ours = node.identity.cluster_id
         if ours and message.cluster_id and message.cluster_id != ours:
-            # The peer joined another cluster after its hello; the next hello is
-            # refused.
+            # The peer has joined another cluster since its handshake. Disconnect it; we
+            # will refuse its next handshake.
             self._links.drop(peer)
             return
         has_elected = message.cluster_id and message.term > 0
         if not ours and has_elected and node.founding.must_hear(peer):
-            # To join that cluster we need its members, which only a new hello contains.
+            # To join the peer's cluster we need its member list, which is sent only in
+            # the handshake. So disconnect, to force a new handshake.
             self._links.drop(peer)
             return
         if ours and message.cluster_id:
@@ -413,7 +418,10 @@ class Gateway:
         return self._links.send(peer, wire.encode(self._incarnation, message))
 
     def tick(self, now_s: float) -> None:
-        """Send keep-alives once per ``keep_alive_s``."""
+        """Once per ``keep_alive_s``, send keep-alives and our health report.
+
+        At the same time, check whether this replica was removed and must stop.
+        """
         if now_s >= self._next_keep_alive_s:
             self._next_keep_alive_s = now_s + self._node.config.timing.keep_alive_s
             self.send_keep_alives()

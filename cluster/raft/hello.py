@@ -97,7 +97,11 @@ _decoder = msgspec.msgpack.Decoder(Hello)
 
 
 def encode(hello: Hello) -> bytes:
-    """Return the hello as bytes; without the peers' addresses if it is too long."""
+    """Return the hello as bytes.
+
+    If it is too long, the peers' addresses are left out. If it is still too long, the
+    history of terms is left out as well.
+    """
     data = _encoder.encode(hello)
     if len(data) > HELLO_BYTES and hello.peer_addresses:
         hello = msgspec.structs.replace(hello, peer_addresses={})
@@ -133,8 +137,9 @@ def refusal(
         if me.cluster_id != hello.cluster_id:
             return OTHER_CLUSTER
         return _refusal_among_members(me, peer, hello)
-    # At least one side has no cluster yet, so its member list only reflects its
-    # settings. If we have a cluster, it does not matter that the peer's list omits us.
+    # At least one side has no cluster yet, so that side's member list comes only from
+    # its settings. The peer's list must contain us, unless we have a cluster. Our list
+    # must contain the peer, unless the peer has a cluster.
     knows_us = me.node_id in hello.members or bool(me.cluster_id)
     if not knows_us or (peer not in me.members and not hello.cluster_id):
         return "not_a_member"

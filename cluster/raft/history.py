@@ -39,9 +39,10 @@ class Run(NamedTuple):
 
 
 class History:
-    """The runs of one replica's log, including those that a snapshot has replaced.
+    """The log as a list of runs, where a run is a range of entries of one term.
 
-    The first run may have begun before its ``first_index``.
+    It includes runs whose entries a snapshot has replaced. For the oldest run,
+    ``first_index`` is only the first entry that we know of; the run may be longer.
     """
 
     def __init__(self, log: Iterable[LogEntry] = ()) -> None:
@@ -76,11 +77,12 @@ class History:
         return _until(self._runs, index)
 
     def extend_back(self, older: Sequence[Run], committed_index: int) -> None:
-        """Prepend the runs of ``older`` that precede our first run.
+        """Extend our history backwards with the earlier runs in ``older``.
 
-        ``older`` comes from the same cluster, and is committed up to
-        ``committed_index``. It may end before our first run if both have the same term
-        there: terms never decrease, so every entry in the gap has that term.
+        ``older`` is the history from a peer or a snapshot of the same cluster, and is
+        committed up to ``committed_index``. There may be a gap between its end and our
+        first run, if the term is the same on both sides of the gap. Terms never
+        decrease in a log, so every entry in the gap then has that term.
         """
         if not self._runs:
             return

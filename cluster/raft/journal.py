@@ -24,17 +24,20 @@ from cluster.storage.records import (
 )
 from cluster.storage.snapshot_file import SnapshotMeta
 
-# The most entries in one slice; the library reads in slices.
+# The most entries that ``journal[start:]`` returns. The library reads the log that way.
 MAX_SLICE = 4096
 
 
 class RaftJournal(Journal):
-    """Entries in memory, and records on their way to the disk.
+    """The log in memory, and the queue of records that wait to be written to disk.
 
-    1. ``log`` has at least one entry after the start, and its indexes have no gap.
-    2. All entries up to ``durable_index`` are on disk, and a truncation of any of them
-       lowers ``durable_index``. So a truncation during a sync makes the sync's mark
-       invalid; the next sync, which contains the Truncate record, moves the mark again.
+    Invariants:
+
+    1. Once the replica has started, ``log`` has at least one entry, and its indexes
+       have no gap.
+    2. All entries up to ``durable_index`` are on disk. Truncating any of them lowers
+       ``durable_index``. If the log is truncated during a sync, that sync does not
+       advance ``durable_index``. The next sync does, as it writes the Truncate record.
     3. The commit index on disk never lies beyond the last entry.
     """
 
@@ -54,7 +57,8 @@ class RaftJournal(Journal):
         self.synced_mark = 0
         self.durable_index = 0
         self._pending: list[Record] = []
-        # Bytes of entries since the start: added, given to the log worker, and synced.
+        # Running totals of entry bytes since this process started: appended to the log,
+        # given to the log worker, and synced to disk.
         self._added_bytes = self._taken_bytes = self._synced_bytes = 0
         self._term = term
         self._voted_for = voted_for
@@ -102,7 +106,10 @@ class RaftJournal(Journal):
         return self._added_bytes - self._synced_bytes
 
     def take(self) -> tuple[list[Record], tuple[int, int, int]]:
-        """Return the waiting records, and a token for ``synced``."""
+        """Take the records that wait to be written, and return them with a token.
+
+        Pass the token to ``synced`` once the records are on disk.
+        """
         records, self._pending = self._pending, []
         if self._commit_index != self._commit_written:
             self._commit_written = self._commit_index
@@ -128,16 +135,20 @@ class RaftJournal(Journal):
     # -- our own changes
 
     def compact(self, before_index: int) -> None:
-        """Drop entries before ``before_index``, which a snapshot covers; keep two."""
+        """Drop the entries before ``before_index``, which a snapshot covers.
+
+        The newest two entries of the log are always kept.
+        """
         offset = min(before_index - self.first_index, len(self.log) - 2)
         if offset > 0:
             del self.log[:offset]
 
     def write_commit(self) -> bool:
-        """Queue a Commit record, unless a pending write will include one anyway.
+        """Queue a record of the commit index, and return True if one was queued.
 
-        A replica that restarts without its peers must know which of its entries were
-        acknowledged.
+        None is needed if the index is unchanged, or if other records wait: their write
+        includes the commit index anyway. The index is saved so that a replica that
+        restarts without its peers knows which of its entries are committed.
         """
         if self._commit_index == self._commit_written or self._pending:
             return False
@@ -146,7 +157,7 @@ class RaftJournal(Journal):
         return True
 
     def reset(self, index: int, term: int) -> None:
-        """Replace the log by the base entry of an installed snapshot."""
+        """Replace the log by one no-op entry with a snapshot's last index and term."""
         self.log[:] = [(NO_OP, index, term)]
         self._forget_lists()
         self._cut(index)
@@ -182,7 +193,7 @@ class RaftJournal(Journal):
             self.member_lists.added(command, index)
 
     def clear(self) -> None:
-        """Raise: only a part of the library that we replaced would call it."""
+        """Raise an error: only library code that we have replaced calls this method."""
         raise RuntimeError("the log is replaced by reset() only")
 
     def deleteEntriesFrom(self, offset: int) -> None:  # noqa: N802

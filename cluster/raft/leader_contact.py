@@ -8,8 +8,9 @@ from cluster.raft import library
 from cluster.raft.core import RaftCore
 from cluster.raft.transport import RaftTransport
 
-# A new cluster that has not agreed on a schema this long after catching up serves
-# requests anyway. Agreement needs all members, and one may be gone for days.
+# A replica of a new cluster waits this long after catching up for the members to agree
+# on a schema. Then it serves requests anyway, because agreement needs all members, and
+# one of them may be gone for days.
 FIRST_SCHEMA_WITHIN_S = 3.0
 
 
@@ -18,9 +19,11 @@ class LeaderContact:
 
     A replica catches up in two steps, and neither is ever undone:
 
-    1. ``has_leaders_log``: it has all that was committed before its start.
-    2. ``caught_up``: it has also led, or been near the leader's index (``is_near()``).
-       The first step may have taken minutes, in which the cluster went on.
+    1. ``has_leaders_log``: it has applied everything that was committed before it
+       started.
+    2. ``caught_up``: in addition, it has been the leader, or its lag behind the leader
+       has been small (``is_near()``). This step is needed because the first one may
+       take minutes, during which the cluster commits more writes.
     """
 
     def __init__(
@@ -48,7 +51,10 @@ class LeaderContact:
         return self.caught_up and since_s >= FIRST_SCHEMA_WITHIN_S
 
     def note(self) -> tuple[str | None, int] | None:
-        """Return (leader, term) if they have changed since the last call, else None."""
+        """Return (leader, term) if they have changed since the last call, else None.
+
+        Also updates ``has_leaders_log`` and ``caught_up``.
+        """
         core = self._core
         if not self.caught_up:
             self._caught_up_s = library.now_s()
@@ -63,15 +69,17 @@ class LeaderContact:
         return seen
 
     def _has_leaders_log(self) -> bool:
-        """True once this replica has applied, since its start, an entry of a term
+        """True if this replica has applied all that was committed before it started.
 
-        1. in which it led itself, or
-        2. in which it heard the leader, and has applied all that this leader had
-           committed when it was first heard. Without that, the entry may be an old one
-           from our own disk.
+        That is the case if the last applied entry belongs to one of these terms:
 
-        Terms decide, not the present leader: it may have changed since the entry was
-        applied.
+        1. A term in which this process was the leader.
+        2. The term of a leader from which this process has accepted an append. We must
+           then also have applied up to the commit index in the first such append.
+           Otherwise we may only have replayed old entries from our own disk.
+
+        The check uses terms and not the current leader, because the leader may have
+        changed since the entry was applied.
         """
         core = self._core
         if core.applied_term == 0:
@@ -90,7 +98,10 @@ class LeaderContact:
         return self._age_s(self._transport.last_append_s)
 
     def leader_age_s(self) -> float | None:
-        """How old our state may be: seconds since a leader was heard, or we led."""
+        """Seconds since we last heard from a leader, or last were the leader.
+
+        This estimates how stale our state may be.
+        """
         heard = (self._transport.last_append_s, self._led_until_s)
         return self._age_s(max((h for h in heard if h is not None), default=None))
 

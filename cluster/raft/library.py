@@ -52,7 +52,8 @@ LibraryMessage = dict[str, Any]
 
 # Private attributes that ``LibraryCore`` gives a plain name.
 ATTRIBUTES: set[str] = set()
-# The steps of ``LibraryCore`` that a subclass may override, by the library's names.
+# The methods ("steps") of ``LibraryCore`` that a subclass may override. Each maps to
+# the private method of the library that the override replaces.
 STEPS = {
     "may_start_election": "_SyncObj__connectedToAnyone",
     "apply_committed": "_SyncObj__applyLogEntries",
@@ -126,10 +127,10 @@ def _private(name: str) -> Any:
 
 
 class LibraryCore(SyncObj):
-    """The library's Raft core with plain names for its state and its steps.
+    """The library's Raft core, with readable names for its private members.
 
-    A subclass fixes a step by overriding it. Steps that this project never uses raise
-    an error.
+    To fix one of the library's methods, a subclass overrides it under its readable name
+    (see STEPS). Methods that this project must never reach raise an error.
     """
 
     def __init_subclass__(cls) -> None:
@@ -138,8 +139,9 @@ class LibraryCore(SyncObj):
             if step in vars(cls):
                 setattr(cls, name, vars(cls)[step])
 
-    # The library's constructor reads every attribute of the object before it has set
-    # the following ones, so they need defaults.
+    # The library's constructor reads all attributes of the object, including our
+    # properties below. At that point it has not yet set these private attributes, which
+    # the properties read. So they need defaults.
     _SyncObj__newAppendEntriesTime = 0.0
     _SyncObj__commandsLocalCounter = 0
     _SyncObj__commandsWaitingCommit = _SyncObj__commandsWaitingReply = None
@@ -186,7 +188,7 @@ class LibraryCore(SyncObj):
 
     @property
     def last_index(self) -> int:
-        """Index of the newest entry in the log, which the subclass owns."""
+        """Index of the newest entry in the log. The subclass must implement this."""
         raise NotImplementedError
 
     def set_term(self, term: int, voted_for: str | None) -> None:
@@ -298,7 +300,8 @@ def install(
         message = f"pysyncobj {SUPPORTED_VERSION} is needed: " + "; ".join(wrong)
         raise StartRefused(message)
     _library.monotonicTime = now
-    # Each append draws an election timeout. SystemRandom would make a system call.
+    # The library picks a random election timeout for each append that it receives. So
+    # avoid SystemRandom, which would make a system call each time.
     _library.random = rng if rng is not None else random.Random()
     _library.createPoller = lambda _: _NoPoller()
     _library.pickle = _NoPickle()

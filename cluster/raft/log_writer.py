@@ -85,7 +85,7 @@ class LogWriter:
 
     @property
     def lacks(self) -> str:
-        """The code of the disk problem that blocks the log (`exhaustion`), or ""."""
+        """Why the log cannot be written, as a code such as DISK_FULL; "" if it can."""
         return "" if self._worker.error is None else lacking(self._worker.error)
 
     def repeat(self) -> None:

@@ -18,8 +18,9 @@ class MemberLists:
     Invariants:
 
     1. ``committed`` is a committed list, at least as new as the applied state.
-    2. ``present`` is the list that counts, and ``changed(present)`` is called at each
-       change, before any vote or ack is counted by it.
+    2. ``present`` is the newest list, committed or not. Majorities are counted by it.
+    3. Whenever ``present`` changes, ``changed(present)`` is called before any further
+       vote or ack is counted.
     """
 
     def __init__(self, committed: Members, entries: Iterable[LogEntry] = ()) -> None:
@@ -41,7 +42,8 @@ class MemberLists:
     def added(self, command: bytes, index: int) -> None:
         """Record the member list in an entry that was just appended.
 
-        A list that is no newer than the committed list is known, or will be truncated.
+        A list that is no newer than the committed list is ignored: either we know it
+        already, or its entry was never committed and will be truncated.
         """
         made = members.decode(memoryview(command)[1:])
         if made.epoch > self.committed.epoch:

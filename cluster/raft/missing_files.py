@@ -35,7 +35,11 @@ class MissingFiles:
         self._snapshot = snapshot
 
     def check(self) -> None:
-        """List the directory in the log worker, which creates and removes segments."""
+        """Look for missing files, and update ``names``.
+
+        The directory is listed in the log worker, so that this worker cannot create or
+        remove a log segment at the same time.
+        """
         snapshot = self._snapshot()
 
         def look() -> tuple[str, ...]:

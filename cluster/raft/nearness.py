@@ -36,7 +36,7 @@ MAX_ANSWERS = 1_024
 
 
 class Nearness:
-    """Measures a follower's lag by asking the leader; on the leader, answers."""
+    """Measures a follower's lag by querying the leader, and answers such queries."""
 
     def __init__(
         self,
@@ -49,7 +49,10 @@ class Nearness:
         first_number: int,
         report: Report,
     ) -> None:
-        """``first_number`` is random, so answers to a former process are ignored."""
+        """Queries are numbered from ``first_number``, which must be random.
+
+        That way we ignore late answers to queries from before our last restart.
+        """
         self._core = core
         self._transport = transport
         self._peers = peers
@@ -97,8 +100,9 @@ class Nearness:
         Called while the replica is catching up.
         """
         now_s = library.now_s()
-        # An applied proposal of our own proves as much as an answered query. It was
-        # made at most ``attempt_s`` ago, which is less than ``near_s``.
+        # If one of our own proposals was applied here, we have every write that was
+        # acknowledged before we proposed it, so no query is needed. The proposal is at
+        # most ``attempt_s`` old, which is less than the allowed lag, ``near_s``.
         if self._core.has_applied_own:
             self.was_complete(now_s - self._timing.attempt_s)
             return True
@@ -122,7 +126,9 @@ class Nearness:
     def _hears_leader_late(self) -> bool:
         """True if appends have been arriving for a while, and the lag is still large.
 
-        After a long silence every lag is large, until the first answer is applied.
+        The wait avoids a false alarm. When the leader is heard again after a long
+        silence, the measured lag is large until we have applied up to the index in the
+        leader's first answer.
         """
         timing, heard_s = self._timing, self._transport.last_append_s
         if heard_s is None or self._complete_s is None:
@@ -137,8 +143,9 @@ class Nearness:
     def is_majority_near(self) -> bool:
         """True if a majority of voters is up to date, not counting this replica.
 
-        Versions up to 0.3.0 do not report whether they are near. Such a peer counts
-        only if it is the leader, which must be alive if another peer is near.
+        Versions up to 0.3.0 do not report whether they are up to date. Such a peer
+        counts only if it is the leader and another peer reports being up to date, which
+        shows that the leader is alive.
         """
         near, quorum = self._peers.near(), self._core.quorum
         if near:
@@ -157,20 +164,23 @@ class Nearness:
         if said.knows_index_query:
             since_ms = int((now_s - self._began_s) * 1000)
             self._send(leader, IndexQuery(self._first_number + since_ms))
-        elif heard_s is not None:  # An older leader: use its last append instead.
+        elif heard_s is not None:
+            # The leader's version cannot answer IndexQuery. Use the commit index in its
+            # last append as the answer.
             self._keep(heard_s, self._transport.leader_commit)
 
     def on_query(self, peer: str, query: IndexQuery) -> None:
         """As leader, name an index that includes every acknowledged write."""
         core = self._core
         if core.is_leader:
-            # A new leader does not know yet how much of its log is committed.
+            # A new leader does not know yet how much of its log is committed, so it
+            # answers with its last index.
             is_new = core.applied_term != core.term
             index = core.last_index if is_new else core.committed_index
             self._send(peer, IndexAnswer(query.number, index))
 
     def on_answer(self, _peer: str, answer: IndexAnswer) -> None:
-        """Record the leader's index, unless the query came from a former process."""
+        """Record the leader's index, unless the query was sent before our restart."""
         asked_s = self._began_s + (answer.number - self._first_number) / 1000
         if self._began_s <= asked_s <= library.now_s():
             self._keep(asked_s, answer.index)

@@ -54,9 +54,7 @@ MAX_WAIT_S = 0.05
 
 
 class NodeEvents(Protocol):
-    """How a node informs the replica that owns it. Calls must be cheap and not
-    raise.
-    """
+    """Callbacks from a node to its replica. They must be cheap, and must not raise."""
 
     def leader_changed(self) -> None:
         """The leader or the term has changed."""
@@ -69,7 +67,7 @@ class NodeEvents(Protocol):
 
 
 class RaftNode:
-    """One replica's Raft, over its journal, its links and its ledger."""
+    """Builds and runs all parts of Raft for one replica."""
 
     def __init__(
         self,
@@ -324,8 +322,10 @@ class RaftNode:
     def _has_work(self) -> bool:
         """True if a turn would commit, apply, write or report something now.
 
-        Also true while this replica hands the lead over, since it must catch a moment
-        in which a peer has the whole log. This check costs a tenth of a turn.
+        Also true during a leadership transfer. The transfer can start only at a moment
+        when a peer has our whole log, and we must not miss that moment.
+
+        This check takes about a tenth of the time of a turn.
         """
         return (
             self._has_entries_to_commit()
@@ -346,7 +346,8 @@ class RaftNode:
     def _next_due_s(self, now_s: float) -> float:
         """Return when the next election or append is due.
 
-        While this replica joins or leaves, a turn is always due.
+        Returns ``now_s`` while proposals wait, or this replica is catching up or
+        leaving.
         """
         core = self.core
         if (
@@ -434,10 +435,9 @@ class RaftNode:
     # -- high-water marks of the peers
 
     def note_acks(self) -> None:
-        """As leader, note how far the followers' logs reach.
+        """As leader, record how far each follower's log reaches, according to its acks.
 
-        An ack promises how far a log reaches, and is newer than the report that a
-        follower sends each second.
+        Followers also report that once a second, but their acks are more recent.
         """
         if self.core.is_leader:
             self._note_acks()
@@ -490,10 +490,11 @@ class RaftNode:
             self.sender.offer(peer, newest, self.core.term)
 
     def _needed_by_followers(self) -> set[tuple[int, str]]:
-        """As leader, return the indexes after which live followers will continue.
+        """As leader, return where in the log the live followers may continue.
 
-        For each follower these are the end of its log, and the index of any later
-        snapshot that it was offered or has accepted.
+        A pair (index, follower) means that the follower may need the entries after that
+        index. Each follower has a pair for the end of its log, and a pair for each
+        later snapshot that it was offered or has accepted.
         """
         core, now_s = self.core, library.now_s()
         needed: set[tuple[int, str]] = set()
@@ -534,7 +535,7 @@ class Timer:
     """A timer that can be moved to an earlier time. Calls ``ring`` once per ``set``."""
 
     def __init__(self, ring: Callable[[], None], *, tick_s: float) -> None:
-        """``advance`` moves the timer only by ``tick_s`` or more."""
+        """``advance`` ignores a new time that is less than ``tick_s`` earlier."""
         self._ring = ring
         self._tick_s = tick_s
         self._loop = asyncio.get_running_loop()

@@ -9,8 +9,8 @@ from cluster.ledger import BatchResult
 from cluster.raft.library import FAIL_REASON
 from cluster.raft.node import RaftNode
 
-# Maps the library's result codes to outcomes. In measurements, a refused entry was
-# never in the log, and about 6 % of the entries with an unknown outcome were.
+# Maps the library's result codes to outcomes. In measurements, no proposal with the
+# outcome REFUSED ended up in the log. About 6 % of those with the outcome UNKNOWN did.
 _OUTCOMES = {
     FAIL_REASON.SUCCESS: AttemptOutcome.DONE,
     FAIL_REASON.QUEUE_FULL: AttemptOutcome.OVERLOADED,
@@ -24,11 +24,14 @@ _OUTCOMES = {
 
 
 def submit(node: RaftNode, payload: bytes, answer: OnOutcome) -> Callable[[], None]:
-    """Propose once. ``answer`` may never be called; the returned function cancels the
-    call.
+    """Propose ``payload`` once, and pass the outcome to ``answer``.
+
+    ``answer`` may never be called, so the caller needs a timeout. The returned function
+    unregisters ``answer``; it does not withdraw the proposal.
     """
     core = node.core
-    if node.identity.standing is Standing.EMPTY:  # no cluster yet, and no ticks
+    if node.identity.standing is Standing.EMPTY:
+        # This replica has no cluster yet, so Raft is not running and would not answer.
         refusal = asyncio.get_running_loop().call_soon(
             answer, AttemptOutcome.REFUSED, None
         )

@@ -37,7 +37,10 @@ class Questions:
         first_number: int,
         report: Report,
     ) -> None:
-        """``first_number`` is random, so answers to a former process are ignored."""
+        """Questions are numbered from ``first_number``, which must be random.
+
+        That way we ignore late answers to questions from before our last restart.
+        """
         self.handlers: Mapping[str, Handler] = {}
         self._node_id = node_id
         self._peers = peers

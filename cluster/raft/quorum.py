@@ -47,8 +47,8 @@ class Quorum:
         self.followers = tuple(others)
         self.voters = tuple(one for one in there if one not in members.joining)
         self.is_voter = self._node_id in members.voters
-        # ``voters`` are the n others. A majority of all n + 1 is (n + 1) // 2 + 1, and
-        # this replica is one of them.
+        # How many of the other voters form a majority together with this replica: for
+        # example, 1 of 2 others, or 2 of 3 or 4 others.
         self._needed = (len(self.voters) + 1) // 2
         _become(core.other_voters, {*self.voters})
         _become(core.joining_members, {*others} - {*self.voters})
@@ -80,8 +80,9 @@ class Quorum:
     def is_heard(self, node_id: str, *, within_s: float) -> bool:
         """True if a follower has answered this leader within ``within_s``.
 
-        False if the follower has acknowledged nothing yet: at an election, the library
-        notes an answer of every member, even of a former leader that has just died.
+        A follower that has not acknowledged any entry yet does not count. When a
+        replica wins an election, the library sets every member's time of last answer to
+        now, even for a member that is dead.
         """
         core, node = self._core, NodeId(node_id)
         if not core.match_index.get(node, 0):

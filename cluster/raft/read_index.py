@@ -51,7 +51,10 @@ class ReadIndex:
         knows_its_votes: Callable[[], bool],
         first_number: int,
     ) -> None:
-        """``first_number`` is random, so answers to a former process are ignored."""
+        """Rounds are numbered after ``first_number``, which must be random.
+
+        That way we ignore late answers to queries from before our last restart.
+        """
         self._core = core
         self._lists = lists
         self._peers = peers

@@ -84,10 +84,12 @@ async def in_worker(worker: Worker, job: Callable[[], T]) -> T:
 async def restore_in_slices(
     ledger: Ledger, on_disk: Iterator[bytes], worker: Worker, limits: Limits
 ) -> None:
-    """Replace the state without blocking the event loop. Raises ValueError.
+    """Replace the state by a snapshot without blocking the event loop.
 
-    The new state grows beside the old one, so the file is not held in memory as well:
-    the worker reads a few chunks ahead. Errors of ``on_disk`` are raised to the caller.
+    The old and the new state are both in memory meanwhile. To save memory, the snapshot
+    file is not loaded whole: the worker reads only a few chunks ahead.
+
+    Raises ValueError for an invalid snapshot, and any error that ``on_disk`` raises.
     """
     ahead: deque[bytes] = deque()
 
@@ -98,7 +100,8 @@ async def restore_in_slices(
             left_bytes -= len(chunk)
 
     def next_chunk() -> bytes | None:
-        # Only a step that takes many chunks has to read on the event loop.
+        # Normally the worker has read the chunk already. We read on the event loop only
+        # if one step of the restore uses up all chunks that were read ahead.
         return ahead.popleft() if ahead else next(on_disk, None)
 
     loop = asyncio.get_running_loop()
@@ -167,7 +170,10 @@ async def recover(
 def _read_small_files(
     config: ClusterConfig, surroundings: Surroundings, cluster_id: str
 ) -> tuple[Remembered | None, dict[str, MemberAddress], dict[str, str]]:
-    """Return the marks, the members' addresses, and the damage of each file by name."""
+    """Return the high-water marks, the members' addresses, and the damaged files.
+
+    The third result maps the name of each damaged file to its error message.
+    """
     marks, addresses, damaged = None, {}, {}
     try:
         marks = high_water.read(surroundings.files, cluster_id)
@@ -199,8 +205,11 @@ def _read(
 def identity_for(
     config: ClusterConfig, recorded: Identity | None, newest: SnapshotMeta | None
 ) -> Identity:
-    """Return this replica's identity: as recorded, or the first member of a cluster
-    that was restored here (see `offline`), or empty. Raises StartRefused.
+    """Return the identity with which this replica starts. Raises StartRefused.
+
+    If the replica belongs to a cluster, that is the ``recorded`` identity. Otherwise,
+    if a backup was restored here (see `offline`), the replica is the first member of
+    the restored cluster. Otherwise its identity has no cluster.
     """
     members = tuple(sorted(config.members))
     if recorded is None or recorded.standing is Standing.EMPTY:
@@ -220,17 +229,18 @@ def identity_for(
 def check_peer_list(
     config: ClusterConfig, recorded: Members, remembered: Collection[str] = ()
 ) -> None:
-    """Refuse to start if this replica may never find the voters. Raises StartRefused.
+    """Raise StartRefused if this replica may never find the other voters.
 
     The log decides which replicas are members; the settings only say where they are.
-    Without two of the voters, a replica may never reach a majority, or the settings are
-    those of another cluster. Additional names are allowed: replicas that are to be
-    added, or were removed.
+    The start is refused if the settings omit two or more voters. The replica might then
+    never reach a majority, or the settings may belong to another cluster. The settings
+    may name additional replicas, which are to be added or were removed.
 
-    One ``remembered`` voter is enough, because its hello says where the others are. All
-    voters would be too much to ask: some may have joined while they were partitioned
-    from this replica. But a replica without peers in its settings has no Raft port, so
-    no address helps it.
+    ``remembered`` names the members whose addresses are saved on disk. If one of them
+    is a voter, the start is allowed, because that voter's hello says where the others
+    are. We cannot demand a saved address for every voter: some may have joined while
+    this replica was partitioned. Saved addresses do not help if the settings name no
+    peers at all, since the replica then opens no Raft port.
     """
     if config.peers and any(voter in remembered for voter in recorded.voters):
         return

@@ -14,7 +14,8 @@ from cluster.raft import library
 from cluster.raft.leader_contact import LeaderContact
 from cluster.status import removal_text
 
-# Kubernetes probes readiness every 3 s, and takes a replica out of its service after
+# A removed replica keeps running for this long, so that its clients can move away.
+# Kubernetes probes readiness every 3 s, and takes a replica out of its Service after
 # the second failure. Then the proxies on all machines need time to learn of that.
 STOPS_AFTER_S = 10.0
 

@@ -79,9 +79,9 @@ class Rollback:
         # How far our log once reached, according to the peers. None unless our disk has
         # lost part of that log.
         self._lost: HighWater | None = None
-        # The Raft term of each peer that we have heard since we found that our disk has
-        # lost data. We follow no leader until every majority contains one of these
-        # peers.
+        # The Raft term of each peer that we have heard from since we found that our
+        # disk has lost data. We follow no leader until we have heard from so many peers
+        # that every possible majority includes one of them.
         self._terms: dict[str, int] = {}
         self._is_following = False
         # Term and index of the newest entry that is known to be committed.
@@ -98,7 +98,8 @@ class Rollback:
     def is_deaf(self) -> bool:
         """True while this replica has lost data, and may not follow a leader yet.
 
-        It must first learn the term of one member of each majority (rule 1).
+        It must first learn the terms of so many peers that every possible majority
+        includes one of them (rule 1 at the top of this file).
         """
         return self._lost is not None and not self._is_following
 
@@ -130,7 +131,7 @@ class Rollback:
     def compared(self, peer: str, theirs: HighWater) -> None:
         """As leader, step down if the peer has more entries of our term than we do.
 
-        The peer's log must not contradict ours.
+        Call this only for a peer whose log does not contradict ours.
         """
         core, ours = self._core, self._journal.reaches
         if core.is_leader and theirs.last_term == core.term and theirs.end > ours.end:
@@ -191,7 +192,7 @@ class Rollback:
         return [self._peers.find(str(one)) for one in self._core.quorum.voters]
 
     def _is_newest(self, end: tuple[int, int]) -> bool:
-        """True if no voter has a newer log, and all voters have reported theirs."""
+        """True if all voters' logs are known, and none is newer than ``end``."""
         return self._journal.reaches.end <= end and all(
             one.is_connected and one.log_end is not None and one.log_end <= end
             for one in self._other_voters()

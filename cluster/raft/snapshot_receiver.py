@@ -88,7 +88,9 @@ class SnapshotReceiver:
                 self._ack(peer, SnapshotAck(offer.index, 0, finished=False))
                 return
             if (transfer.peer, transfer.offer.index) == (peer, offer.index):
-                # Drop it without an ack: "finished" would end the new transfer, too.
+                # Drop the old transfer without an ack. Both transfers have the same
+                # index, so the sender would take a "finished" ack as the end of the new
+                # one.
                 self._drop(transfer)
             else:
                 self._abandon(transfer)

@@ -22,7 +22,8 @@ from cluster.raft.wire import (
     Vote,
 )
 
-# ``ForwardAnswer.error`` is this plus a ``Denial`` if a change of members was refused.
+# If the leader refuses a change of members, ``ForwardAnswer.error`` is DENIED plus the
+# number of the reason (a ``Denial``).
 DENIED = 100
 # A follower drops new entries while more than this many bytes wait for a disk sync. The
 # limit is several times what a leader sends without an ack.
@@ -30,8 +31,9 @@ MAX_UNSYNCED_BYTES = 16 * 1024 * 1024
 
 
 class RaftTransport(Transport):
-    """Implements the library's Transport over an outbox; `Appends` sends the
-    appends.
+    """The library's Transport, which sends its messages through our outbox.
+
+    Outgoing appends do not pass through here: the class `Appends` sends them.
     """
 
     # The node sets this: the core is built later, because it needs its transport.
@@ -52,12 +54,13 @@ class RaftTransport(Transport):
         self.last_append_s: float | None = None
         # When we last got an append whose commit index our log had reached.
         self.complete_s: float | None = None
-        # (term, leader's commit index) at the first matching append of that term.
+        # The term and commit index in the first append from the latest leader that
+        # matched our log.
         self.first_match: tuple[int, int] = (0, 0)
         # The commit index in the last append of a leader.
         self.leader_commit = 0
-        # As leader: by follower, the index after which its last ack asked us to
-        # continue.
+        # On a leader: the index at which each follower's log ends, according to its
+        # last ack. The follower wants the entries after that index.
         self.follower_ends: dict[str, int] = {}
         self.stale_dropped = 0
         self._journal = journal
@@ -85,8 +88,9 @@ class RaftTransport(Transport):
             if self._recent_acks.is_repeated(peer, out, now_s=now_s, quiet_s=quiet_s):
                 return True
         elif kind == "apply_command":
-            # P5: the library numbers requests from 1 after each start. An answer to the
-            # former process must not complete a new request.
+            # The library numbers forwarded requests from 1 after each start, so a late
+            # answer to our former process could complete a new request (defect P5).
+            # Adding the random ``_request_base`` below prevents that.
             request_id = message["request_id"]
             if node not in self.core.connected_members:
                 self.core.refuse_forward(request_id)
@@ -100,10 +104,15 @@ class RaftTransport(Transport):
 
     def _ack(self, message: LibraryMessage) -> Ack:
         next_index, reset = message["next_node_idx"], message["reset"]
-        # Defect P2: acknowledge only the entries that this append has confirmed.
+        # If our log already had all entries of the append, the library acknowledges our
+        # whole log. Acknowledge only up to the end of the append instead: our later
+        # entries may differ from the leader's (see ``_deliver_known``).
         if self._ack_instead is not None:
             next_index, reset = self._ack_instead, False
-        elif reset:  # P4: rewind to our commit index; every leader has those entries.
+        elif reset:
+            # The append did not match our log. Ask the leader to resend from just after
+            # our commit index, since every leader's log matches ours up to there (part
+            # of the fix for defect P4).
             committed = max(self.core.commit_index, self.core.applied_index)
             next_index = committed + 1
         return Ack(
@@ -155,10 +164,10 @@ class RaftTransport(Transport):
             self.first_match = (message.term, message.commit_index)
 
     def _deliver_known(self, peer: str, message: Append, match: int) -> None:
-        # Defect P2: our log has all entries of this message. The library would truncate
-        # the log after the message's last entry, although later entries may be
-        # acknowledged. So keep the log, but acknowledge and commit only as far as this
-        # message reaches.
+        # Our log already has all entries of this message. The library would truncate
+        # the log after the message's last entry, although we may have acknowledged
+        # later entries (defect P2). So keep the log, but acknowledge and commit only up
+        # to the message's last entry.
         last = self._journal.last_index
         commit_index = min(message.commit_index, match)
         self._ack_instead = match + 1
@@ -217,7 +226,10 @@ class RaftTransport(Transport):
         reset, success = ack.reset, ack.success
         if reset:
             if ack.seq <= self._rewound_at.get(peer, 0):
-                reset = False  # P4: the append was sent before the last rewind
+                # This rejection is outdated: we have already moved the next index back
+                # since we sent that append. Moving it back again could keep the
+                # follower from ever catching up (defect P4).
+                reset = False
             else:
                 self._rewound_at[peer] = self._appends.seq
                 self._appends.forget(peer)
@@ -237,7 +249,8 @@ class RaftTransport(Transport):
             success=success,
         )
         if success and next_index[node] < before:
-            # Defect P7: do not resend entries that are in flight.
+            # The library moves the next index back at each ack (defect P7). Undo that,
+            # so that entries in flight are not sent again.
             next_index[node] = before
         core.continue_sending(peer)
 
@@ -256,12 +269,13 @@ class RaftTransport(Transport):
         node, core = self.nodes[peer], self.core
         if node in core.match_index:
             core.match_index[node] = 0
-            # Let the peer say what it lacks. A window of entries that it cannot use
-            # would block a slow link.
+            # Start at the end of our log, so that the peer's next ack says which
+            # entries it lacks. If we guessed, megabytes of entries that it cannot use
+            # could block a slow link.
             core.next_index[node] = self._journal.last_index + 1
 
     def on_vote(self, peer: str, vote: Vote) -> None:
-        """Count a vote once (the library would count messages)."""
+        """Count each peer's vote only once. The library would count duplicates, too."""
         count_s = self.core.vote_counts_s
         if self._votes.is_new(peer, vote.term, now_s=library.now_s(), count_s=count_s):
             self._pass(peer, "response_vote", term=vote.term)
@@ -277,15 +291,18 @@ class RaftTransport(Transport):
         )
 
     def on_forward(self, peer: str, forward: Forward) -> None:
-        """Queue a follower's proposal, but only once: a second copy would put a refused
-        proposal into the log.
+        """Queue a follower's proposal, and ignore duplicates of the message.
+
+        Otherwise the first copy could be refused and the second one accepted. The
+        follower would then report a refusal for a write that took effect.
         """
         if forward.request_id <= self._forwarded.get(peer, -1):
             self.stale_dropped += 1
             return
         self._forwarded[peer] = forward.request_id
         if self.core.is_leader and peer not in self._journal.member_lists.present.ids:
-            # A removed peer will not see the entry, so its client gets no outcome.
+            # Refuse the proposal of a removed peer. That peer would not receive the new
+            # entry, so its client would never learn the outcome.
             refusal = ForwardAnswer(forward.request_id, 0, 0, FAIL_REASON.NOT_LEADER)
             self._outbox.send_when_synced(peer, refusal)
             return
@@ -297,8 +314,9 @@ class RaftTransport(Transport):
         )
 
     def on_forward_answer(self, peer: str, answer: ForwardAnswer) -> None:
-        """Complete the request that the leader answers, if this process sent it
-        (P5).
+        """Pass the leader's answer to a forwarded proposal on to the library.
+
+        An answer to a request from before our last restart is dropped (defect P5).
         """
         counter = answer.request_id - self._request_base
         if not 0 < counter <= self.core.last_request_id:
@@ -325,10 +343,10 @@ class RaftTransport(Transport):
 
 
 def to_message(message: LibraryMessage, denial: Denial | None = None) -> Message:
-    """Return a message of the library as ours.
+    """Convert a message of the library to our wire format.
 
-    Raises RuntimeError for an unexpected message. Acks and forwarded proposals need
-    repairs: see ``RaftTransport.send``.
+    Raises RuntimeError for an unexpected message. Acks and forwarded proposals are not
+    handled here: ``RaftTransport.send`` corrects and converts them.
     """
     kind, term = message["type"], message.get("term", 0)
     if kind == "request_vote":
@@ -351,18 +369,20 @@ def to_message(message: LibraryMessage, denial: Denial | None = None) -> Message
 
 
 class RecentAcks:
-    """The last ack to each peer, so that it is not repeated at once.
+    """Remembers the last ack to each peer, to avoid repeating it right away.
 
-    A leader announces each commit to its followers. A follower that has just acked the
-    entry has nothing to add. Empty appends come further apart, and are always answered.
+    After each commit, the leader sends an append with the new commit index. A follower
+    that has just acknowledged the entry need not answer that append. Regular heartbeats
+    arrive after longer pauses, so they are still answered.
     """
 
     def __init__(self) -> None:
         self._sent: dict[str, tuple[int, int, float]] = {}
 
     def is_repeated(self, peer: str, ack: Ack, *, now_s: float, quiet_s: float) -> bool:
-        """True if the same ack was sent within ``quiet_s``; else note it as sent
-        now.
+        """True if the same ack was sent within ``quiet_s``.
+
+        Otherwise the ack is recorded as sent now.
         """
         term, next_index, at_s = self._sent.get(peer, (0, 0, 0.0))
         if (
@@ -385,11 +405,11 @@ class RecentAcks:
 
 
 class Votes:
-    """The votes for this replica in its newest candidacy: one per voter, none late.
+    """Counts the votes in this replica's latest election, at most one per voter.
 
-    A voter that loses its disk forgets its vote, and votes again after it has joined.
-    It joins only when the former vote no longer counts (see `founding`). Otherwise it
-    could be in the majorities of two leaders.
+    Late votes are ignored. A voter that loses its disk forgets its vote, and could vote
+    again in the same term, which might elect two leaders. So votes expire, and such a
+    voter rejoins only after its former vote has expired (see `founding`).
     """
 
     def __init__(self) -> None:
@@ -403,8 +423,9 @@ class Votes:
             self._term, self._asked_s, self._voters = term, now_s, set()
 
     def is_new(self, peer: str, term: int, *, now_s: float, count_s: float) -> bool:
-        """True if the vote counts: it came within ``count_s``, and is the peer's
-        first.
+        """True if this is the peer's first vote in our election, and it is not late.
+
+        A vote is late if it arrives more than ``count_s`` after we asked for it.
         """
         is_late = now_s - self._asked_s > count_s
         if term != self._term or is_late or peer in self._voters:

@@ -132,7 +132,8 @@ class KeepAlive(Message, frozen=True, gc=False, tag=11):
     term: Count
     cluster_id: str
     applied_index: Count
-    # An index at which ``crc`` is the sender's running CRC (0: none yet).
+    # ``crc`` is the sender's running CRC as of the log index ``checked_index``. That
+    # index is 0 if the sender has no CRC yet.
     checked_index: Count
     crc: Count
     # The newest entry schema that the sender understands.
@@ -186,8 +187,9 @@ class Found(Message, frozen=True, gc=False, tag=17):
 
 
 class LogEnd(Message, frozen=True, gc=False, tag=18):
-    """How far the sender's synced log reaches. Goes to every peer that knows this
-    message, each second.
+    """How far the sender's synced log reaches.
+
+    Sent each second to every peer whose version knows this message.
     """
 
     term: Count
@@ -293,7 +295,7 @@ _decoder = msgspec.msgpack.Decoder(AnyMessage)
 
 
 def encode(incarnation: bytes, message: Message) -> bytes:
-    """Return ``message`` as a frame of this incarnation."""
+    """Return a frame: the id of our process (``incarnation``), then ``message``."""
     return incarnation + _encoder.encode(message)
 
 
