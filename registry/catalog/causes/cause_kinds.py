@@ -17,7 +17,10 @@ from registry.model import CheckResult, Drain, Instance, Status
 
 
 class CauseKind(StrEnum):
-    """What a cause says, for programs. A later version may add kinds."""
+    """The category of a cause, so that programs need not parse the cause's text.
+
+    A later version may add kinds.
+    """
 
     REGISTERED = auto()
     REVIVED = auto()
@@ -66,7 +69,8 @@ _K = CauseKind
 
 # Causes of a copy that is starting or stopping. These are not failures.
 IN_TRANSITION = frozenset({_K.STARTING_AT_SOURCE, _K.ENDING_AT_SOURCE})
-# Causes by which the source of a copy keeps the copy off the list.
+# Causes of a copy that is not listed because of its source (such as Kubernetes): the
+# source says that the instance is starting, stopping or unhealthy.
 BY_SOURCE = IN_TRANSITION | {_K.UNHEALTHY_AT_SOURCE}
 # The service, or the source of its copy, says "unhealthy". That outranks its checks.
 SAID_UNHEALTHY = BY_SOURCE | {_K.REPORTED_UNHEALTHY}
@@ -161,12 +165,12 @@ def kind_of(cause: str) -> CauseKind:
 
 
 def is_unlisted(instance: Instance) -> bool:
-    """True if only a rollback keeps a healthy instance off the lists."""
+    """True if an instance is healthy, but not listed as its version was rolled back."""
     return instance.status is Status.DRAINING and instance.cause == texts.UNLISTED
 
 
 def status_if_listed(instance: Instance) -> Status:
-    """Return an instance's status, ignoring that a rollback may have unlisted it."""
+    """Return the status that an instance would have if no rollback had unlisted it."""
     return Status.HEALTHY if is_unlisted(instance) else instance.status
 
 
@@ -174,9 +178,9 @@ def status_if_listed(instance: Instance) -> Status:
 
 
 def successor_in(cause: str) -> tuple[str, str] | None:
-    """Return the address and its new service, if the kind is ``REPLACED``.
+    """Return the address in a ``REPLACED`` cause, and the service that took it over.
 
-    The service is empty if its name was cut.
+    Returns None for other causes. The service is "" if the cause was truncated.
     """
     found = _REPLACED.match(cause)
     return None if found is None else (found[1], found[2] if found[3] else "")
@@ -204,7 +208,7 @@ def mentions_check(cause: str, check_id: str, *, with_output: bool) -> bool:
 
 
 def quotes_result(cause: str, result: CheckResult) -> bool:
-    """True if the cause consists of this result of a named check."""
+    """True if the text after the cause's first colon is this check's id and output."""
     return cause == texts.of_check(cause.partition(":")[0], result)
 
 

@@ -27,7 +27,8 @@ POLICY_REPLACED = "policy replaced"
 POLICY_REMOVED = "policy removed"
 CHECK_PASSED = "check_passed"
 NOT_CHECKED = "no longer checked"
-# The instance is listed again, although its lenient check still fails.
+# The instance is listed again although its check still fails. This happens only with a
+# lenient check, whose failures do not count while heartbeats arrive.
 SENDS_HEARTBEATS = "it sends heartbeats, which outrank its check"
 UNDRAINED = "undrained"
 TIME_IS_OVER = "drained: time limit reached"
@@ -64,7 +65,8 @@ SYNC_REMOVED = "deregistered: the sync"
 # Separates the cause of an expiry from the previous cause; see ``with_former``.
 BEFORE = "; before: "
 
-# What syncs send about a copy that is unhealthy, but has not failed.
+# The problems that a sync reports for a copy that is starting or stopping. Such a copy
+# is unhealthy, but does not count as a failure.
 POD_STARTS = "the pod is not ready yet"
 CONTAINER_STARTS = "docker's health check has not passed yet"
 CONTAINER_ENDS = "the container is being killed"
@@ -150,7 +152,10 @@ def check_failed_often(output: str, failures: int, needed: int) -> str:
 
 
 def check_failed_elsewhere(output: str) -> str:
-    """Return a ``check_failed`` cause for a probe that the leader could not make."""
+    """Return a ``check_failed`` cause for a failure that only other replicas saw.
+
+    ``output`` is from the leader's own probe, which was inconclusive.
+    """
     return check_failed(f"seen by the other replicas (here: {output})")
 
 
@@ -184,7 +189,7 @@ def drained(drain: Drain) -> str:
 
 
 def in_maintenance(maintenance: Drain) -> str:
-    """Return the cause of an instance whose service has taken it off the list."""
+    """Return the cause of an instance whose registration is in maintenance."""
     return with_reason(MAINTENANCE, maintenance.reason)
 
 
@@ -214,7 +219,7 @@ def replaced(address: str, name: str) -> str:
 
 
 def respelled(host: str) -> str:
-    """Return the cause of an instance that is listed under another spelling now."""
+    """Return the cause for moving an instance to the canonical form of its host."""
     return f"{RESPELLED}{host}"[:MAX_CAUSE_LENGTH]
 
 
@@ -235,7 +240,7 @@ def with_former(cause: str, former: str) -> str:
 
 
 def by_source(problem: str, status: Status = Status.UNHEALTHY) -> str:
-    """Return the cause of a copy that its source does not list."""
+    """Return the cause of a copy whose source, such as Docker, reports a problem."""
     return f"{REPORTED}{status.value} by its source: {problem}"[:MAX_CAUSE_LENGTH]
 
 

@@ -10,12 +10,14 @@ from collections.abc import Sequence
 from registry.catalog.causes import cause_texts as texts
 from registry.catalog.causes.cause_texts import BEFORE, BreakerCause
 
-# A pattern for the beginning of a cause, and its replacement with `$1` for a group. The
-# first row that fits counts. Python and JavaScript must read each pattern alike.
+# A regex that matches the beginning of a cause, and its replacement, in which `$1` is
+# the first group. In a table of rewordings, the first row that matches is used. The
+# console uses the regexes too, so each must mean the same in Python and in JavaScript.
 Rewording = tuple[str, str]
 
-# Programs may parse these words in piped output and in `GET /why`. Do not add rows
-# here, as that would change what they read.
+# Rewordings of codes such as `lease_expired`. They also apply to piped output and to
+# `GET /why`, which programs may parse. Do not add rows here: that could break those
+# programs.
 _CODES: tuple[Rewording, ...] = (
     (rf"{texts.EXPIRED}\b", "lease expired"),
     (rf"{texts.CHECK_FAILED}\b", "check failed"),
@@ -28,7 +30,8 @@ _CODES: tuple[Rewording, ...] = (
 )
 REWORDINGS: tuple[Rewording, ...] = (
     (texts.ALL_EXPIRED, "all registrations at this address have expired"),
-    # A running drain whose reason begins with "time limit reached" keeps its text.
+    # An operator may have given "time limit reached ..." as the reason for a drain.
+    # This row keeps that cause unchanged, so that it is not shown as an ended drain.
     (rf"({texts.TIME_IS_OVER} .)", "$1"),
     *_CODES,
     (
@@ -61,8 +64,8 @@ REWORDINGS: tuple[Rewording, ...] = (
     (r"failure_rate (\d+ %) >= (\d+ %) (of .*)", "$1 $3 failed; the limit is $2"),
     (r"slow (\d+ %) >= (\d+ %) (of .*)", "$1 $3 were slow; the limit is $2"),
 )
-# Applied after REWORDINGS to the cause of a service's state. It uses the past tense,
-# because the drain may be over by now.
+# Puts the cause of a drain into the past tense; applied after REWORDINGS. This is for
+# the cause of a service's state, because the drain may be over when the state is shown.
 IN_THE_PAST: tuple[Rewording, ...] = (
     (r"(machine \S+) is (?=in maintenance)", "it was drained while $1 was "),
     (r"(?=drained\b|in maintenance\b)", "it was "),
@@ -85,7 +88,7 @@ def in_the_past(text: str) -> str:
 
 
 def without_codes(cause: str) -> str:
-    """Reword only the codes in a cause, for text that programs may also parse."""
+    """Reword only codes such as ``lease_expired``, for output that programs parse."""
     return _reworded(cause, _CODES)
 
 

@@ -26,12 +26,13 @@ from registry.catalog.state import State
 from registry.model import ServiceId, ServiceName, Status, Transition
 from registry.names.remote_names import plain_name, remote_name
 
-# The lengths of a state's lists of changes before a command.
+# The lengths of the state's four lists of changes before a command is applied. The
+# entries beyond these lengths are the changes that this command has made.
 Marks = tuple[int, int, int, int]
 
 
 def marks_of(state: State) -> Marks:
-    """Mark the current changes, so that ``follow`` finds the next command's."""
+    """Return the lengths of the lists of changes, to be passed to ``follow`` later."""
     changes, vacated = state.changes, len(state.vacated_addresses.changed)
     return len(changes.addresses), len(changes.separate), len(changes.policies), vacated
 
@@ -65,7 +66,11 @@ def follow(state: State, marks: Marks, when: When) -> None:
 
 
 def follow_claims(state: State) -> None:
-    """Tell listeners about stand-ins that a log entry may have blocked or unblocked."""
+    """Tell listeners about stand-ins that a log entry may have blocked or unblocked.
+
+    Whether a stand-in is blocked from a name depends on which local service had that
+    name first; see ``name_claims``.
+    """
     claims, failovers = state.claims, state.failovers
     names: set[ServiceName] = set()
     for lower in claims.changed if failovers.entries else ():
@@ -111,10 +116,10 @@ def _datacenter_for(state: State, name: ServiceName, now: Failover | None) -> st
 
 
 def _has_listing_spelling(state: State, name: ServiceName) -> bool:
-    """True if another spelling of the name lists instances that are not blocked.
+    """True if a service whose name differs only in letter case lists instances.
 
-    Blocked instances do not count, because a token without permission for a name must
-    not be able to stop its failover.
+    Instances that are blocked from the name do not count. Otherwise a token that may
+    register only ``Shop`` could prevent the failover of ``shop``.
     """
     services = map(state.services.get, state.claims.spellings_of(name))
     return any(
@@ -148,10 +153,11 @@ def _is_ours(state: State, key: Key) -> bool:
 
 
 def _revise_barren(state: State, changed: dict[ServiceName, list[InstanceKey]]) -> None:
-    """Update the cache of remote services that have no usable stand-in (``barren``).
+    """Remove the remote services that now have a usable stand-in from ``barren``.
 
-    Without that cache, every change would scan a remote service whose addresses are all
-    used here as well.
+    ``barren`` caches the remote services that have none, because each of their healthy
+    addresses is also an address of the local service. Without the cache, every change
+    would scan all instances of such a remote service again.
     """
     barren = state.failovers.barren
     for name, keys in changed.items():
@@ -166,7 +172,7 @@ def _revise_barren(state: State, changed: dict[ServiceName, list[InstanceKey]]) 
 def _update(
     state: State, failover: Failover, keys: Iterable[InstanceKey], when: When
 ) -> None:
-    """Follow changes of the service's own instances, and of the copies."""
+    """Update a failover's stand-ins after the local or remote ``keys`` have changed."""
     name, addresses = failover.empty.name, failover.addresses
     # For each changed address: whether it had a stand-in before this update.
     had: dict[Key, bool] = {}
@@ -179,7 +185,8 @@ def _update(
         (addresses.add if now else addresses.discard)(here)
         if key[0] == name:
             _announce(state, failover, (here,) if was != now else (), when.index)
-        elif len(key) == 4:  # Copies are separate, so their keys end with an id.
+        elif len(key) == 4:
+            # The key of a copy has a fourth element: the registration's id.
             failover.forget(key[3])
             if was or now:
                 state.changes.addresses.append(here)
@@ -210,12 +217,13 @@ def _switch(state: State, name: ServiceName, there: str, when: When) -> None:
 
 
 def _restart_misses(state: State, name: ServiceName, line: Transition) -> None:
-    """Update the outage record of a service that has only ever run remotely.
+    """Update the outage record of a service that runs only in other datacenters.
 
-    With that record, empty lookups between two failovers can make the service count as
-    down.
+    When a failover of such a service ends, and the service has callers or an expected
+    number of instances, it gets an idle record. Empty lookups can then mark it as down.
+    The next failover removes the record, unless an operator has dismissed it.
 
-    Its record has no address, as no instance has ended here.
+    The record's address is empty, because no local instance has ended.
     """
     outage = outage_of(state, name)
     is_wanted = name in state.callers.of_service or state.expectation(name)

@@ -49,7 +49,7 @@ from registry.names.remote_names import (
     remote_name,
 )
 
-# In a service's history: whether it is failed over.
+# The values that a service's history records when a failover begins and when it ends.
 FAILED_OVER, AT_HOME = "failover:on", "failover:off"
 
 
@@ -87,10 +87,12 @@ class Failover:
         # A placeholder that holds the service's index and view while the service has no
         # instance of its own.
         self.empty = StoredService(name, stored.index, {})
-        # The addresses of the stand-ins, under the service's own name.
+        # The key (service, host, port) of each address that has a stand-in. The keys
+        # have the local service name: ``shop``, not ``shop@west``.
         self.addresses: set[Key] = set()
-        # Each copy with its stand-in. The stand-in is reused because readers' caches
-        # compare instances by identity.
+        # A cache by registration id: the remote copy, and the stand-in made from it.
+        # The same stand-in object must be returned each time, because readers' caches
+        # compare instances with ``is``.
         self._renamed: dict[ServiceId, tuple[Instance, Instance]] = {}
 
     def stored(self) -> StoredFailover:
@@ -168,14 +170,15 @@ class Failovers(Store):
         self.get = getter(self.entries)
         # The last reports of all links. Without any, commands do no work for failovers.
         self.records: dict[str, SyncRecord] = {}
-        # The links with a failover, in order: each datacenter with its services.
+        # The links that allow failover, most preferred first. Each entry has the link's
+        # datacenter and the patterns of the services that may fail over to it.
         self.links: list[tuple[str, tuple[str, ...]]] = []
         # True if the current command has changed ``links``, so that all failovers must
         # be decided again.
         self.is_relinked = False
         # The names of all remote services, by their plain names in lower case.
         self.sources: dict[str, set[ServiceName]] = {}
-        # A cache: remote services that were searched, and have no stand-in.
+        # A cache of the remote services that are known to have no usable stand-in.
         self.barren: set[ServiceName] = set()
         self.concerns_while = self.sources
 

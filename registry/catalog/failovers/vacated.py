@@ -22,8 +22,8 @@ from registry.catalog.store import Section, Store, free
 from registry.model import ServiceName
 
 Address = tuple[str, int]
-# The log position from which the record is kept for a day, and whether the instance was
-# lost.
+# A record has two fields: the log position at which it was added or last renewed (it
+# expires a day later), and whether the instance ended without deregistering.
 _Record = tuple[int, bool]
 _NONE = frozenset[Address]()
 
@@ -37,7 +37,8 @@ class VacatedAddresses(Store):
     def __init__(self, max_count: int) -> None:
         self._max_count = max_count
         self.entries: OrderedDict[Key, _Record] = OrderedDict()
-        # The addresses that the present log entry has added or freed.
+        # The keys that the current log entry has added to ``entries`` or removed from
+        # it.
         self.changed: list[Key] = []
         self._by_service: Groups[str, Address] = Groups()
         # The services that have vacated each address.

@@ -10,13 +10,13 @@ from registry.model import Drain, ServiceId
 
 
 class Drains(Store):
-    """The drains of addresses, and the maintenances of registrations."""
+    """The drains by address, and the maintenance mode of single registrations."""
 
     def __init__(self) -> None:
-        # Oldest first. A drain stays while its instance is away.
+        # Oldest first. A drain remains even while its address has no instance.
         self.entries: OrderedDict[Key, Drain] = OrderedDict()
         self.get = self.entries.get
-        # A maintenance ends with its registration.
+        # The registrations in maintenance mode. An entry ends with its registration.
         self.maintenance: dict[ServiceId, Drain] = {}
         self.concerns_while = self.entries
 

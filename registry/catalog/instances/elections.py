@@ -25,7 +25,7 @@ from registry.model import Bar, LockEnd, Registration, ServiceId, ServiceName
 from registry.names.addresses import canonical_host
 from registry.names.leader_tag import LEADER, without_leader_tag
 
-# In a service's history: whether it has a leader.
+# The values that a service's history records when it gains and loses its leader.
 ELECTED, VACANT = "leader:elected", "leader:none"
 
 
@@ -38,8 +38,8 @@ class Election(
     address: str
     # Wall time at which the lead began or ended, for people; 0: not known.
     since_ms: int
-    # Set if the leader is blocked from the DNS name of the tag. The block lasts until
-    # the lock is granted again.
+    # Not empty if the leader is blocked from the DNS name ``leader.SERVICE``, because
+    # another service had that name first. The block lasts until the next election.
     bars: tuple[Bar, ...] = ()
     # How the lead ended. None while ``service_id`` is still the leader.
     end: LockEnd | None = None
@@ -49,7 +49,10 @@ class Election(
         return self.end is None and self.service_id in ids
 
     def shown(self, registration: Registration, ids: tuple[str, ...]) -> Registration:
-        """Return what readers see of the instance with these registrations."""
+        """Return the registration with the leader tag if one of ``ids`` is the leader.
+
+        Otherwise return it without that tag, even if it was registered with the tag.
+        """
         tags = without_leader_tag(registration.tags)
         if self.is_led_by(ids):
             bars = tuple(dict.fromkeys((*registration.bars, *self.bars)))
@@ -59,9 +62,10 @@ class Election(
 
 
 class Elections(Store):
-    """The leader election of each service that holds one.
+    """The current or last leader of each service that uses leader election.
 
-    Invariant: ``claims`` counts each election that is not blocked from its DNS name.
+    Invariant: each election reserves the DNS name ``leader.SERVICE`` in ``claims``,
+    unless its leader is blocked from that name.
     """
 
     def __init__(self, claims: NameClaims) -> None:
@@ -77,7 +81,7 @@ class Elections(Store):
         return key[0] in self.entries
 
     def as_shown(self, registration: Registration) -> Registration:
-        """Return a present registration with the tags that its election gives it."""
+        """Return a registration with the leader tag set as its election demands."""
         election = self.get(registration.name)
         if election is None:
             return registration
@@ -86,9 +90,9 @@ class Elections(Store):
     def bars_of(
         self, leader: Registration, rights: tuple[str, ...] | None
     ) -> tuple[Bar, ...]:
-        """Return the block on a new leader's DNS name, if there is one.
+        """Return the block that keeps a new leader from ``leader.SERVICE``, or ().
 
-        ``rights`` are the token's permissions, as in ``Register``.
+        ``rights`` are the permissions of the leader's token, as in ``Register``.
         """
         name, bars = leader.name, leader.bars
         if rights is not None:
@@ -97,9 +101,9 @@ class Elections(Store):
         return (Bar(name, LEADER, ServiceName(senior)),) if senior else ()
 
     def may_have_own_tags(self, name: ServiceName) -> bool:
-        """False if no instance of the service has registered with the leader tag.
+        """True if an instance of the service may have registered with the leader tag.
 
-        Only meaningful for a service without an election.
+        False is always certain. Call this only for a service without an election.
         """
         return self._claims.is_registered(name, LEADER) or name in self._claims.barred
 
@@ -109,9 +113,11 @@ class Elections(Store):
         return election is not None and election.end is not None
 
     def put(self, name: ServiceName, election: Election, position: int) -> None:
-        """Add or replace an election, and claim the DNS name of its leader tag.
+        """Add or replace an election, and reserve the DNS name ``leader.SERVICE``.
 
-        ``position`` is the command's log position. With 0, the claim's age is not kept.
+        ``position`` is the command's log position. It records when the name was
+        reserved, which decides conflicts with other services. With 0, that is not
+        recorded.
         """
         self._claims.add_claims(_claims_of(name, election), position)
         if (former := self.entries.get(name)) is not None:
@@ -123,7 +129,7 @@ class Elections(Store):
         self._claims.remove_claims(_claims_of(name, self.entries.pop(name)), position)
 
     def note_move(self, new: Registration, when: When) -> None:
-        """Add a lead to ``moved`` if its id now registers at another address."""
+        """Add the service to ``moved`` if ``new`` is its leader, at another address."""
         election = self.entries.get(new.name)
         if election is None or not election.is_led_by((new.service_id,)):
             return
@@ -140,7 +146,10 @@ def _claims_of(name: ServiceName, election: Election) -> tuple[Claim, ...]:
 
 
 def claimant(name: ServiceName, bars: tuple[Bar, ...] = ()) -> Registration:
-    """Return a dummy registration that claims the same names as an election."""
+    """Return a dummy registration of the service that has only the leader tag.
+
+    It lets the rules for blocking a registration from a name apply to an election.
+    """
     return Registration(
         name,
         "",

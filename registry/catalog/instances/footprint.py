@@ -8,8 +8,9 @@ from collections.abc import Hashable
 
 from registry.model import Registration
 
-# Measured; see "Method" in docs/operations/sizing.md. The size of a probed check
-# includes the leader's schedule, and the size of a tag includes its claim on a name.
+# Measured; see "Method" in docs/operations/sizing.md. PROBE_BYTES includes the probe's
+# entry in the leader's schedule. TAG_BYTES includes the entry in ``NameClaims`` that
+# reserves the tag's DNS name.
 METADATA_BYTES, TAG_BYTES, ANNOTATION_BYTES = 170, 200, 300
 CHECK_BYTES, PROBE_BYTES = 400, 1_100
 # A registration with at most this many metadata values, or tags, is charged for their
@@ -18,7 +19,10 @@ FEW = 4
 
 
 def parts_bytes(registration: Registration) -> int:
-    """Return the memory of a registration's parts, if it shares none."""
+    """Estimate the memory of a registration's metadata, tags, annotations and checks.
+
+    The estimate assumes that it shares none of them with other registrations.
+    """
     size_bytes = METADATA_BYTES * len(registration.metadata)
     size_bytes += ANNOTATION_BYTES * len(registration.annotations)
     if registration.tags:
@@ -35,7 +39,11 @@ def _tags_bytes(tags: tuple[str, ...]) -> int:
 
 
 class Footprint:
-    """The sum of ``parts_bytes``. Parts shared by ``interning`` count only once."""
+    """The sum of ``parts_bytes`` over many registrations.
+
+    If registrations share a set of more than ``FEW`` metadata values or tags (see
+    ``interning``), that set counts only once.
+    """
 
     __slots__ = ("_users", "size_bytes")
 

@@ -70,7 +70,8 @@ class Instances(Store):
         self.annotated = Annotated()
         # How many addresses of our own services have a healthy instance.
         self.healthy = 0
-        # Sum of ``size_bytes`` of all leases, with those of waiting copies.
+        # Sum of ``size_bytes`` of all leases. It includes the copies that are hidden
+        # because their instance has registered itself (see ``Copies``).
         self.bytes = 0
         self.footprint = Footprint()
         # The names of this datacenter's services, and of services that are failed over.
@@ -155,7 +156,10 @@ class Instances(Store):
         return list(map(self._of_slot, slots))
 
     def on_machine(self, machine: str | Registration) -> list[Instance]:
-        """Return the instances on a machine, by one name or by those of a record."""
+        """Return the instances on a machine.
+
+        ``machine`` is one name of the machine, or its record with all its names.
+        """
         names = [host_value(machine)] if isinstance(machine, str) else names_of(machine)
         return self.of_slots(self.slots_on(names))
 
@@ -171,7 +175,7 @@ class Instances(Store):
         return not self.leases[slot.ids[-1]].registration.is_probed
 
     def own_keys(self) -> list[Key]:
-        """Return the addresses of our own services; a copy."""
+        """Return a new list of all addresses, except those of remote services."""
         keys = list(self.slots)
         if self.remote_addresses:
             return [key for key in keys if not is_remote(key[0])]
@@ -194,9 +198,9 @@ class Instances(Store):
         return sorted(self.addresses.of_host(host))
 
     def hosts(self) -> list[str]:
-        """Return the hosts of instances, and the machines that they name; a copy.
+        """Return a new list of the hosts and machine names that instances have given.
 
-        Each entry is a ``host_value``, and may appear twice.
+        Each entry is normalized by ``host_value``, and may appear twice.
         """
         return [*self.addresses.hosts(), *self._machines.guests.entries]
 
@@ -257,7 +261,8 @@ class Instances(Store):
             slot, member = crowd.members[instance_key(lease.registration)]
             crowd.put(slot, self._renewed(member, lease.heartbeat_ms))
             service.shown[key] = crowd.representative()[1]
-        # The id may belong to another service by now.
+        # The service may have no instance at this address: since the renewal, the id
+        # may have been registered again under another service.
         elif (former := service.shown.get(key)) is not None:
             service.shown[key] = self._renewed(former, lease.heartbeat_ms)
 
@@ -297,7 +302,11 @@ class Instances(Store):
         return former
 
     def pop(self, service: StoredService, slot: Slot) -> Instance:
-        """Remove an instance, and return it. A breaker ends with its address."""
+        """Remove an instance, and return it.
+
+        If it was the last instance at its address, the address's breaker is removed
+        too.
+        """
         key = slot.key
         crowd = service.crowds.get(key)
         if crowd is None:

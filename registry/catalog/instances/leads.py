@@ -17,7 +17,8 @@ def elect(
 ) -> None:
     """Show a registration as its service's leader.
 
-    ``rights`` are the other services that its token may register; None means all.
+    ``rights`` are the other services that the leader's token may register. None means
+    that it may register all services.
     """
     leader = state.leases[service_id].registration
     name, address = leader.name, host_port(leader.host, leader.port)
@@ -35,17 +36,20 @@ def elect(
 
 
 def end_lead(state: State, name: ServiceName, end: LockEnd, when: When) -> None:
-    """Take the tag from the leader of a service."""
+    """Record that a service's leader no longer leads, and remove its leader tag."""
     election = replace(state.elections.entries[name], end=end, since_ms=when.at_ms)
     lease = state.leases.get(election.service_id)
     leader = lease and lease.registration.name == name and lease.registration
-    if leader and not state.rules.lead_stays_at_address:  # It may have moved.
+    # Under these older rules, the leader may have changed its address since its
+    # election. Record its current address.
+    if leader and not state.rules.lead_stays_at_address:
         election = replace(election, address=host_port(leader.host, leader.port))
     state.elections.put(name, election, when.position)
     if leader:
         state.show(state.instances.slot_of(leader), when)
         state.relist(when)
-    if end is not LockEnd.RESTORED:  # A restore has no wall time.
+    # A restore has no wall time, so it cannot be written to the history.
+    if end is not LockEnd.RESTORED:
         cause = lead_ended(election.address, end)
         state.history.note((name, "", 0), ServiceId(""), when, ELECTED, VACANT, cause)
     if name not in state.services:
@@ -53,7 +57,7 @@ def end_lead(state: State, name: ServiceName, end: LockEnd, when: When) -> None:
 
 
 def end_election(state: State, name: ServiceName, when: When) -> None:
-    """End the election of a service, if it has no leader at present."""
+    """Stop tracking leader elections for a service, unless it has a leader now."""
     if state.elections.is_vacant(name):
         state.elections.drop(name, when.position)
         if state.elections.may_have_own_tags(name):
@@ -61,7 +65,10 @@ def end_election(state: State, name: ServiceName, when: When) -> None:
 
 
 def _show_own_leader_tags(state: State, name: ServiceName, when: When) -> None:
-    """Hide or show the tag on the instances that have registered with it."""
+    """Refresh the instances that put the leader tag into their own registration.
+
+    Readers see that tag on them only while the service has no election.
+    """
     service = state.services.get(name)
     for key in list(service.shown) if service else ():
         for slot in state.instances.slots_at(key):

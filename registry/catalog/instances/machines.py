@@ -36,11 +36,15 @@ _Verdict = tuple[Status, str, int]
 
 
 def record_id(name: str, services: Iterable[str]) -> ServiceId:
-    """Return the id of the record of a writer that may register these services."""
+    """Return the id of the record of machine ``name`` for one set of permissions.
+
+    ``services`` are the services that the writer's token may register. A machine has
+    one record for each such set.
+    """
     return _record_id(name, tuple(services))
 
 
-# One request for a node asks for the id several times.
+# Cached, because one request about a machine needs the same id several times.
 @lru_cache(1_024)
 def _record_id(name: str, services: tuple[str, ...]) -> ServiceId:
     text = "\n".join((host_value(name), *sorted(services)))
@@ -54,7 +58,7 @@ def names_of(registration: Registration) -> Iterable[str]:
 
 
 def site_of(registration: Registration) -> str:
-    """Return the host of an instance, or the machine of its sync if it runs there."""
+    """Return where an instance runs: its host, or for a copy its machine, if known."""
     is_local = registration.copy is not None and registration.machine
     return registration.machine[0] if is_local else registration.host
 
@@ -80,7 +84,10 @@ class _KeysByName:
         self.entries: dict[str, dict[InstanceKey, None]] = {}
 
     def of(self, names: Iterable[str]) -> list[InstanceKey]:
-        """Return each key once, sorted: the order of the entries is not replicated."""
+        """Return the keys under any of these names, without duplicates.
+
+        They are sorted, because the order in ``entries`` may differ between replicas.
+        """
         return sorted({key for name in names for key in self.entries.get(name, ())})
 
     def add(self, registration: Registration, names: Iterable[str] = ()) -> None:
@@ -108,12 +115,13 @@ class Machines(Store):
         self.slots: dict[InstanceKey, Slot] = {}
         self.shown: dict[InstanceKey, Instance] = {}
         self.records = _KeysByName()
-        # The machine records, indexed only by the machine names whose instances they
-        # affect.
+        # The records by the machine names whose instances they affect. For some records
+        # that is only the first name; see ``reach_of``.
         self.reaching = _KeysByName()
         # The records that are not healthy.
         self.blocking = _KeysByName()
-        # The instances that name their machine. The others are found by their host.
+        # The instances whose registration has a ``machine``, by that machine's names.
+        # Instances without that field are matched to a machine by their host.
         self.guests = _KeysByName()
         self.concerns_while = self.blocking.entries
         # The last result of ``verdict``, cached with its arguments. A change of a
@@ -124,7 +132,7 @@ class Machines(Store):
         return is_separate or host_value(key[1]) in self.blocking.entries
 
     def find(self, name: str | None = None) -> list[Instance]:
-        """Return the records that have a name or address; None: all records."""
+        """Return the records of the machine with this name or address; all if None."""
         if name is None:
             return list(self.shown.values())
         keys = self.records.entries.get(host_value(name))

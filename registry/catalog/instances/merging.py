@@ -32,10 +32,11 @@ def canonical(key: Key) -> Key:
 
 
 def respell(state: State, key: Key, when: When) -> bool:
-    """Move an instance and its drain to their canonical key.
+    """Move an instance and its drain to the key with the canonical form of the host.
 
-    Returns False if there is nothing to move. Separate registrations never move: they
-    have always been stored under canonical hosts.
+    Returns False if there is nothing to move. Registrations with ``is_separate`` (each
+    an instance of its own, even at a shared address) never need to move: their hosts
+    have always been stored in canonical form.
     """
     target = canonical(key)
     slot = state.slots.get(key)
@@ -65,9 +66,9 @@ def _move_drain(state: State, key: Key, target: Key) -> None:
 
 
 def _merged(state: State, slot: Slot, target: Key, when: When) -> Slot:
-    """Return the instance at ``target`` after ``slot`` has joined it.
+    """Return the slot that results from merging ``slot`` into the key ``target``.
 
-    Sets its leases and its breaker.
+    Also rewrites the host in the slot's leases, and moves its breaker to ``target``.
     """
     for service_id in slot.ids:
         lease = state.leases[service_id]
@@ -91,7 +92,11 @@ def _rank(state: State, slot: Slot) -> tuple[bool, bool, int]:
 
 
 def _joined(state: State, slot: Slot, other: Slot, when: When) -> tuple[ServiceId, ...]:
-    """Return the ids of both slots, after ending registrations beyond the limit."""
+    """Return the registration ids of both slots, oldest first.
+
+    If they exceed the limit per instance, the excess registrations are ended: first the
+    expired ones, then the oldest.
+    """
 
     def generation(service_id: ServiceId) -> int:
         return state.leases[service_id].registration.generation

@@ -47,16 +47,20 @@ from registry.names.prefix_patterns import matches, prefix_of
 from registry.names.remote_names import is_remote, plain_name
 
 K = TypeVar("K")
-# A service's claim on a name: the service's name, and either a tag in lower case or one
-# of the markers SPELLING, WHOLE and WITH_PORT.
+# A claim records that a service uses a name that other services could also be found
+# under. It consists of the service's name, and either a tag in lower case (for the DNS
+# name TAG.SERVICE) or one of the markers SPELLING, WHOLE and WITH_PORT. SPELLING stands
+# for the service's name in any letter case.
 Claim = tuple[ServiceName, str]
 SPELLING = ""
-# Markers for the claim on a DNS name without a tag, and for the claim on a name that
-# ends like a port. They cannot collide with tags, which are lower case.
+# WHOLE marks the claim on a service name with a dot, such as `primary.db`, as a DNS
+# name. WITH_PORT marks the claim on a service name such as `shop:80`, which xDS could
+# read as `shop`. The markers cannot collide with tags, which are lower case in a claim.
 WHOLE, WITH_PORT = "DNS", "PORT"
 PORT = re.compile(r":[0-9]{1,5}\Z")
 
-# Other tags cannot be part of a service's name.
+# The tags that could be part of a service's name. Only these can make a DNS name that
+# collides with another service.
 _PLAIN_TAG = re.compile(r"[A-Za-z0-9._:~-]{1,253}")
 # `_NAME._TAG`, as in RFC 2782.
 _SRV_NAME = re.compile(r"_(.+)\._([^.]+)")
@@ -78,7 +82,9 @@ _decode_eureka = msgspec.json.Decoder(_EurekaNames).decode
 
 
 class NameClaims(Store):
-    """All claims on names.
+    """Records which service first used each name that can refer to several services.
+
+    A service's use of such a name is a *claim*; see ``Claim``.
 
     Methods take the command's log position. With 0, as before schema 12, a claim is
     only counted: its age is not recorded, and it ends with its last registration.
@@ -92,8 +98,9 @@ class NameClaims(Store):
     def __init__(self, limits: Limits) -> None:
         self._limits = limits
         self.counts: dict[str, dict[str, int]] = {}
-        # The log position at which a claim began, if another service had a competing
-        # claim at that time.
+        # The log position at which each claim began. Only claims that came after
+        # another service's claim on the same name have an entry; all others count as
+        # the oldest.
         self.since: dict[Claim, int] = {}
         # The claims that no registration uses any more, each with the log position at
         # which its last registration left, oldest first. Beyond the limits, the oldest
@@ -103,16 +110,18 @@ class NameClaims(Store):
         # service has a limit, so that a service that keeps changing its tags cannot
         # evict the claims of others.
         self._left_tags: dict[str, dict[str, None]] = {}
-        # Counts the possible claims that would compete with a claim in ``since``. A new
-        # claim cannot always find its competitors by its own name, so it looks here to
-        # learn that it is not the first.
+        # For each claim in ``since``, counts the claims that would compete with it,
+        # whether they exist or not. A new claim looks here to learn that it is not the
+        # first, because ``_rivals`` does not find every competitor. For example, it
+        # finds `shop` from `shop:80`, but not `shop:80` from `shop`.
         self._contested: Counter[tuple[str, str]] = Counter()
         # The names in ``counts`` that have a capital letter, by their lower case.
         self._capitalized: Groups[str, ServiceName] = Groups()
         # For each service with blocked registrations, how many it has.
         self.barred: Counter[str] = Counter()
-        # For each further name of remote copies (a Eureka name, or the service's name
-        # without its port): how many copies of each service have that name.
+        # Remote copies can have names besides their service's name: Eureka names, and
+        # the service's name without its port. For each such name, this counts the
+        # copies that have it, by service.
         self.of_copies: dict[str, Counter[ServiceName]] = {}
         # The names, in lower case, for which the current log entry may have blocked or
         # unblocked stand-ins.
@@ -123,9 +132,9 @@ class NameClaims(Store):
         return bool(self.counts.get(name, {}).get(tag))
 
     def seniors_of(self, name: str, tag: str = SPELLING) -> list[ServiceName]:
-        """Return the services that already compete for a name, earliest first.
+        """Return the other services that have claimed the same name, earliest first.
 
-        The list is empty if the service ``name`` already holds this claim.
+        The list is empty if the service ``name`` already holds this claim itself.
         """
         if tag in self.counts.get(name, ()):
             return []
@@ -135,8 +144,9 @@ class NameClaims(Store):
     def is_free_for(self, name: str, tag: str) -> bool:
         """True if a failed-over service's stand-ins may be served under a name.
 
-        No other service may be using the name, or have claimed it while this one has
-        not.
+        That needs two things. No registration of another service uses the name now. And
+        if another service still has an unused claim on the name, the service ``name``
+        has a claim on it too.
         """
         rivals = self._rivals(ServiceName(name), tag)
         is_used = any(self.is_registered(*rival) for rival in rivals)
@@ -148,7 +158,11 @@ class NameClaims(Store):
         return [claim[0] for claim in claims if self.is_registered(*claim)]
 
     def bars(self, new: Registration, rights: tuple[str, ...]) -> tuple[Bar, ...]:
-        """Return the names from which a token's permissions block a registration."""
+        """Return the names from which a new registration is blocked.
+
+        It is blocked from a name if another service had that name first, and ``rights``
+        (the token's permissions) do not allow registering that other service.
+        """
         found = []
         for name, tag in _wanted_by(new):
             is_new = tag not in self.counts.get(name, ())
@@ -212,10 +226,11 @@ class NameClaims(Store):
             counts[tag] = count + 1
 
     def join(self, name: ServiceName, tags: tuple[str, ...]) -> bool:
-        """A quick ``add`` for a registration without annotations, for any token.
+        """A fast path of ``add`` for a registration without annotations.
 
-        Returns False and changes nothing, unless present registrations have all of its
-        claims, and had them before any rival.
+        It works only if current registrations already hold every claim that the new one
+        needs, and no other service had those names earlier. Then the token's
+        permissions do not matter. Otherwise it returns False and changes nothing.
         """
         counts, wanted = self.counts.get(name), _wanted(name, tags, "")
         if counts is None:
@@ -354,12 +369,19 @@ def dns_name(name: str, tag: str) -> str:
 
 
 def possible_rivals(name: str, tag: str) -> list[str]:
-    """Return the service names, in lower case, that could compete for this name."""
+    """Return the service names, in lower case, that could compete for this name.
+
+    For example, the tag ``primary`` of ``db`` competes with a service ``primary.db``.
+    """
     return [reading[0] for reading in _readings(name, tag)]
 
 
 def _readings(name: str, tag: str) -> list[tuple[str, str]]:
-    """Return all possible claims that compete for the same name, in lower case."""
+    """Return every (service, tag) that could refer to the same name as this one.
+
+    For example, the DNS name ``primary.db`` can mean a service of that name, or the tag
+    ``primary`` of ``db``. The service names are in lower case.
+    """
     lower = name.lower()
     if tag == SPELLING:
         return [(lower, SPELLING)]
@@ -382,7 +404,10 @@ def _wanted_by(described: InstanceDescription) -> tuple[Claim, ...]:
 
 
 def _other_names(copy: Registration) -> set[str]:
-    """Return the other names whose claims can block a remote copy."""
+    """Return a remote copy's Eureka names, and its service's name without a port.
+
+    A local service that has one of these names can block the copy from that name.
+    """
     if not is_remote(copy.name):
         return set()
     name = plain_name(copy.name).lower()
@@ -428,7 +453,7 @@ def is_claimed(name: str, tag: str) -> bool:
 
 
 def claims_of(registration: Registration) -> Sequence[Claim]:
-    """Return the claims that a registration holds: those it is not blocked from."""
+    """Return the claims on names that a registration makes, except blocked ones."""
     wanted = _wanted_by(registration)
     if not registration.bars:
         return wanted
@@ -437,9 +462,10 @@ def claims_of(registration: Registration) -> Sequence[Claim]:
 
 
 def barred_by(registration: Registration, tag: str = SPELLING) -> str:
-    """Return the service whose earlier claim blocks a registration's name, or ''.
+    """Return the service that had a name first and so blocks this registration, or ''.
 
-    A block on the spelling of the registration's service also blocks all tags.
+    The name is the registration's service name, or the DNS name of ``tag``. A
+    registration that is blocked from its service name is also blocked from all tags.
     """
     for bar in registration.bars:
         if bar.name == registration.name and bar.tag in (SPELLING, tag):

@@ -35,7 +35,8 @@ Results = tuple[CheckResult, ...]
 # The id of each failing check, and the start of its response body.
 Bodies = tuple[tuple[str, str], ...]
 
-# Outputs that the catalog itself gives. They are stored, so they never change.
+# The placeholder outputs of a check that has no result yet. They are stored in
+# snapshots and compared as text, so they must never change.
 NOT_REPORTED = "no report yet"
 NOT_PROBED = "not probed yet"
 
@@ -86,10 +87,10 @@ def place_of(registration: Registration, check_id: str) -> int | None:
 
 
 def starts_by_results(registration: Registration) -> bool:
-    """True if the first results of the probed checks decide the initial status.
+    """True if the instance's initial status is derived from its probed checks.
 
-    Otherwise the instance gets the status that the registration asserts, and the
-    results follow from that.
+    Otherwise the instance starts with the status given in the registration, and the
+    first results of its probed checks are derived from that status.
     """
     return (
         registration.is_separate
@@ -122,11 +123,12 @@ def first_results(
     when: When,
     former: Iterable[tuple[NamedCheck, CheckResult]] = (),
 ) -> Results:
-    """Return the results with which a registration begins; its instance has ``status``.
+    """Return the initial check results of a registration whose instance has ``status``.
 
-    A reported check keeps the result that it had in the ``former`` registration with
-    this id, so registering again takes nothing off the list. So does a probed check if
-    the registration ``starts_by_results``. All times begin again.
+    ``former`` has the checks and results of the previous registration with this id. A
+    TTL check keeps its previous result, so registering again does not unlist the
+    instance. A probed check keeps its result only if ``starts_by_results`` is true.
+    Kept results get the current log position, which restarts their timeouts.
     """
     kept = {(check.id, check.is_reported): result for check, result in former}
     by_results = starts_by_results(registration)
@@ -195,7 +197,10 @@ def is_change(finding: CheckFinding, result: CheckResult) -> bool:
 def is_repeated(
     registration: Registration, results: Results, finding: CheckFinding
 ) -> bool:
-    """True if the report of a reported check is no change for readers."""
+    """True if a TTL check's new result changes nothing that readers need to see.
+
+    That holds if the state is the same, and the check passes or has the same output.
+    """
     place = place_of(registration, finding.check_id)
     if place is None or not registration.checks[place].is_reported:
         return False

@@ -83,7 +83,8 @@ class _PlainRegister(
     origin: str = ""
     is_separate: bool = False
     rights: tuple[str, ...] | None = None
-    # The following are understood only in a separate registration.
+    # The fast path accepts the following fields only together with ``is_separate``,
+    # which makes the registration an instance of its own, even at a shared address.
     checks: tuple[NamedCheck, ...] = ()
     annotations: tuple[tuple[str, str], ...] = ()
     machine: tuple[str, ...] = ()
@@ -114,8 +115,9 @@ def register_new(
     healthy, index = Status.HEALTHY, position >> POSITION_BITS
     separates, keeps_origin = rules.separate_instances, rules.check_bodies
     claims, guards_names = state.claims, rules.guarded_names
-    # Ask only those stores about each new instance that have entries. This batch adds
-    # no entries to them, and usually all of them are empty.
+    # Some stores, such as the drains, can affect a new instance and so rule out this
+    # fast path. An empty store cannot, so only the others are asked. Usually all are
+    # empty, and this batch adds nothing to them.
     maps = state.concerned_while
     stores = [*compress(state.concerned, maps)] if any(maps) else ()
     position += first
@@ -218,7 +220,10 @@ def register_new(
 
 
 def _separate(state: State, key: Key, new: Registration, status: Status) -> Instance:
-    """Store the slot, results and indexes of a separate registration."""
+    """Store the slot, check results and indexes of a registration with ``is_separate``.
+
+    Such a registration is an instance of its own, even at a shared address.
+    """
     service_id, at_ms, cause = new.service_id, new.registered_at_ms, REGISTERED
     if new.checks:
         when = When(new.generation, at_ms)

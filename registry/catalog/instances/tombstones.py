@@ -96,7 +96,8 @@ class GoneList:
         # more of its first entries are removed.
         self.entries: OrderedDict[ServiceId, Gone] = OrderedDict()
         self.get = getter(self.entries)
-        # The maintenances that go on if a registration comes back to its address.
+        # The maintenance mode that each ended registration was in. It resumes if the
+        # registration comes back at the same address.
         self.maintenance: dict[ServiceId, Drain] = {}
         self.size_bytes = 0
         self.footprint = Footprint()
@@ -153,9 +154,11 @@ class GoneList:
         return True
 
     def rename(self, service_id: ServiceId, free_id: ServiceId, position: int) -> None:
-        """Move a tombstone to a free id, as another token's service takes its id.
+        """Move a tombstone to ``free_id``, because a new registration takes its id.
 
-        The tombstone becomes the newest, so that the positions stay in order.
+        This keeps the tombstone when the new registration's token has no permission for
+        the tombstone's service. The tombstone becomes the newest, so that the positions
+        stay in order.
         """
         gone = self.entries[service_id]
         pairs = gone.registration.annotations
@@ -199,7 +202,10 @@ class Tombstones(Store):
         return self.gone.get(service_id) or self.ended.get(service_id)
 
     def remember(self, gone: Gone, *, can_revive: bool = False) -> None:
-        """Add the tombstone of a removed registration, unless a copy has its id now."""
+        """Add the tombstone of a removed registration, unless its id is in use again.
+
+        That happens when a sync's copy has taken over the id.
+        """
         if gone.registration.service_id not in self._leases:
             (self.gone if can_revive else self.ended).remember(gone)
 

@@ -17,7 +17,10 @@ from registry.names.remote_names import is_remote
 
 
 def note_callers(state: State, position: int, command: NoteCallers) -> Outcome:
-    """Store the lookups that a replica has seen, and mark missed services as down."""
+    """Store the lookups that a replica has seen.
+
+    Services for which callers keep getting no instance are marked as down.
+    """
     callers, replica = state.callers, command.replica
     pulse = callers.pulses.get(replica)
     if command.expected != (pulse.position if pulse else 0):
@@ -36,7 +39,7 @@ def note_callers(state: State, position: int, command: NoteCallers) -> Outcome:
 
 
 def miss(state: State, name: ServiceName, outage: Outage, when: When) -> None:
-    """Begin or renew the outage of a service that callers miss."""
+    """Mark a service as down, or renew its outage, because callers get no instance."""
     if outage.state is ServiceState.IDLE:
         outage = replace(outage, since_ms=when.at_ms)
     down = replace(
@@ -49,8 +52,10 @@ def miss(state: State, name: ServiceName, outage: Outage, when: When) -> None:
 def dismiss(state: State, position: int, command: Dismiss) -> Outcome:
     """Stop showing an outage, or an unknown name, until an instance is listed.
 
-    It also ends the losses and relapses of the service, which may list instances. A
-    dismissal that names neither an outage nor a failure is about a missing leader.
+    The command also clears the service's recent failures and lost instances, and works
+    for that purpose even while the service lists instances. If the service has no
+    outage record and ``command.expected`` is 0, the command dismisses the service's
+    missing leader instead.
     """
     name = command.name
     if is_remote(name):
@@ -95,7 +100,11 @@ def outage_of(state: Stores, name: str) -> Outage | None:
 
 
 def missed_outage(state: Stores, name: str, index: int) -> Outage | None:
-    """Return the outage for which an empty lookup at a log index counts, or None."""
+    """Return the outage record that an empty lookup counts towards, or None.
+
+    ``index`` is the log index at the time of the lookup. A lookup from before the
+    outage began does not count.
+    """
     outage = outage_of(state, name)
     if outage is None or outage.state is ServiceState.DISMISSED:
         return None
@@ -105,7 +114,10 @@ def missed_outage(state: Stores, name: str, index: int) -> Outage | None:
 
 
 def counts_in_failover(state: Stores, name: str) -> bool:
-    """True if a service is failed over, has run here, and is not dismissed."""
+    """True if empty lookups of a service are counted although it is failed over.
+
+    They are if the service has an outage record that no operator has dismissed.
+    """
     if name not in state.failovers.entries or not state.rules.misses_in_failover:
         return False
     outage = outage_of(state, name)

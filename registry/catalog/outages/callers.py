@@ -27,26 +27,31 @@ from registry.catalog.store import Section, Store, free, of_map
 
 # Used in place of a service's name when the client fetches all services.
 EVERYTHING = "*"
-# The kinds of names that identify a caller. OTHERS stands for all callers that a limit
-# has kept out.
+# What a caller's name comes from. OTHERS is one shared entry for all callers of a
+# service that got no entry of their own because a limit was reached.
 ITSELF, TOKEN, SERVICE, ADDRESS = "itself", "token", "service", "address"
 OTHERS = "others"
-# Since schema 12, an entry of ``Dependency.ways`` may end with this character and a
-# number; see ``all_ways``.
+# ``Dependency.ways`` lists how a caller looks up a service. Since schema 12, an entry
+# may have the form PROTOCOL@NUMBER. The number identifies the time period in which the
+# caller last used that protocol.
 STAMP = "@"
 
 
 class Pulse(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """A replica's latest confirmation that its steady callers are still active."""
+    """A replica's latest confirmation that its steady callers are still active.
+
+    A caller is steady if it makes lookups continuously. One pulse covers all of a
+    replica's steady callers, so that they need no log entries of their own.
+    """
 
     position: int
     seen_ms: int
 
 
 class Callers(Store):
-    """The dependencies, and indexes of their keys."""
+    """Which callers look up which services. Each such pair is a ``Dependency``."""
 
     def __init__(self, limits: Limits) -> None:
         self.limits = limits
@@ -54,7 +59,8 @@ class Callers(Store):
         self.pulses: dict[str, Pulse] = {}
         self.of_service: Groups[str, DependencyKey] = Groups()
         self.of_caller: Groups[str, DependencyKey] = Groups()
-        # The keys of the steady dependencies, by the replica that reports them.
+        # For each replica, the keys of the (caller, service) dependencies that it has
+        # marked as steady, which means that the caller makes lookups continuously.
         self.steady: Groups[str, DependencyKey] = Groups()
         self.unknown: set[DependencyKey] = set()
 
@@ -169,7 +175,8 @@ class Callers(Store):
 def all_ways(some: tuple[str, ...], others: tuple[str, ...]) -> tuple[str, ...]:
     """Merge two lists of the ways in which a caller looks up a service, sorted.
 
-    If a way occurs with several numbers after ``STAMP``, only the highest stays.
+    Of several entries PROTOCOL@NUMBER with the same protocol, only the one with the
+    highest number (the latest time period) is kept.
     """
     by_age = sorted({*some, *others}, key=lambda way: (len(way), way))
     return tuple(sorted({way.partition(STAMP)[:2]: way for way in by_age}.values()))

@@ -28,7 +28,7 @@ _WHOLE = re.compile(r" *([0-9]{1,7})(?:\.0)? *")
 class Expectation(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """How many instances a service should list; 0: it may be empty."""
+    """How many instances a service should list. With 0, it may have none."""
 
     instances: int
     is_by_operator: bool = False
@@ -38,10 +38,11 @@ class Expectation(
 
     @property
     def term(self) -> Retention:
-        """How long an expectation from metadata outlives the last instance.
+        """How long an expectation from metadata is kept after the last instance ends.
 
-        A service that may be empty must keep its expectation over a long weekend. A
-        service that expects instances but has none soon counts as retired.
+        An expectation of 0 ("may be empty") is kept for a week, to last over a long
+        weekend. Any other is kept for an hour; after that, the service is assumed to
+        have been retired.
         """
         return Retention.HOUR if self.instances else Retention.WEEK
 
@@ -59,7 +60,11 @@ NO_CONTACT = Contact()
 
 
 class Expectations(Store):
-    """The stored expectations."""
+    """The expected numbers of instances that cannot be read from current instances.
+
+    They were set by operators, or come from the metadata of services that have no
+    instance left.
+    """
 
     def __init__(self, max_of_term: int) -> None:
         self.by_operator: dict[ServiceName, Expectation] = {}
@@ -93,7 +98,10 @@ class Expectations(Store):
 
 
 def newest_of(service: StoredService) -> Iterable[Instance]:
-    """Return the instances whose metadata counts for a service, newest first."""
+    """Return a service's newest instances, whose metadata applies to the service.
+
+    The newest comes first.
+    """
     return islice(reversed(service.shown.values()), MAX_SEARCHED)
 
 

@@ -9,8 +9,9 @@ from registry.catalog.records import Lease, StoredService, When
 from registry.catalog.stores import Stores
 from registry.model import MARK, Instance, ServiceName, Status, Transition
 
-# How many of the oldest registrations at an address are examined to tell a restart from
-# a shared address.
+# When a registration expires, ``was_restarted`` examines the other registrations at its
+# address, to tell a restarted program from programs that share the address. It examines
+# at most this many, oldest first.
 SHARERS_LOOKED_AT = 16
 
 
@@ -21,7 +22,7 @@ def follow_outage(
     before: Instance | None = None,
     alive_ms: int = 0,
 ) -> None:
-    """Update the outage and the setbacks of a service after a transition.
+    """Update a service's outage and its recent failures after a transition.
 
     ``before`` is the instance as it was, if its status has changed or it has ended.
     """
@@ -42,7 +43,8 @@ def follow_outage(
             service, line, before, alive_ms, state.rules, is_job=is_job
         )
     setbacks.follow_size(service, line.position)
-    # Unlisted instances return at the end of this command, if there are no others.
+    # Instances that a rollback has hidden count as listed here. If the service has no
+    # other instance, they are listed again at the end of this command.
     unlistings = state.unlistings.entries
     if service.lists_any or (name in unlistings and unlistings[name].hidden):
         setbacks.follow_listed(name, outages.down.get(name), line.position)
@@ -62,9 +64,9 @@ def follow_outage(
 
 
 def is_settled(state: Stores, service: StoredService) -> bool:
-    """True if draining or relisting an instance needs no outage or setback update.
+    """True if draining or relisting an instance changes no outage or failure record.
 
-    That holds only while the service lists another instance.
+    The result is valid only while the service lists another instance.
     """
     name, setbacks = service.name, state.setbacks
     if MARK in name or not state.rules.service_states:
@@ -107,9 +109,10 @@ def was_restarted(state: Stores, ended: Lease, cause: str) -> bool:
 
 
 def suspend_election(state: Stores, name: ServiceName, when: When) -> None:
-    """End the leaderless election of a service that has no instance left.
+    """Remove the election of a service that has neither instances nor a leader.
 
-    If the service is down, its outage record keeps the election until it returns.
+    If the service is down, the election is kept with its outage record, and resumes
+    when the service has an instance again.
     """
     if state.elections.is_vacant(name):
         if name in state.outages.down:

@@ -4,7 +4,7 @@ from enum import StrEnum
 
 
 class ServiceState(StrEnum):
-    """How a service is doing. Only the first three are stored."""
+    """How a service is doing. Only DOWN, DISMISSED and IDLE are stored."""
 
     DOWN = "down"
     DISMISSED = "dismissed"

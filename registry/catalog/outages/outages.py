@@ -45,16 +45,17 @@ class Outage(
     """A time in which a service lists no instance."""
 
     state: ServiceState
-    # The position at which the outage began. Commands about another outage have no
-    # effect. 0 marks the dismissal of an unknown name, which ends with the name's first
-    # registration.
+    # The log position at which the outage began. It also serves as the outage's id: a
+    # command that names another position has no effect. It is 0 if an operator has
+    # dismissed a name that no service has; that record ends when the name is
+    # registered.
     position: int
     since_ms: int
-    # What happened to the instance at ``address``.
+    # The cause of the status change or the end of the instance at ``address``.
     cause: str
     address: str
     reason: Reason = Reason.MISSED
-    # The log position at which callers last found no instance, or else of the failure.
+    # The log position of the latest empty lookup or failure that renewed the outage.
     renewed_at: int = 0
     was_missed: bool = False
 
@@ -66,7 +67,10 @@ def idle_since(line: Transition) -> Outage:
 
 
 class Outages(Store):
-    """The records by name. Those in ``down`` are in the order of ``renewed_at``."""
+    """The record of each service that lists no instance, by service name.
+
+    The records in ``down`` are ordered by ``renewed_at``.
+    """
 
     def __init__(self, max_each: int) -> None:
         self._max_each = max_each
@@ -78,7 +82,7 @@ class Outages(Store):
         }
         self._all: dict[str, Outage] = {}
         self.get = self._all.get
-        # Only the names with a capital letter are in this index.
+        # The names in ``_all`` that have a capital letter, by their lower case.
         self._by_lower: Groups[str, ServiceName] = Groups()
         # Schema 12: the owner and runbook from each service's last instance. A contact
         # ends with the service's record.
@@ -140,8 +144,9 @@ class Outages(Store):
     def follow_end(self, service: StoredService, line: Transition) -> None:
         """Like ``follow``, for the end of an instance that was not drained.
 
-        The loss of the last unhealthy instance is an outage until one is listed, even
-        if others remain that are starting or drained.
+        If the last unhealthy instance ends without deregistering, the service stays
+        down until it lists an instance again. That holds even if starting or drained
+        instances remain.
         """
         former, is_last = self._all.get(service.name), False
         if former is not None and former.reason is Reason.FAILING:
@@ -248,8 +253,8 @@ def _is_undrained(instance: Instance) -> bool:
 def _has(service: StoredService, test: Callable[[Instance], bool]) -> bool:
     """True if any instance passes ``test``.
 
-    The search runs from both ends, because many instances usually change in the order
-    of their age.
+    Instances often change one after the other, oldest first or newest first. Searching
+    from both ends at once finds a match quickly in either case.
     """
     instances = service.shown.values()
     pairs = zip(instances, reversed(instances), strict=True)
@@ -259,10 +264,11 @@ def _has(service: StoredService, test: Callable[[Instance], bool]) -> bool:
 def _after(
     line: Transition, former: Outage | None, service: StoredService, *, is_last: bool
 ) -> Outage | None:
-    """Return the new record of a service that lists nothing; None: no change.
+    """Return the new record of a service that lists nothing, or None if it stays.
 
-    ``is_last`` means that no instance remains that would keep an outage with the reason
-    FAILING unchanged.
+    ``is_last`` matters only if the service is down with the reason FAILING. That record
+    stays as it is until the last instance that keeps it failing is gone; ``is_last``
+    says that this has happened.
     """
     new, reason, kind = idle_since(line), None, kind_of(line.cause)
     # When a sync's copy fails to start, its status stays unhealthy and only its cause
@@ -289,7 +295,8 @@ def _after(
     elif kind is CauseKind.CRASHED:
         new = replace(former, cause=new.cause, address=new.address)
     elif reason is Reason.ENDED or former.was_missed:
-        # The first cause says more than "unhealthy for too long".
+        # Keep the cause of the original failure. It tells the operator more than the
+        # cause of the removal, such as "unhealthy for too long".
         new, reason = former, reason or Reason.MISSED
     else:
         new = replace(new, position=former.position)

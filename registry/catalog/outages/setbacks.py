@@ -28,11 +28,14 @@ from registry.catalog.store import Section, Store, free
 from registry.model import Instance, Registration, ServiceName, Status, Transition
 from registry.names.addresses import host_port
 
-# A deployment starts the new instance first, and may then kill the old one. So a lost
-# instance counts as replaced by an instance that started in the last fifth of its life,
-# but no more than SUCCESSOR_WITHIN_MS before it failed.
+# A deployment starts the new instance first, and may then kill the old one. So an
+# instance that started shortly before another one failed counts as its replacement.
+# "Shortly" means within the last fifth (1 / LAST_PART) of the failed instance's life,
+# and at most SUCCESSOR_WITHIN_MS before the failure.
 SUCCESSOR_WITHIN_MS, LAST_PART = Retention.TEN_MINUTES * 1_000, 5
-# Instances that begin within this time were started together, however soon one fails.
+# Instances that start within this time of each other count as started together. So
+# neither counts as the replacement or the restart of the other, even if one fails at
+# once.
 SIBLINGS_WITHIN_MS = 2_000
 MAX_ADDRESSES = 16
 # A service is crashing after this many outages, crashes, or failures at one address,
@@ -52,18 +55,22 @@ class _Stored(
 
 
 class Losses(_Stored, frozen=True, gc=False):
-    """The lost instances of a service. Time, address and cause are of the last loss."""
+    """The instances of a service that ended without deregistering.
+
+    ``at_ms``, ``address`` and ``cause`` describe the latest of these losses.
+    """
 
     # How many lost instances are not replaced yet.
     count: int
-    # The baseline: how many of the service's addresses are not replacements. Each
-    # address beyond it replaces one lost instance.
+    # The number of addresses that the service has without further replacements. Each
+    # address that it gains beyond this number replaces one lost instance.
     level: int
     at_ms: int
     address: str
     cause: str
-    # How many of the lost instances were lost by the time ``old_ms``. New instances
-    # replace the more recent losses first.
+    # ``old`` of the lost instances were lost at or before the time ``old_ms``. They are
+    # tracked so that they can be forgotten after an hour; see ``_carried``. New
+    # instances replace the more recent losses first.
     old: int
     old_ms: int
 
@@ -71,7 +78,8 @@ class Losses(_Stored, frozen=True, gc=False):
     def term(self) -> Retention:
         """How long the record is kept: an hour, or ten minutes once all are replaced.
 
-        That way one successor replaces only one lost instance.
+        During those ten minutes, the record keeps a new instance that has already
+        replaced one lost instance from counting as the replacement of another.
         """
         return Retention.HOUR if self.count else Retention.TEN_MINUTES
 
@@ -189,9 +197,10 @@ class Looks(_Stored, frozen=True, gc=False):
 
     @property
     def is_miss(self) -> bool:
-        """True if there were enough empty lookups to count the service as missed.
+        """True if the empty lookups are enough to show that callers need the service.
 
-        Only a failed-over service gets this far. Otherwise an outage is stored instead.
+        This can only be true for a failed-over service. For any other service, the
+        lookup that reaches the threshold replaces this record with an outage.
         """
         return self.count >= LOOKS_OF_A_MISS
 
@@ -217,7 +226,10 @@ class InstanceFailure(msgspec.Struct, frozen=True, gc=False):
 
 
 class Setbacks(Store):
-    """The maps of setbacks. All but ``flaps`` go by the name of the service."""
+    """What has recently gone wrong with each service, such as failures and crashes.
+
+    ``flaps`` is keyed by service and address, and the other maps by service name.
+    """
 
     def __init__(self, max_of_term: int, history: History) -> None:
         self._history = history
@@ -227,9 +239,10 @@ class Setbacks(Store):
         self.crashes = ExpiringMap[Crashes](max_of_term)
         self.relapses = ExpiringMap[Relapses](max_of_term)
         self.looks = ExpiringMap[Looks](max_of_term)
-        # The failures of the present entry, until the listeners have got them.
+        # The failures in the current log entry, kept until listeners have received
+        # them.
         self.fresh: list[InstanceFailure] = []
-        # The maps from which a dismissal removes the service's record.
+        # The maps from which ``dismiss`` removes a service's record by its name.
         self._failed: tuple[ExpiringMap[Any], ...] = (
             self.losses,
             self.failures,
@@ -253,9 +266,11 @@ class Setbacks(Store):
         self, service: StoredService, line: Transition, before: Instance, alive_ms: int,
         rules: SchemaRules, *, is_job: bool,
     ) -> None:  # fmt: skip
-        """Record a failure or a loss. If ``is_job``, only a reported crash counts.
+        """Record that an instance has failed, or has ended without deregistering.
 
-        ``alive_ms`` is the last renewal of a lease that has ended; 0: there was none.
+        ``is_job`` means that the service may be empty. Then only a reported crash
+        counts. ``alive_ms`` is the time of the ended lease's last renewal, or 0 if
+        there was none.
         """
         name, kind = service.name, kind_of(line.cause)
         was_failing = fails(before.status, before.cause)
@@ -270,7 +285,9 @@ class Setbacks(Store):
             if not is_job:
                 self._crash(name, line, began_ms(before), failed_ms)
         elif is_lost and kind in EXPIRIES:
-            return  # The address still has an instance; see ``follow_restart``.
+            # A registration has expired, but its address still has an instance. If that
+            # was a restart, ``follow_restart`` records it.
+            return
         if not was_failing and (is_lost or fails(line.after, line.cause)):
             self._fail(name, line.position, _address(line), line.cause, rules)
             if (up_ms := self._up_ms(before, is_lost=is_lost)) is not None:
@@ -285,9 +302,10 @@ class Setbacks(Store):
         self, service: StoredService, killed: Lease, when: When, cause: str,
         rules: SchemaRules,
     ) -> None:  # fmt: skip
-        """Record a kill that readers never saw, as the address was registered again.
+        """Record that a program was killed and restarted before its old lease expired.
 
-        If no other address is listed, the service had an outage.
+        Readers never saw the address disappear. Still, if the service has no other
+        healthy address, the restart is recorded as a past outage.
         """
         r = killed.registration
         address = host_port(r.host, r.port)
@@ -313,11 +331,16 @@ class Setbacks(Store):
         return {one.address for one in records if one and one.count >= CRASHES}
 
     def _up_ms(self, failed: Instance, *, is_lost: bool) -> int | None:
-        """Return since when an instance had worked; None if it is slow to start."""
+        """Return the time since which an instance had been healthy before it failed.
+
+        Returns None if it was not healthy before, as when it is just slow to start.
+        """
         r = failed.registration
         if is_lost or failed.status is Status.HEALTHY:
             return max(failed.since_ms, r.registered_at_ms)
-        # A client of Eureka passes through "starting" when it says DOWN.
+        # An instance that was not healthy just now may still have worked: when a Eureka
+        # client reports DOWN, its instance goes from healthy through "starting" to
+        # unhealthy. So look at the last two transitions.
         lines = [t for t in self._history.of(r.name) if t.service_id == r.service_id]
         if not any(t.before == Status.HEALTHY for t in lines[-2:]):
             return None
@@ -348,7 +371,8 @@ class Setbacks(Store):
     ) -> None:
         """Count a lost instance as a crash, if it began after the last crash."""
         former = self.crashes.get(name)
-        # An instance that registered again as it failed has no known start time.
+        # Skip an instance whose start time is unknown, because it registered again at
+        # the moment of its failure. Also skip one that started before the last crash.
         if from_ms >= failed_ms or (former and from_ms <= former.failed_ms):
             return
         failed_ms = max(failed_ms, from_ms + SIBLINGS_WITHIN_MS)
@@ -361,7 +385,9 @@ class Setbacks(Store):
         newest = next(reversed(service.shown.values()), None)
         if newest is None or began_ms(newest) <= after_ms:
             level = left
-        elif former is None:  # Only the first of many losses reads all instances.
+        elif former is None:
+            # Counting replacements scans all instances, so it is done only for the
+            # first loss of a series.
             lines = self._history.of(service.name)
             level = left - _successors(service, line, lines, after_ms)
         else:
@@ -373,7 +399,10 @@ class Setbacks(Store):
         )
 
     def _clear_failures(self, name: ServiceName, address: str) -> None:
-        """Forget the failures of an address: many programs fail as they shut down."""
+        """Forget the failures at an address whose instance has deregistered normally.
+
+        Many programs turn unhealthy while they shut down, which is no real failure.
+        """
         if name in self.flaps.of_service:
             self.flaps.drop(_flap_key(name, address))
         if (former := self.failures.get(name)) is None:
@@ -459,8 +488,8 @@ def _failed_ms(lost: Instance, line: Transition, alive_ms: int) -> int:
 def _successors_after_ms(lost: Instance, failed_ms: int) -> int:
     """Return the time after which the successor of a lost instance must have begun."""
     if lost.registration.copy is not None and lost.status is Status.UNHEALTHY:
-        # The sync registered the copy again as it failed, so the copy has no known
-        # start time.
+        # When the instance failed, its sync registered the copy again. That overwrote
+        # the copy's start time.
         return failed_ms
     within_ms = min(SUCCESSOR_WITHIN_MS, (failed_ms - began_ms(lost)) // LAST_PART)
     return max(began_ms(lost) + SIBLINGS_WITHIN_MS, failed_ms - within_ms)

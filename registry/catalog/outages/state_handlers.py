@@ -17,7 +17,8 @@ from registry.catalog.records import POSITION_BITS, When
 from registry.catalog.state import State
 from registry.names.remote_names import is_remote
 
-# How many records of each map one Lapse ends: a millisecond or two.
+# The most records that one ``Lapse`` command removes from each map. Removing that many
+# takes a millisecond or two.
 EXPIRED_AT_ONCE = 500
 
 
@@ -27,7 +28,8 @@ def expect(state: State, position: int, command: Expect) -> Outcome:
     if is_remote(name):
         return Outcome(Code.UNKNOWN_SERVICE_ID)
     present = declared[name].instances if name in declared else None
-    # A retried command finds its own number already stored, and must succeed.
+    # ``command.was`` is the number that the command expects to replace. The new number
+    # is accepted too, so that the retry of an applied command succeeds.
     if command.was is not UNSET and present not in (command.was, command.instances):
         return Outcome(Code.EXPECTATION_CHANGED)
     may_have_been_empty = state.may_be_empty(name)
@@ -66,12 +68,17 @@ def note_looks(state: State, position: int, command: NoteLooks) -> Outcome:
 
 
 def lapse(state: State, position: int, command: Lapse) -> Outcome:
-    """End a bounded number of records with one retention, older than a position."""
+    """Remove expired records: those written before the position ``command.before``.
+
+    One command handles only the records whose retention is ``command.term_seconds``,
+    and at most ``EXPIRED_AT_ONCE`` of each map.
+    """
     term, relapses = Retention(command.term_seconds), state.setbacks.relapses
     for records in state.expiring():
         for name, record in records.take_before(term, command.before, EXPIRED_AT_ONCE):
-            # The service is still down, so keep its record. Crashes with a growing
-            # restart back-off then still count as one series.
+            # Keep the record of repeated outages while the service is still down. A
+            # crash loop then counts as one series, even if the delay between restarts
+            # grows longer than the record's retention.
             if records is relapses and name in state.outages.down:
                 relapses.put(name, replace(record, is_held=True))
     return Outcome(Code.OK)

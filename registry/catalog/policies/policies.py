@@ -17,7 +17,7 @@ from registry.catalog.rules import SchemaOf
 from registry.catalog.store import Section, Store, free, getter
 from registry.model import ServiceName
 
-# The memory of a route or subset, and of a text in it beyond its characters.
+# The estimated memory of one route or subset, and the overhead of each string in it.
 PART_BYTES, TEXT_BYTES = 300, 75
 
 
@@ -27,7 +27,7 @@ def routes_bytes(routes: Iterable[Route | None]) -> int:
 
 
 class Policies(Store):
-    """A policy belongs to a name, so its service may have no instances."""
+    """The policies by service name. A service without instances can have one, too."""
 
     def __init__(self, limits: Limits) -> None:
         self.entries: dict[ServiceName, PolicyRecord] = {}

@@ -149,10 +149,13 @@ class Route(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
 
 
 class OptIn(StrEnum):
-    """The parts of a policy for which callers have rules of their own."""
+    """The parts of a policy that callers follow only if the policy opts in.
 
-    # Without this opt-in, the client library keeps calls in its own zone while that
-    # zone has an instance.
+    Otherwise callers use their own settings for that part; see ``asks_for``.
+    """
+
+    # If the policy does not opt in, the client library ignores ``spill_factor``, and
+    # keeps calls in its own zone while that zone has an instance.
     SPILL_FACTOR = "balancing.spill_factor"
     RETRY = "retry"
 
@@ -168,7 +171,8 @@ class Policy(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
     failover: tuple[ServiceName, ...] = ()
     # How long each try may wait for the response headers; 0: no limit.
     timeout_ms: int = 0
-    # The ``OptIn`` parts that callers follow even with default values; sorted.
+    # The ``OptIn`` parts that callers must follow even if the policy has the default
+    # values for them. Sorted.
     explicit: tuple[str, ...] = ()
 
 
@@ -186,8 +190,8 @@ def asks_for(policy: Policy, part: OptIn) -> bool:
         return True
     if part is OptIn.SPILL_FACTOR:
         return policy.balancing.spill_factor != DEFAULT.balancing.spill_factor
-    # Ignore ``budget_pct``: it only limits the callers' own retry rule, and does not
-    # replace that rule.
+    # Ignore ``budget_pct``. Changing it only limits how often callers retry, and does
+    # not replace their own retry settings.
     return replace(policy.retry, budget_pct=DEFAULT.retry.budget_pct) != DEFAULT.retry
 
 

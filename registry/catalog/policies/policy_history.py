@@ -16,7 +16,8 @@ from registry.model import ServiceName
 
 # How many changes by people can be undone. The leader's automatic changes do not count.
 MAX_UNDONE = 10
-# The bytes that a change, and each route and subset in it, count besides their texts.
+# The estimated size in bytes of a change, and of each route or subset in it, not
+# counting their strings.
 CHANGE_BYTES, PART_BYTES = 1_024, 128
 
 
@@ -29,21 +30,24 @@ class ReleasePhase(StrEnum):
 
 
 class Release(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
-    """The release of one version by a split."""
+    """A canary release: one version that gets a share of the calls through a split."""
 
     version: str
     phase: ReleasePhase
-    # Wall times at which the release and its current step began. They also serve as
-    # ids, so each is later than the times of the previous release.
+    # Wall times at which the release and its current step began. These times also
+    # identify the release and the step, so they are always set later than those of the
+    # service's previous release, even if the clock went back.
     began_ms: int
     step_ms: int
     # The shares of the other versions were set by hand, and keep their proportions.
     keeps_proportions: bool = False
-    # After a promotion: the versions that had calls until then; "" is no version.
+    # After a promotion: the versions that received calls before it. "" stands for the
+    # share of the split that names no version.
     former: tuple[str, ...] = ()
     # While the release runs: how many listed instances took the calls when it began.
     old_instances: int = 0
-    # Schema 13: the retired versions that are off the lists; see ``unlistings``.
+    # Schema 13: the rolled-back versions whose instances lookups no longer return; see
+    # ``unlistings``.
     unlisted: tuple[str, ...] = ()
 
 
@@ -93,10 +97,11 @@ def route_size(route: Route, part_bytes: int, text_bytes: int) -> int:
 class PolicyHistory:
     """The recent changes of each service's policy, and the policy before them.
 
-    1. A service's last change has its present policy, and ``releases`` has the release
-       of that change. It stays for as long as that policy does.
-    2. All other changes are *past*, and have at most ``max_bytes`` together. Beyond
-       that, the service that has not changed for the longest time loses its past.
+    1. A service's last change holds its current policy, and ``releases`` holds the
+       release of that change. The last change is kept as long as the policy exists.
+    2. All other changes are called *past*. The past changes of all services together
+       take at most ``max_bytes``. Beyond that, the past changes of the service that has
+       been unchanged for the longest time are dropped.
     3. All maps but ``releases`` are in the order of the services' last changes.
     """
 
@@ -111,10 +116,11 @@ class PolicyHistory:
         self.removed: OrderedDict[ServiceName, int] = OrderedDict()
 
     def add(self, name: ServiceName, change: PolicyChange, first: PolicyChange) -> None:
-        """Add the newest change. A split that stays as it is keeps its release.
+        """Add the newest change.
 
-        ``first`` is the state that the change replaces. It is used only if the service
-        has no history yet.
+        A change that names no release inherits the previous change's release, if it
+        leaves the default route unchanged. ``first`` is the state that the change
+        replaces. It is used only if the service has no history yet.
         """
         kept = self.entries.get(name, (first,))
         last, route = kept[-1], default_route(change.policy)
@@ -137,11 +143,11 @@ class PolicyHistory:
             self.drop_oldest()
 
     def drop_oldest(self) -> None:
-        """Remove the past of the service that has not changed for the longest time."""
+        """Drop the earlier changes of the service that changed least recently."""
         self._drop_past(next(iter(self.past_bytes)))
 
     def put(self, name: ServiceName, changes: tuple[PolicyChange, ...]) -> None:
-        """Store all changes of the service that has changed last."""
+        """Store a service's changes, and make it the most recently changed service."""
         self.bytes -= self.past_bytes.get(name, 0)
         for entries in self.maps():
             entries.pop(name, None)

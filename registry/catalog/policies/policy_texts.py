@@ -29,7 +29,7 @@ Conditions = frozenset[tuple[str, str]]
 
 
 class ChangedField(NamedTuple):
-    """A field outside the routes and the failover."""
+    """A changed field of a policy, other than ``routes`` and ``failover``."""
 
     path: str
     before: str

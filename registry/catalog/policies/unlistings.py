@@ -32,18 +32,24 @@ from registry.catalog.records import instance_key, is_forced_open
 from registry.catalog.store import Store, free
 from registry.model import Instance, Registration, ServiceId, ServiceName, Status
 
-# The most combinations of labels for which the matching routes are cached.
+# The size limit of the cache that maps an instance's labels (such as its version and
+# tags) to the routes that match it.
 MAX_CACHED = 1_000
-# The names of roles are shown to people.
+# The names of two roles. A role is a way in which calls reach an instance: through its
+# service, one of its tags, or a route. These names are shown to people.
 SERVICE, DEFAULT_ROUTE = "the service", "the default route"
 
-# The sort key of a role's usable instances: whether the version is unlisted, whether
-# the instance is ejected, whether it is not the elected leader, and its key.
+# The sort key that orders usable instances, best first: whether the instance's version
+# is rolled back, whether it is ejected, whether it is not the elected leader, and its
+# key.
 Rank = tuple[bool, bool, bool, InstanceKey]
 
 
 class Unlisting:
-    """The unlisted versions of one service, under one policy."""
+    """Decides which instances of one service's rolled-back versions are not listed.
+
+    An object is valid for one policy.
+    """
 
     def __init__(
         self, versions: tuple[str, ...], policy: Policy, shown: Iterable[Instance]
@@ -55,8 +61,9 @@ class Unlisting:
             if r.match
         }
         if route := default_route(policy):
-            # Leave out the split's last share. It matches any version, but the retired
-            # versions have their own shares before it.
+            # Leave out the split's last share. It names no version, so it would match
+            # the rolled-back versions too. But their calls are decided by their own
+            # shares, which come earlier in the split.
             self._routes[DEFAULT_ROUTE] = subsets_of(route)[:-1]
         self._requires_zone = policy.balancing.zone is ZoneUse.REQUIRE
         self._labels_of = labels_for(policy.routes)
@@ -110,11 +117,16 @@ class Unlisting:
         return is_rolled_back and is_not_elected
 
     def sparing_roles(self) -> list[str]:
-        """Return the service, tags or routes that keep a retired instance listed."""
+        """Return the service, tags or routes that keep rolled-back instances listed."""
         return [role for role in self._members if self._spared.get(role, True)]
 
     def settle(self, due: dict[InstanceKey, None]) -> list[InstanceKey]:
-        """Decide what each changed role keeps listed; return instances to update."""
+        """Decide again which rolled-back instances stay listed.
+
+        Only the roles (service, tags, routes) whose instances have changed are
+        examined, and the instances in ``due``. Returns the instances to hide or to list
+        again.
+        """
         # A dict, unlike a set, keeps the members' order, which makes the later sort
         # cheap.
         keys: dict[InstanceKey | None, None] = {}

@@ -93,7 +93,10 @@ def _policies(catalog: Catalog) -> dict[ServiceName, object]:
 
 
 def _expectations(catalog: Catalog) -> dict[ServiceName, object]:
-    """Return only operators' expectations; the others return with their instances."""
+    """Return the expected numbers of instances that operators have set.
+
+    Numbers from metadata are left out: they come back when their instances register.
+    """
     declared = catalog.expectations.by_operator
     return {name: one.instances for name, one in declared.items()}
 

@@ -132,7 +132,7 @@ def _copy(section: Section) -> list[Any] | _Pairs:
 
 
 def _schema_beside_items(state: State) -> int:
-    """Return the lowest schema of a state's snapshot, apart from its sections."""
+    """Return the lowest schema that a snapshot needs, ignoring its sections' items."""
     if state.rules.counted_snapshots:
         return state.rules.schema
     if state.tombstones.gone.maintenance:

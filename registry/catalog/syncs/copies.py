@@ -25,12 +25,17 @@ from registry.names.addresses import canonical_host
 
 
 class Copies(Store):
-    """Keeps the copies that wait, and decides when a copy waits or returns."""
+    """Keeps the waiting copies, and decides when a copy is hidden or shown again.
+
+    A sync's copy *waits* (is hidden) while a self-registered instance of its service
+    has its address or its id.
+    """
 
     def __init__(self, syncs: Syncs, instances: Instances, claims: NameClaims) -> None:
         self._syncs, self._instances, self._claims = syncs, instances, claims
         self._leases = instances.leases
-        # No reader sees these copies, and nothing probes them.
+        # The copies that are hidden ("waiting") while a self-registered instance has
+        # their address or id. Readers do not see them, and they are not probed.
         self.waiting: dict[ServiceId, Lease] = {}
         self.concerns_while = self.waiting
 
@@ -78,11 +83,12 @@ class Copies(Store):
     def returning(
         self, ended: Lease, when: When, cause: str
     ) -> Iterator[tuple[Lease, bool]]:
-        """Release the copies that were waiting only for this ended registration.
+        """Stop hiding the copies that were hidden only because of the ``ended`` lease.
 
         Yields each copy that the caller must show, and whether its checks begin as
-        passing. The ended registration's instance must still be there, so that the
-        address is never empty.
+        passing. A copy is dropped instead if its sync cannot confirm that it is alive
+        (``vouches``). Call this before removing the ended registration's instance, so
+        that the address is never without an instance.
         """
         left, waiting = ended.registration, self._syncs.waiting
         if left.copy is not None:
@@ -95,8 +101,9 @@ class Copies(Store):
             return
         is_expiry = kind_of(cause) in EXPIRIES
         alive_ms = ended.heartbeat_ms if is_expiry else when.at_ms
-        # If the ended registration is a healthy copy made by an import, the instance is
-        # not shutting down. The waiting copy takes over from it.
+        # COPY_MARK means that an import from Eureka or Consul made the ended
+        # registration. If that was still healthy, the instance is not shutting down:
+        # the sync's waiting copy just takes its place.
         is_handover = COPY_MARK in left.metadata and self._instances.is_healthy(left)
         for service_id in sorted(ids):
             lease = self.waiting[service_id]

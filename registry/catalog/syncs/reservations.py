@@ -79,8 +79,12 @@ class Reservations(Store):
     ) -> Iterator[tuple[str, ServiceName]]:
         """Yield the reservations to evict for a client's ``count`` new names, in order.
 
-        First come the names of syncs without a record, then those without copies, each
-        from the largest sync first. A client's own names with copies stay.
+        They are taken from the client with the most reservations. If that client would
+        end up with fewer than ``client``, they are taken from ``client`` itself.
+
+        Names without copies come first. Names with copies follow, but only if they
+        belong to another client. Within each group, syncs that no longer have a record
+        come first, and then those with the most names.
         """
         totals = {c: sum(map(len, share.values())) for c, share in self._shares.items()}
         most, loser = max(((n, c) for c, n in totals.items()), default=(0, client))
@@ -112,7 +116,7 @@ class Reservations(Store):
         return Outcome(Code.OK, len(new) - len(taken))
 
     def release(self, _position: int, command: ReleaseName) -> Outcome:
-        """End one reservation of a sync or all, or change an owner."""
+        """End one reservation, give it to another owner, or end all those of a sync."""
         name = command.name
         if command.service in self.of(name):
             client = self.end(name, command.service)

@@ -82,7 +82,8 @@ def end_sync(state: State, position: int, command: EndSync) -> Outcome:
     if record.term and state.rules.empty_syncs and not state.copies.has_undrained(name):
         report = replace(report, ended_empty=True)
         first = min(syncs.copies_of(name), default=None)
-        if first and not is_remote(name):  # Our drains do not reach a link's copies.
+        # A link is excluded, because this cluster's drains do not apply to its copies.
+        if first and not is_remote(name):
             copy = state.leases[first].registration
             drained = key_of(copy), copy.machine or (copy.host,)
             report = replace(report, ended_drained=(drained,))
@@ -122,9 +123,10 @@ def _end(state: State, service_id: ServiceId, when: When, cause: str) -> bool:
 
 
 def fits_its_sync(command: Register) -> bool:
-    """True if the name, the id and the sync of a copy have the same datacenter.
+    """True if a copy's service name and id belong to the same datacenter as its sync.
 
-    A link's copy must also have nothing that this cluster would judge or act on.
+    A copy from another datacenter must also set ``is_separate``, and must have no
+    check, TTL, machine or ``exclusive`` flag, since this cluster would act on those.
     """
     there = command.datacenter
     if not there:

@@ -57,7 +57,11 @@ class SyncRecord(
 
     @property
     def is_removed(self) -> bool:
-        """True if the record only remains to block ``report.client`` from the name."""
+        """True if the sync was removed, and this record is only a placeholder.
+
+        The placeholder keeps ``report.client`` from starting a sync with this name
+        again.
+        """
         return not self.report.kind
 
     @property
@@ -75,16 +79,20 @@ class SyncRecord(
         return is_same and self.term > 0
 
     def admits(self, fence: Fence) -> bool:
-        """True if a command comes from the holder, and is not late."""
+        """True if a command's fencing token has the current term, and is not outdated.
+
+        It is outdated if a later request of the same process has already taken effect.
+        """
         return 0 < self.term == fence[0] and self.step <= fence[1]
 
     def vouches(self, service: ServiceName, alive_ms: int, now_ms: int) -> bool:
-        """True if a waiting copy may replace an instance last alive at ``alive_ms``.
+        """True if this sync's hidden copy may be shown after a registration has ended.
 
-        A sync that follows its source may have died with its machine, and its copy
-        would then list a dead instance. So the sync must have reported a current list
-        lately, and well after ``alive_ms``. A wrong clock that fails this test only
-        delays the copy until the sync's next report.
+        ``alive_ms`` is when the ended registration was last known to be alive. The sync
+        may have died on the same machine, and its copy would then list a dead instance.
+        So a sync that runs continuously must have read its source and reported
+        recently, and well after ``alive_ms``. If a wrong clock makes this test fail,
+        the copy is only delayed until the sync's next report.
         """
         report = self.report
         if not self.term or any(service in one.services for one in report.unrenewed):
@@ -157,12 +165,13 @@ class CopyIndex:
 
 
 class Syncs(CopyIndex, Store):
-    """All syncs, and the index of the copies that do not wait."""
+    """All syncs, and the index of their copies, except the hidden (waiting) ones."""
 
     def __init__(self) -> None:
         super().__init__()
         self.records: dict[str, SyncRecord] = {}
-        # The index of the copies that wait. ``Copies`` has their leases.
+        # The index of the waiting copies: those that are hidden while a self-registered
+        # instance has their address or id. ``Copies`` has their leases.
         self.waiting = CopyIndex()
 
     def names(self) -> list[str]:
@@ -170,22 +179,22 @@ class Syncs(CopyIndex, Store):
         return [name for name, one in self.records.items() if not one.is_removed]
 
     def all_of(self, name: str) -> Collection[ServiceId]:
-        """Like ``copies_of``, with the copies that wait."""
+        """Like ``copies_of``, but including the hidden (waiting) copies."""
         ids, waiting = self.copies_of(name), self.waiting.copies_of(name)
         return {*ids, *waiting} if waiting else ids
 
     def all_in(self, name: str, services: Collection[ServiceName]) -> list[ServiceId]:
-        """Like ``copies_in``, with the copies that wait."""
+        """Like ``copies_in``, but including the hidden (waiting) copies."""
         indexes = (self, self.waiting)
         return [one for index in indexes for one in index.copies_in(name, services)]
 
     def has(self, name: str, service_id: ServiceId) -> bool:
-        """True if this is a copy of the sync, whether it waits or not."""
+        """True if this id is a copy of the sync, whether shown or hidden (waiting)."""
         waiting = self.waiting.copies_of(name)
         return service_id in self.copies_of(name) or service_id in waiting
 
     def has_service(self, name: str, service: ServiceName) -> bool:
-        """True if the sync has a copy of this service, whether it waits or not."""
+        """True if the sync has a copy of this service, shown or hidden (waiting)."""
         waiting = self.waiting.services.get(name, ())
         return service in self.services.get(name, ()) or service in waiting
 

@@ -16,7 +16,10 @@ def id_of(identity: str) -> str:
 class TokenEntry(
     msgspec.Struct, frozen=True, forbid_unknown_fields=True, omit_defaults=True
 ):
-    """How a client is recognized, and what it may do: a table ``[[token]]``."""
+    """How a client is recognized, and what it may do.
+
+    It corresponds to one ``[[token]]`` table of the tokens file.
+    """
 
     name: str
     sha256: str = ""

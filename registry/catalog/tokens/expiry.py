@@ -20,16 +20,19 @@ QUIET_MS = 2 * HOUR_MS
 def expiring(
     tokens: Sequence[StoredToken], used_ms: Mapping[str, int], now_ms: int
 ) -> Iterator[StoredToken]:
-    """Yield the entries of one name that are in use and near their expiry.
+    """Yield the entries of one token name that are in use and near their expiry.
 
-    The notice period is the last third of a token's life, or of a rotation's overlap.
-    It lasts as long again after the expiry, when clients are refused and so no use is
-    recorded.
+    The notice period is the last third of the token's lifetime, up to
+    ``MAX_NOTICE_MS``. For a rotated secret, it is the last third of the time between
+    the rotation and the expiry. An entry is also yielded for the same length of time
+    after its expiry: its clients are then refused, so their attempts are not recorded
+    as uses.
     """
     uses_ms = [used_ms.get(one.entry.id, 0) for one in tokens]
     for place, token in enumerate(tokens):
         ends_ms = token.expires_ms
-        # A secret without a lifetime gets its end from a rotation.
+        # A token that was created without a lifetime has an expiry only if a rotation
+        # has set one. Its lifetime is then the time from its creation to that expiry.
         life_ms = token.life_ms or ends_ms - token.created_ms
         if life_ms < MIN_LIFE_MS:
             continue

@@ -17,10 +17,13 @@ from registry.catalog.rules import SchemaOf
 from registry.catalog.store import Section, Store, free, of_map
 from registry.catalog.tokens.entries import StoredToken, TokenEntry
 
-# The keys of ``marks``. The first two concern *unmarked* entries: certificates,
-# accounts and imported secrets, whose requests do not show that the cluster has them.
-# The first mark announces that unmarked entries may follow, so a replica must be up to
-# date before it refuses any client.
+# The keys of ``marks`` follow.
+#
+# A secret that the cluster has generated has a prefix, so a lagging replica can tell
+# that it should catch up before it refuses the secret. Certificates, accounts and
+# imported secrets have no such prefix: they are "unmarked". This key announces that the
+# cluster may store unmarked entries from now on. A replica must then be up to date
+# before it refuses a client as unknown.
 UNMARKED_ANNOUNCED = "unmarked_announced"
 # This mark says that every member has applied ``UNMARKED_ANNOUNCED``. Only then may
 # certificates, accounts and imported secrets be stored.
@@ -29,15 +32,16 @@ UNMARKED_ALLOWED = "unmarked_allowed"
 RESTORED = "restored"
 # When the restored backup was saved; 0 if the tokens come from a surviving replica.
 SAVED_MS = "saved_ms"
-# The time of the first recorded use, or of the first one after a restore. A token whose
-# last use is earlier may have been used again before that restore.
+# When the recording of token uses began, or began again after a restore. A last use
+# before this time is not reliable: the token may have been used between the backup and
+# the restore.
 COUNTED_SINCE_MS = "counted_since_ms"
 # Set only in a backup that was saved without tokens: how many token names were left
 # out.
 LEFT_OUT = "left_out"
 # The tags of two sections of a snapshot.
 HOLDERS_TAG, MARKS_TAG = "tokens", "token_marks"
-# The time of last use is kept for this many times the limit on tokens, to cover the
+# ``used_ms`` has room for this many times ``limits.tokens`` entries. That covers the
 # cluster's tokens, those of the tokens file, and removed ones.
 USES_PER_TOKEN = 3
 
@@ -45,7 +49,7 @@ V = TypeVar("V")
 
 
 class Holder(msgspec.Struct, frozen=True, array_like=True):
-    """The entries of one name, oldest first."""
+    """The entries that share one token name, oldest first."""
 
     tokens: tuple[StoredToken, ...]
     # The position of the command that has set them.
@@ -64,8 +68,8 @@ class StoredTokens(Store):
         self.by_identity: dict[str, StoredToken] = {}
         self.size_bytes = 0
         # Tombstones by identity, stored without permissions. ``removed`` has the
-        # removed entries, and ``lost_keys`` those that have lost their permissions for
-        # keys. At the limit, the oldest are dropped.
+        # removed entries. ``lost_keys`` has the entries that have lost all access to
+        # the key-value store. At the limit, the oldest are dropped.
         self.removed: OrderedDict[str, TokenEntry] = OrderedDict()
         self.lost_keys: OrderedDict[str, TokenEntry] = OrderedDict()
         # The time of each token's last use, by ``TokenEntry.id``. It also covers the
