@@ -40,17 +40,18 @@ _HEALTHY = Status.HEALTHY
 
 # An address of a service: name, host, port.
 Key = tuple[ServiceName, str, int]
-# The key of a separate registration, which is an instance of its own even if others
-# share its address: service name, host, port and registration id.
+# Some registrations are marked ``is_separate``: each is an instance of its own, even if
+# other registrations have the same address. This is the key of such an instance:
+# service name, host, port and registration id.
 SeparateKey = tuple[ServiceName, str, int, ServiceId]
-# The key of any instance. Registrations that are not separate share one instance, whose
-# key is the address. ``key[:3]`` is the address in both cases.
+# The key of any instance. Ordinary registrations at one address share one instance,
+# whose key is that address (``Key``). For both kinds, ``key[:3]`` is the address.
 InstanceKey = Key | SeparateKey
-# A sync's fencing token: the term in which a process holds the sync, and the sequence
-# number of that process's request.
+# A sync's fencing token. The first number is the sync's term, which changes when
+# another process takes over the sync. The second numbers the requests of that process.
 Fence = tuple[int, int]
-# The called service, the kind of name that identifies the caller, and the caller's
-# name; see ``callers``.
+# Identifies one caller of one service: the called service, how the caller is identified
+# (such as "token" or "address"), and the caller's name; see ``callers``.
 DependencyKey = tuple[str, str, str]
 
 
@@ -69,10 +70,11 @@ class Register(
     tag_field="type",
     tag="register",
 ):
-    """Make or replace the registration ``service_id``.
+    """Create or replace the registration ``service_id``.
 
-    The proposer chooses the id, since the log has no randomness. A known id keeps its
-    place and gets a new generation. It is refused under another service name.
+    The proposer chooses the id, because applying the log must be deterministic. If the
+    id is already registered, that registration is replaced and gets a new generation.
+    The command is refused if the id belongs to another service.
     """
 
     schema: int = 1
@@ -82,8 +84,9 @@ class Register(
     # Stored since schema 2: the status with which the registration starts, also when a
     # heartbeat brings it back after it has expired.
     initial_status: Status = Status.HEALTHY
-    # Schema 2: ends instances of other services at this host and port, a bounded number
-    # at a time. Before schema 9 no heartbeat revives them.
+    # Schema 2: if True, the command ends the registrations of other services at this
+    # host and port, up to ``limits.cleared`` of them. Since schema 9, a heartbeat can
+    # revive a registration that ended this way.
     exclusive: bool = False
     # Schema 7, for compare-and-set: the generation (log position of the Register) of
     # the registration that this command must replace. 0 means that the id must be free,
@@ -93,16 +96,18 @@ class Register(
     # Schema 10, for a sync's copy: the fencing token, by which the catalog refuses late
     # commands and those of a process that no longer holds the sync.
     fence: Fence = (0, 0)
-    # Ignored before schema 12. The other services that the client's token may register,
-    # as names and prefixes with `*`. Only those that could compete for a name are
-    # listed (see ``name_claims``). None means all services.
+    # The other services that the client's token may register, as names or as prefixes
+    # with `*`. None means all services. The list has only those services whose names
+    # could clash with this registration's (see ``name_claims``). Ignored before schema
+    # 12.
     rights: tuple[str, ...] | None = None
-    # True if the command changes only a part of the registration. The registration then
-    # stays blocked from the same names, whatever this token's permissions. Nothing is
-    # blocked before schema 12.
+    # True if the command changes only a part of an existing registration. If that
+    # registration is blocked from a name, it then stays blocked, even if this command's
+    # token has more permissions. Blocks exist since schema 12.
     keeps_bars: bool = False
-    # Ignored before schema 14. If True, the command may exceed a limit that all clients
-    # share, by a reserve that is kept for clients that use little of that limit.
+    # Each limit that all clients share has a small reserve on top, for clients that use
+    # little of the limit. If True, this command may use that reserve. Ignored before
+    # schema 14.
     uses_reserve: bool = False
 
 
@@ -143,7 +148,8 @@ class SetStatus(Command, frozen=True, gc=False, tag="set_status", kw_only=True):
     # Schema 2: the service itself reports the status. Its cause replaces the cause from
     # a check, even if the status stays the same.
     by_service: bool = False
-    # Schema 7, with ``by_check``: what the probes of its named checks found.
+    # Schema 7, only with ``by_check``: the probe results of the registration's named
+    # checks.
     findings: tuple[CheckFinding, ...] = ()
     # Ignored before schema 9. With ``by_check``: the id of each failing check, and the
     # start of its response body. These replace the stored bodies.
@@ -188,7 +194,10 @@ class ExpireChecks(Command, frozen=True, gc=False, tag="expire_checks", kw_only=
 class SetMaintenance(
     Command, frozen=True, gc=False, tag="set_maintenance", kw_only=True
 ):
-    """Begin or end a maintenance: a drain that ends with its registration."""
+    """Begin or end the maintenance of one registration.
+
+    A maintenance works like a drain, but it ends when the registration ends.
+    """
 
     schema: int = SchemaOf.named_checks
     service_id: ServiceId
@@ -214,7 +223,7 @@ class Expiry(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class Expire(Command, frozen=True, gc=False, tag="expire", kw_only=True):
-    """Expire the leases that the leader saw run out, except those renewed since."""
+    """Expire the leases that the leader saw run out, unless they were renewed since."""
 
     schema: int = SchemaOf.own_checks
     items: tuple[Expiry, ...]
@@ -232,7 +241,10 @@ class Suspicion(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class Suspect(Command, frozen=True, gc=False, tag="suspect", kw_only=True):
-    """The leader asks every other replica for its opinion. Changes nothing."""
+    """The leader asks the other replicas to probe checks that fail on the leader.
+
+    The command does not change the catalog.
+    """
 
     schema: int = SchemaOf.own_checks
     items: tuple[Suspicion, ...]
@@ -262,14 +274,14 @@ class Opinion(Command, frozen=True, gc=False, tag="opinion", kw_only=True):
     # The log position of the Suspect command that this command answers.
     suspect: int
     at_ms: int
-    # How many suspected checks this replica can probe at once. The field needs no
-    # schema: a leader that ignores it asks for no more probes than every version can
-    # run.
+    # How many suspected checks this replica can probe at once. This field was added
+    # without a new schema. That is safe, because an older leader ignores the field and
+    # asks only for as many probes as every version can run.
     max_open: int | msgspec.UnsetType = msgspec.UNSET
 
 
 class Drain(Command, frozen=True, gc=False, tag="drain", kw_only=True):
-    """Take instances out of the list, keep them known. Each has its own outcome."""
+    """Stop listing instances, but keep them registered. Each key gets an outcome."""
 
     schema: int = SchemaOf.own_checks
     keys: tuple[Key, ...]
@@ -277,12 +289,13 @@ class Drain(Command, frozen=True, gc=False, tag="drain", kw_only=True):
     at_ms: int
     # The drain's time limit. With 0, the drain lasts until it is undrained.
     limit_seconds: float = 0.0
-    # May exceed the limit on drains by the reserve for clients that use little of it.
+    # If True, the command may use the reserve above the limit on drains. That reserve
+    # is for clients that have few drains.
     uses_reserve: bool = False
 
 
 class Undrain(Command, frozen=True, gc=False, tag="undrain", kw_only=True):
-    """End drains. Each has its own outcome."""
+    """End the drains of these addresses. Each key gets its own outcome."""
 
     schema: int = SchemaOf.own_checks
     keys: tuple[Key, ...]
@@ -291,14 +304,17 @@ class Undrain(Command, frozen=True, gc=False, tag="undrain", kw_only=True):
     # If a drain's time limit has run out: the log position of that Drain command, so
     # that a newer drain is not ended. 0 ends any drain.
     drained_at: int = 0
-    # Only the maintenance of this registration's instance ends, not those of the others
-    # at its address. Before schema 9 an address has no others.
+    # Undrain also ends the maintenance of all instances at the address. If this id is
+    # set, it ends only the maintenance of the instance with this registration. Ignored
+    # before schema 9, when an address has only one instance.
     service_id: ServiceId = ServiceId("")
 
 
 class Forget(Command, frozen=True, gc=False, tag="forget", kw_only=True):
-    """Remove ended registrations, and drains without an instance, that are older than a
-    position: a limited number at a time. Since schema 11 also callers and outages.
+    """Remove a limited number of records that are older than position ``before``.
+
+    This covers ended registrations, and drains whose address has no instance. Since
+    schema 11 it also covers the records of callers and outages.
     """
 
     schema: int = SchemaOf.own_checks
@@ -411,14 +427,16 @@ class SetPolicy(Command, frozen=True, gc=False, tag="set_policy", kw_only=True):
     # be no policy, and -1 accepts any.
     expected: int = -1
     at_ms: int
-    # These four fields go into the policy's history: the author, whether the leader
-    # made the change, its release, and the change that an undo restores. Ignored before
-    # schema 12.
+    # The next four fields go into the policy's history. ``by`` is the author.
+    # ``is_automatic`` is True if the leader made the change by itself. ``release`` is
+    # the canary release that the change belongs to. For an undo, ``restores``
+    # identifies the earlier change that it restores. All are ignored before schema 12.
     by: str = ""
     is_automatic: bool = False
     release: Release | None = None
     restores: int | None = None
-    # May exceed the limit on policies by the reserve for clients that use little of it.
+    # If True, the command may use the reserve above the limit on policies. That reserve
+    # is for clients that have few policies.
     uses_reserve: bool = False
 
 
@@ -430,7 +448,8 @@ class NoteApplied(Command, frozen=True, gc=False, tag="note_applied", kw_only=Tr
 
     schema: int = SchemaOf.applied_routes
     name: ServiceName
-    # None: the file has no route without a match.
+    # The file's default route, which takes all calls that no other route matches. None
+    # if the file has no such route.
     route: Route | None
     # The log position of the policy with which the file was compared; the command is
     # refused if the policy has changed since. 0 means no policy, and -1 accepts any.
@@ -450,9 +469,10 @@ class Shipped(Command, frozen=True, gc=False, tag="shipped", kw_only=True):
 
 
 class Respell(Command, frozen=True, gc=False, tag="respell", kw_only=True):
-    """Move instances and drains to the canonical text of their hosts.
+    """Move instances and drains to the canonical spelling of their hosts.
 
-    Instances that meet there become one. Each key has its own outcome.
+    For example, ``[FD00::A]`` becomes ``fd00::a``. Instances of a service that then
+    have the same address are merged. Each key gets its own outcome.
     """
 
     schema: int = SchemaOf.addresses_by_value
@@ -470,10 +490,10 @@ class Separation(msgspec.Struct, frozen=True, gc=False, array_like=True):
 
 
 class Separate(Command, frozen=True, gc=False, tag="separate", kw_only=True):
-    """Make each registration an instance of its own. Each has its own outcome.
+    """Turn each registration into an instance of its own. Each item gets an outcome.
 
-    The newest registration of an instance must come last: only its checks have run, so
-    only it keeps the status.
+    If several registrations share an instance, the newest must be the last item. Only
+    its checks have run, so only it inherits the instance's status.
     """
 
     schema: int = SchemaOf.separate_instances
@@ -501,7 +521,9 @@ class Unrenewed(
 class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     """The report of a sync's process about itself and its source."""
 
-    # The kind of source. Empty: an administrator has taken the name from ``client``.
+    # The kind of source. An empty kind marks a placeholder: an administrator has
+    # removed ``client`` from this sync, and that client may not use the sync's name for
+    # a while.
     kind: str
     # The name of the process.
     holder: str
@@ -527,14 +549,16 @@ class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
     # Schema 12, also set by the replica: the services that the sync's token may
     # register. Empty if unknown.
     rights: tuple[str, ...] = ()
-    # Schema 12. The catalog sets it if the sync expires with only drained copies.
+    # Schema 12. The catalog sets this when the sync expires, if the sync had no copies
+    # left, or only drained ones.
     ended_empty: bool = False
     # With ``is_partial``: the part that cannot be read has no copies.
     is_part_empty: bool = False
     # With ``ended_empty``: the address and the machine of one of those copies, if any.
     ended_drained: tuple[tuple[Key, tuple[str, ...]], ...] = ()
-    # Only a link has the fields below. These services, as names and prefixes with `*`,
-    # may fail over to its datacenter. The link with the lowest order comes first.
+    # The fields below are used only by links. ``failover`` lists the services that may
+    # fail over to the link's datacenter, as names or as prefixes with `*`. If several
+    # links qualify, the one with the lowest ``order`` is preferred.
     failover: tuple[str, ...] = ()
     order: int = 0
     # The name that the source has for its own datacenter; empty: not known.
@@ -550,7 +574,8 @@ class ReportSync(Command, frozen=True, gc=False, tag="report_sync", kw_only=True
     # The position of the report that this command must replace; 0 if there is none.
     expected: int
     at_ms: int
-    # May exceed the limit on syncs by the reserve for clients that use little of it.
+    # If True, the command may use the reserve above the limit on syncs. That reserve is
+    # for clients that have few syncs.
     uses_reserve: bool = False
 
 
@@ -577,13 +602,17 @@ class EndSync(Command, frozen=True, gc=False, tag="end_sync", kw_only=True):
     # False if the sync's lease ran out. Its record then stays, to show the expiry.
     removes_record: bool
     at_ms: int
-    # Schema 12: if True, the sync goes on. Only those copies end that its token may no
-    # longer register, and that the report at log position ``expected`` last renewed.
+    # Schema 12: if True, the sync itself does not end. The command ends only copies of
+    # services that the sync's token may no longer register, and of those only the ones
+    # that were last renewed by the report at log position ``expected``.
     only_unrenewed: bool = False
 
 
 class ReserveNames(Command, frozen=True, gc=False, tag="reserve_names", kw_only=True):
-    """Reserve names of services for parts of a sync's source, unless they are taken."""
+    """Reserve service names for parts of a sync's source, such as namespaces.
+
+    A name that is already reserved keeps its owner.
+    """
 
     schema: int = SchemaOf.sync_parts
     name: str
@@ -614,7 +643,8 @@ class Dependency(
     address: str
     ways: tuple[str, ...]
     seen_ms: int
-    # The replica that keeps reporting this caller as active, if any.
+    # The replica that has marked this caller as continuously active ("steady"), or "".
+    # That replica confirms all its steady callers with one timestamp.
     steady_at: str = ""
     # True if no service had the requested name when this record was written.
     is_unknown: bool = False
@@ -627,12 +657,12 @@ class NoteCallers(Command, frozen=True, gc=False, tag="note_callers", kw_only=Tr
 
     schema: int = SchemaOf.outages
     replica: str
-    # The log position of this replica's last NoteCallers, if the catalog keeps it as
-    # the replica's pulse (see ``callers``); else 0. Any other value makes the command
-    # stale.
+    # For compare-and-set: the log position of this replica's previous NoteCallers. It
+    # is 0 if the catalog stores no continuously active callers for this replica. The
+    # command is refused as stale if the value does not match.
     expected: int
-    # The replica has had a lookup since this time from each caller that it has marked
-    # as continuously active (steady). 0 means unknown.
+    # One timestamp for all callers that this replica has marked as continuously active
+    # ("steady"): each of them has made a lookup at or after this time. 0 means unknown.
     steady_ms: int
     dependencies: tuple[Dependency, ...] = ()
     # Dependencies to remove, to make room for new ones.
@@ -644,13 +674,14 @@ class NoteCallers(Command, frozen=True, gc=False, tag="note_callers", kw_only=Tr
 
 
 class Dismiss(Command, frozen=True, gc=False, tag="dismiss", kw_only=True):
-    """An operator accepts that a service lists nothing, or has lost instances."""
+    """An operator acknowledges an outage or lost instances, so they are not shown."""
 
     schema: int = SchemaOf.outages
     name: ServiceName
-    # The position at which the outage began; 0 for an unknown name. Since schema 12, a
-    # service that lists an instance can be dismissed too. Then this is the position of
-    # its last failure, or 0 to end its elections.
+    # Identifies what the operator dismisses. For an outage, this is the log position at
+    # which the outage began. For a name that no service has, it is 0. Since schema 12,
+    # a service without an outage can be dismissed too. Then this is the position of the
+    # service's last failure, or 0 to end an election that has no leader.
     expected: int
     at_ms: int
 
@@ -678,15 +709,16 @@ class Expect(Command, frozen=True, gc=False, tag="expect", kw_only=True):
     # Schema 13: the declared number that this command must replace. None means that
     # there must be no declaration.
     was: int | msgspec.UnsetType | None = msgspec.UNSET
-    # May exceed the limit on expectations by the reserve for clients that use little of
-    # it.
+    # If True, the command may use the reserve above the limit on expectations. That
+    # reserve is for clients that have few expectations.
     uses_reserve: bool = False
 
 
 class Lapse(Command, frozen=True, gc=False, tag="lapse", kw_only=True):
-    """Expire the records kept for ``term_seconds`` that predate position ``before``.
+    """Expire the records whose retention period of ``term_seconds`` has run out.
 
-    See ``expiring``.
+    Those are the records with that retention that were written before log position
+    ``before``. See ``expiring``.
     """
 
     schema: int = SchemaOf.service_states
@@ -710,14 +742,15 @@ class CallCounts(msgspec.Struct, gc=False, array_like=True):
     # The next three counts are 0 before schema 14. Calls that the caller gave up on do
     # not count as errors.
     given_up: int = 0
-    # How many of the ``given_up`` calls count as hung.
+    # How many of the ``given_up`` calls seem to have hung, for example because they
+    # waited far longer than successful calls take; see ``selection.hung_calls``.
     hung: int = 0
     # The errors that were timeouts, and suggest that the service hangs.
     timeouts: int = 0
 
 
 class NoteTraffic(Command, frozen=True, gc=False, tag="note_traffic", kw_only=True):
-    """The calls that were reported to one replica. For people; it changes nothing."""
+    """Traffic metrics from one replica, for display. The catalog does not change."""
 
     schema: int = SchemaOf.outages
     items: tuple[CallCounts, ...]
@@ -733,7 +766,8 @@ class VersionCounts(msgspec.Struct, gc=False, array_like=True):
     # A latency histogram, as in ``CallCounts``. A sampled latency has the weight of
     # several calls. The log stores whole numbers, which take less space.
     latencies: dict[int, int | float] = {}
-    # The sum of the squared weights of the latency samples.
+    # The sum of the squared weights of the latency samples. It is needed to calculate
+    # the effective sample size.
     squares: int | float = 0
     # Calls that the caller gave up on; they are not included in ``calls``. Always 0
     # before schema 14.
@@ -757,11 +791,13 @@ class VersionTries(msgspec.Struct, gc=False, array_like=True):
 
     version: str
     total: TryCounts
-    # How many first tries succeeded without a status code, and how many went to a new
-    # instance.
+    # ``without_status`` counts the first tries that succeeded but were reported without
+    # a status code. ``cold`` counts those that went to an instance that was still
+    # warming up.
     without_status: int = 0
     cold: int = 0
-    # The counts by group of routing keys, and by group of instances.
+    # Routing keys and instances are each hashed into a few groups. These are the counts
+    # for each group.
     by_key: dict[int, TryCounts] = {}
     by_instance: dict[int, TryCounts] = {}
 
@@ -797,7 +833,7 @@ class InstanceCounts(msgspec.Struct, gc=False, array_like=True):
 
 
 class NoteVersions(Command, frozen=True, gc=False, tag="note_versions", kw_only=True):
-    """The calls that were reported to one replica, by version. It changes nothing."""
+    """Traffic metrics from one replica, by version. The catalog does not change."""
 
     schema: int = SchemaOf.releases
     versions: tuple[ServiceCounts, ...]

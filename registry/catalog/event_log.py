@@ -1,4 +1,4 @@
-"""The events of the catalog that the leader writes into its log. Pure.
+"""The events of the catalog that the leader writes to its log output. Pure.
 
     a command is applied -> fresh    the leader logs them at once
                          -> entries  kept until a leader has stored them (Shipped)
@@ -31,7 +31,7 @@ NEVER_SHIPPED = -1
 class CatalogEvent(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """One change of the catalog that the leader writes into its log."""
+    """A catalog change that the leader writes to its log output (not the Raft log)."""
 
     # The kind of event: one of the constants below, such as ``REGISTERED``.
     what: str
@@ -99,7 +99,10 @@ class EventLog(Store):
                 self.lost += 1
 
     def add_all(self, what: str, added: list[tuple[ServiceName, Transition]]) -> None:
-        """Like ``add``, for events of our own services from the present command."""
+        """Like ``add``, but for several events of the command that is being applied.
+
+        The events must not be about remote services.
+        """
         first = 0
         if self.fresh and self.fresh[-1].transition.position == added[0][1].position:
             first = self.fresh[-1].number + 1
@@ -118,7 +121,7 @@ class EventLog(Store):
         self.add(what, registration.name, transition)
 
     def add_registered(self, added: Iterable[tuple[ServiceName, Transition]]) -> None:
-        """Add the events of new instances, given as their lines in the history."""
+        """Add a ``REGISTERED`` event for each new instance, from its history entry."""
         if not self.needs_registrations:
             return
         events = [

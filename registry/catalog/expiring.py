@@ -15,7 +15,10 @@ from registry.model import ServiceName
 
 
 class Retention(IntEnum):
-    """How long a record lasts, in seconds of lease time. ``Lapse`` stores these."""
+    """How long a record is kept, in seconds. ``Lapse`` commands store these values.
+
+    The seconds are lease time, which stops while the cluster cannot accept heartbeats.
+    """
 
     # A record with this retention never expires.
     HELD = 0
@@ -39,11 +42,12 @@ Record = TypeVar("Record", bound=Timed)
 
 
 class ExpiringMap(Generic[Record]):
-    """At most one record for each service, grouped by retention (``term``).
+    """At most one record for each service, grouped by retention period (``term``).
 
-    When a retention has too many records, its oldest record is dropped.
+    Each group holds at most ``max_of_term`` records. Beyond that, its oldest record is
+    dropped.
 
-    Invariant: the records of each term but HELD are in the order of their positions.
+    Invariant: in each group except ``HELD``, the records are ordered by log position.
     """
 
     def __init__(self, max_of_term: int) -> None:
@@ -55,7 +59,7 @@ class ExpiringMap(Generic[Record]):
         self.get = self.entries.get
 
     def items(self) -> Iterator[tuple[ServiceName, Record]]:
-        """Yield all records, in the order in which ``put`` restores them."""
+        """Yield all records. Passing them to ``put`` in this order rebuilds the map."""
         for records in self._by_term.values():
             yield from records.items()
 

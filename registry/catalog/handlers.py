@@ -87,12 +87,14 @@ from registry.names.addresses import host_port
 from registry.names.prefix_patterns import matches
 from registry.names.remote_names import is_remote
 
-# How many registrations and drains one Forget removes: a millisecond or two.
+# The most registrations and drains that one Forget command removes. Removing that many
+# takes one or two milliseconds.
 FORGOTTEN_AT_ONCE = 1_000
-# How many instances at an address are searched for a new owner, newest first.
+# Before a heartbeat revives a registration, ``_is_replaced`` checks whether another
+# service has taken the address. It examines at most this many instances, newest first.
 OWNERS_LOOKED_AT = 100
 
-# In a service's history: the state of a breaker, and of the service's policy.
+# The values of ``before`` and ``after`` in history entries about breakers and policies.
 BREAKER_PREFIX = "breaker:"
 POLICY_DEFAULT = "policy:default"
 POLICY_SET = "policy:set"
@@ -104,13 +106,15 @@ POLICY_SET = "policy:set"
 def register(
     state: State, position: int, command: Register, size_bytes: int
 ) -> Outcome:
-    """Make a registration, or replace the one with this id.
+    """Create a registration, or replace the one with the same id.
 
-    Registering asserts that the instance is up. So the instance gets the command's
-    ``initial_status`` with the cause ``registered``, and a restart ends an
-    ``unhealthy``. But an instance that has this status already, or would go back from
-    healthy to starting, keeps its status and cause: a second process behind a healthy
-    address does not hide it.
+    A registration says that the instance is up. So the instance gets the command's
+    ``initial_status`` with the cause ``registered``. For example, an unhealthy instance
+    that restarts is no longer unhealthy.
+
+    The instance keeps its status and cause in two cases: if it already has that status,
+    or if it would go from healthy back to starting. So a second process that starts at
+    a healthy address does not take the address off the list.
     """
     service_id = command.service_id
     known = state.leases.get(service_id)
@@ -211,10 +215,12 @@ def _registration_of(state: State, position: int, command: Register) -> Registra
 def _within_rights(
     state: State, new: Registration, rights: tuple[str, ...]
 ) -> Registration:
-    """Protect the services that the token may not register from a new registration.
+    """Keep a new registration from taking an id or a name from other tokens' services.
 
-    If such a service's tombstone has the same id, the tombstone moves to a free id. The
-    returned registration is blocked from the names that such services had first.
+    ``rights`` lists the other services that the token may register. All remaining
+    services are protected in two ways. If one of them has a tombstone with the new
+    registration's id, the tombstone is kept under a free id. And the returned
+    registration is blocked from each name that one of them had first.
     """
     ended = state.tombstones.ended.get(new.service_id)
     if ended and not matches((new.name, *rights), ended.registration.name):
@@ -240,13 +246,14 @@ def _digest(text: str) -> str:
 def _placed(state: State, registration: Registration, when: When) -> Registration:
     """Return the registration in the form in which it is stored.
 
-    Since schema 6, its host is the canonical text.
+    Since schema 6, the host gets its canonical spelling. Instances and drains that are
+    stored under the registration's own spelling are moved to the canonical one first,
+    so that an existing drain still applies.
 
-    Instances and drains stored under the registration's spelling of the host move to
-    the canonical host first, so that a drain still applies. Since schema 9 a
-    registration with annotations is separate, because only protocols that identify
-    instances by id set annotations. This also covers an older registration that is
-    revived after ``Separate`` is done.
+    Since schema 9, a registration with annotations becomes an instance of its own
+    (``is_separate``), because only protocols that identify instances by id set
+    annotations. This also converts an older registration that a heartbeat revives after
+    the ``Separate`` commands of the upgrade have run.
     """
     if (
         registration.annotations
@@ -268,7 +275,11 @@ def _placed(state: State, registration: Registration, when: When) -> Registratio
 
 
 def _stored(state: State, key: Key) -> Key:
-    """Return the key of the instance or drain that a command means."""
+    """Return the key under which an address's instance or drain is stored.
+
+    Since schema 6, that is the key with the canonical spelling of the host, unless
+    something is still stored under ``key`` itself.
+    """
     drains = state.drains.entries
     if not state.rules.addresses_by_value or key in state.slots or key in drains:
         return key
@@ -329,13 +340,12 @@ def _full_for(
 
 
 def _was_here(state: State, claim: Lease | Gone | None, new: Registration) -> bool:
-    """True if an exclusive registration need not evict other services again.
+    """True if an exclusive registration must not evict other services again.
 
-    That is so if its id was already exclusive at this address, or was evicted from it
-    by another service.
-
-    In both cases the other services at the address are as alive as this registration,
-    so all of them stay (schema 9).
+    ``claim`` is the previous lease or tombstone with the same id. Since schema 9, the
+    result is True if that registration was at the same address, and either was already
+    exclusive or was evicted by another service. In both cases the services are running
+    side by side at the address, so all of them stay.
     """
     if (
         claim is None
@@ -349,11 +359,11 @@ def _was_here(state: State, claim: Lease | Gone | None, new: Registration) -> bo
 
 
 def _clear_address(state: State, owner: Registration, when: When) -> None:
-    """End the registrations of other services at the address of an exclusive one.
+    """End the registrations of other services at an exclusive registration's address.
 
-    At most ``limits.cleared`` registrations end, oldest first; the next new
-    registration ends more. Since schema 9 a heartbeat revives them, because it shows
-    that one process serves both names.
+    At most ``limits.cleared`` registrations end, oldest first. The next new exclusive
+    registration ends more. Since schema 9, a heartbeat revives an ended registration:
+    the heartbeat shows that one process serves both services.
     """
     name, host, port = key_of(owner)
     address = (
@@ -377,7 +387,7 @@ def _clear_address(state: State, owner: Registration, when: When) -> None:
 
 
 def _take_back(state: State, service_id: ServiceId) -> None:
-    """Remove the tombstone of a registration that returns; its maintenance goes on."""
+    """Remove the tombstone of a returning registration, and restore its maintenance."""
     if (maintenance := state.tombstones.gone.maintenance.get(service_id)) is not None:
         state.drains.maintenance[service_id] = maintenance
     state.tombstones.gone.forget(service_id)
@@ -420,10 +430,11 @@ def deregister(state: State, position: int, command: Deregister) -> Outcome:
 def set_status(state: State, position: int, command: SetStatus) -> Outcome:
     """Change the status of an instance, or its cause.
 
-    What a service reports about itself outranks its check, and replaces the cause that
-    the check gave even if the status is the same. But a report is no proof of life:
-    after the lease has expired it is stale. A copy stays unhealthy while its source
-    says so.
+    A status that the service reports itself takes priority over its health check: the
+    reported cause replaces the check's cause, even if the status is the same. But such
+    a report does not renew the lease, and it is refused as stale once the lease has
+    expired. The status of a sync's copy does not change while the sync's source reports
+    the copy as unhealthy.
     """
     lease = state.leases.get(command.service_id)
     if lease is None or is_remote(command.service_id):
@@ -466,9 +477,10 @@ def set_status(state: State, position: int, command: SetStatus) -> Outcome:
 
 
 def _is_overtaken(state: State, lease: Lease, command: SetStatus, when: When) -> bool:
-    """True if the leader's health verdict rests on check results that are outdated.
+    """True if a leader's health verdict is based on outdated check results.
 
-    A former leader's last verdict can enter the log behind those of its successor.
+    This can happen after a change of leader: the old leader's last verdict can enter
+    the log after the verdicts of the new leader.
     """
     registration = lease.registration
     former = state.results.entries.get(registration.service_id)
@@ -482,8 +494,9 @@ def _is_overtaken(state: State, lease: Lease, command: SetStatus, when: When) ->
         return False
     if command.status is Status.HEALTHY:
         return bool(failing)
-    # An unnamed check stores no result, and a flapping check keeps its instance
-    # unhealthy although it passes. Results cannot refute either verdict.
+    # Passing results do not always prove the verdict wrong. A check without a name
+    # stores no result at all, and a flapping check keeps its instance unhealthy even
+    # while it passes. In these two cases the verdict is accepted.
     has_single = registration.has_single_check
     is_failure = kind_of(command.cause) is CauseKind.CHECK_FAILED
     is_waiting = command.status is Status.STARTING
@@ -500,8 +513,9 @@ def _keep_bodies(state: State, command: SetStatus) -> None:
 
 
 def _has_new_cause(slot: Slot, command: SetStatus) -> bool:
-    """True if the command's cause must replace the current one at equal status."""
-    if command.by_service:  # The service's first reported cause stays.
+    """True if the command must replace the cause, although the status is the same."""
+    # If the service has already reported a cause, a second report does not replace it.
+    if command.by_service:
         return kind_of(slot.cause) not in SAID
     return command.by_check and slot.cause != command.cause
 
@@ -512,9 +526,8 @@ def _has_new_cause(slot: Slot, command: SetStatus) -> bool:
 def report_check(state: State, position: int, command: ReportCheck) -> Outcome:
     """Store the result of a reported check, and renew the lease.
 
-    A check that passes again is no change for readers, whatever its output: like a
-    heartbeat, the report leaves the service's index as it is. A report does not revive
-    an expired registration.
+    If the check was passing and passes again, the service's index does not change, even
+    if the check's output is new. A report does not revive an expired registration.
     """
     lease = _lease_of(state, command.service_id, command.name)
     if lease is None or lease.expired:
@@ -601,14 +614,18 @@ def _set_result(
 
 
 def renew(state: State, position: int, command: Renew) -> Outcome:
-    """Renew leases that run, and revive registrations that have expired.
+    """Renew active leases, and revive registrations that have expired.
 
-    A heartbeat revives an expired registration, with a new generation. A probed
-    registration restarts with its ``initial_status``, because its last known status is
-    a whole lease old. Any other registration gets the status that it reported last. The
-    status stays if other registrations kept the instance listed. Before schema 9, an
-    address that was given to another service meanwhile (``exclusive``) is not taken
-    back.
+    A revived registration gets a new generation. Its instance's status depends on the
+    case:
+
+    - If other registrations of the instance have not expired, the status stays.
+    - If the registry probes the registration, it starts again with its
+      ``initial_status``, because its last known status is at least one TTL old.
+    - Otherwise it gets the status that it reported last.
+
+    Before schema 9, a registration is not revived if another service has since
+    registered at its address with ``exclusive``.
     """
     leases, at_ms = state.leases, command.at_ms
     renewed, codes = Code.OK, []
@@ -644,8 +661,9 @@ def _revive(state: State, service_id: ServiceId, when: When) -> Code:
     if not state.rules.address_sharing and _is_replaced(state, former.registration):
         return Code.UNKNOWN_SERVICE_ID
     if state.rules.guarded_names and state.claims.would_compete(former.registration):
-        # Coming back would claim a name that another service has. That needs a
-        # permission check, and only a Register carries its token's permissions.
+        # Reviving the registration would take a name that another service has. That
+        # needs a permission check, and only a Register command carries the token's
+        # permissions. So the client must register again.
         return Code.UNKNOWN_SERVICE_ID
     full = _full_for(state, former.registration.name, former.size_bytes, kept, True)
     if full is not None:
@@ -755,12 +773,15 @@ def _cause_of_expiry(lease: Lease, after_s: float) -> str:
 
 
 def forget(state: State, position: int, command: Forget) -> Outcome:
-    """Remove ended registrations, and drains without an instance, that are older than
-    ``before``: oldest first, a bounded number. Callers, outages, claims on names,
-    vacated addresses and the histories of removed policies end likewise.
+    """Remove a limited number of records from before position ``before``.
+
+    This covers ended registrations, drains whose address has no instance, callers,
+    outages, unused claims on names, addresses that failovers avoid, and the histories
+    of removed policies. The oldest records go first.
     """
-    # These removals do not count in the outcome, because after an upgrade the replicas
-    # may remember different ended registrations.
+    # The outcome does not count the following removals. Outcomes must be equal on all
+    # replicas, but after an upgrade the replicas may remember different ended
+    # registrations.
     state.tombstones.ended.forget_before(command.before, FORGOTTEN_AT_ONCE)
     state.outages.lapse_before(command.before, FORGOTTEN_AT_ONCE)
     state.callers.forget_before(command.before, FORGOTTEN_AT_ONCE, position)
@@ -879,7 +900,7 @@ def set_maintenance(state: State, position: int, command: SetMaintenance) -> Out
 
 
 def respell(state: State, position: int, command: Respell) -> Outcome:
-    """Move instances and drains to the canonical text of their hosts."""
+    """Move instances and drains to the canonical spelling of their hosts."""
     when = When(position, command.at_ms)
     codes = [
         Code.OK if merging.respell(state, key, when) else Code.UNCHANGED
@@ -912,10 +933,11 @@ def _separate(state: State, item: Separation, when: When) -> Code:
 def _make_separate(
     state: State, lease: Lease, machine: tuple[str, ...], when: When
 ) -> None:
-    """Make a registration an instance of its own, with the same generation.
+    """Turn a registration into an instance of its own. Its generation stays.
 
-    If the shared instance's status may come from another registration, the new instance
-    begins as if its checks had never run.
+    Until now it may have shared an instance with other registrations. If that
+    instance's status may have come from one of those, the new instance does not inherit
+    the status. It starts as if its checks had never run.
     """
     former, keeps_status = lease.registration, _has_own_status(state, lease)
     service_id, slot = former.service_id, state.instances.slot_of(former)
@@ -942,7 +964,10 @@ def _make_separate(
 
 
 def _has_own_status(state: State, lease: Lease) -> bool:
-    """False if the status of a registration's instance may come from another one."""
+    """True if the instance's status certainly comes from this registration.
+
+    An instance may have several registrations, and another one may have set the status.
+    """
     registration = lease.registration
     service_id, slot = registration.service_id, state.instances.slot_of(registration)
     if slot.ids[-1] != service_id:
@@ -952,7 +977,8 @@ def _has_own_status(state: State, lease: Lease) -> bool:
     if kind_of(slot.cause) in SAID:
         return len(slot.ids) == 1
     if registration.has_single_check:
-        return True  # These checks have no result to compare the status with.
+        # A check without a name stores no result to compare the status with.
+        return True
     results = state.results.entries.get(service_id, ())
     failing = named_checks.failing_probes(registration, results)
     return named_checks.status_by_results(failing)[0] is slot.status
@@ -1006,8 +1032,9 @@ def set_breaker(state: State, position: int, command: SetBreaker) -> Outcome:
 def _may_open(state: State, service: StoredService, key: Key) -> bool:
     """True if the policy allows one more instance to be ejected.
 
-    Breakers that an operator forced open do not count. Unlisted instances count as
-    healthy, because they return when the others are ejected.
+    Breakers that an operator forced open do not count as ejections. Instances that a
+    rollback has taken off the lists count as healthy, because they are listed again
+    when the other instances are ejected.
     """
     policy = state.policies.in_force(service.name)
     ejected = service.ejected + (service.shown[key].status is Status.HEALTHY)
@@ -1030,13 +1057,13 @@ def _breaker_of(position: int, command: SetBreaker) -> Breaker:
 
 
 def set_policy(state: State, position: int, command: SetPolicy) -> Outcome:
-    """Set or remove a service's policy; the outcome has its position.
+    """Set or remove a service's policy. The outcome has the new policy's log position.
 
-    A policy belongs to a name. It may be set before the service's first instance, and
-    stays after the last one, until it is removed.
+    A policy belongs to the service's name. It may be set before the service has an
+    instance, and it stays after the last instance has ended.
 
-    Refused, in this order: POLICY_CHANGED if the present one is not the expected one,
-    UNCHANGED if there is none to remove, TOO_MANY_POLICIES.
+    The refusals are checked in this order: POLICY_CHANGED if the current policy is not
+    the expected one, UNCHANGED if there is no policy to remove, TOO_MANY_POLICIES.
     """
     name, policy = command.name, command.policy
     former = state.policies.get(name)
@@ -1081,7 +1108,7 @@ def set_policy(state: State, position: int, command: SetPolicy) -> Outcome:
         service.view = None
         state.changes.addresses.extend(service.shown)
     before = POLICY_DEFAULT if former is None else POLICY_SET
-    # The line is about the whole service, so it has no address and no id.
+    # This history entry is about the whole service, so it has no address and no id.
     line = state.history.note((name, "", 0), ServiceId(""), when, before, after, cause)
     state.events.add(event_log.POLICY, name, line)
     return Outcome(Code.OK, generation)

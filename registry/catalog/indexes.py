@@ -25,11 +25,12 @@ from registry.model import (
 from registry.names.addresses import canonical_host
 from registry.names.remote_names import is_remote
 
-# An annotation: the id that a registration did not get, because a service of another
-# token had it. The key is stored in the log, so it never changes.
+# The key of an annotation. If a registration asks for an id that a service of another
+# token already has, it gets a substitute id, and this annotation holds the requested
+# id. The key is stored in the log, so it must never change.
 STANDS_FOR = "stands_for"
-# An annotation of a machine's record, with its value. It says that the machine has
-# left; the leader removes the record once it applies to no instance.
+# The key and value of an annotation on a machine's record. It says that the machine has
+# left. The leader removes such a record once it affects no instance.
 LEFT = ("machine.left", "true")
 # The annotations that registrations can be found by. The field ``machine`` cannot serve
 # for that, as registrations from before schema 9 lack it.
@@ -94,15 +95,16 @@ _AtPort = Key | dict[Key, None]
 
 
 class Addresses:
-    """The services at each address (host and port), oldest first.
+    """An index from each host and port to the services there, oldest first.
 
-    Addresses are compared by value. So several keys at one address belong to different
-    services or, until `merging` has made them one, to one service under several
-    spellings of the host.
+    All spellings of a host count as the same host. So several keys at one address
+    usually belong to different services. They can also belong to one service that is
+    stored under several spellings of the host, until `merging` has merged those.
 
-    Invariant: ``shared`` counts the addresses with more than one key. A host's single
-    key is stored without a dict: 100,000 dicts would need more memory than all the
-    rest here.
+    If a host has only one key, the key is stored directly, not in a dict. 100,000 dicts
+    would need more memory than the rest of this index.
+
+    Invariant: ``shared`` counts the addresses with more than one key.
     """
 
     __slots__ = ("_hosts", "shared")
@@ -136,7 +138,7 @@ class Addresses:
         return {key[0] for key in keys}
 
     def services_at(self, host: str, port: int) -> tuple[ServiceName, ...]:
-        """Return the services that have an instance at an address, a bounded number."""
+        """Return the services at an address, from at most MAX_AT_AN_ADDRESS keys."""
         keys = islice(self.at(host, port), MAX_AT_AN_ADDRESS)
         return tuple(dict.fromkeys(key[0] for key in keys))
 
@@ -180,7 +182,7 @@ class Addresses:
         del self._hosts[value]
 
     def discard(self, count: int) -> None:
-        """Free about ``count`` entries. Each port counts, as a host may have many."""
+        """Free about ``count`` entries, counting each port of a host as one entry."""
         while count > 0 and self._hosts:
             host, ports = self._hosts.popitem()
             count -= 1
@@ -206,10 +208,10 @@ def host_value(host: str) -> str:
 
 
 class Substitutes:
-    """The registrations that got a substitute id, by the id that they asked for.
+    """An index from a requested id to the registrations that got another id instead.
 
-    No command reads this index, so it needs no schema. It omits the copies from other
-    datacenters.
+    No command handler reads this index, so adding it needed no new schema. It omits the
+    copies from other datacenters.
     """
 
     __slots__ = ("ids",)
@@ -241,11 +243,12 @@ def stands_for(registration: Registration) -> str:
 
 
 class Annotated:
-    """The registrations by the values of their ``INDEXED`` annotations, in lower case.
+    """An index that finds registrations by the value of an ``INDEXED`` annotation.
 
-    No command reads this index, so it needs no schema. A single id is stored without a
-    dict. The index omits the copies from other datacenters, whose nodes and ids may
-    collide with ours.
+    Values are stored in lower case. If only one registration has a value, its id is
+    stored directly, not in a dict. The index omits the copies from other datacenters,
+    whose node names and ids may collide with ours. No command handler reads this index,
+    so adding it needed no new schema.
     """
 
     __slots__ = ("by_key",)
@@ -256,9 +259,10 @@ class Annotated:
         }
 
     def of(self, key: str, value: str) -> Collection[ServiceId]:
-        """Return the registrations with an annotation, in no certain order; no copy.
+        """Return the ids of the registrations whose annotation ``key`` has this value.
 
-        Records of machines count, too. The letter case of the value is ignored.
+        The letter case of the value is ignored. The result is unordered, includes
+        records of machines, and is not a copy.
         """
         found = self.by_key[key].get(value.lower(), ())
         return (found,) if isinstance(found, str) else found

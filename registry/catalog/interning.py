@@ -57,7 +57,10 @@ def shared_host(host: str) -> str:
 
 @lru_cache(REMEMBERED)
 def shared_seconds(seconds: float) -> float:
-    """Return an equal, shared float. Do not pass zero: 0.0 and -0.0 are equal."""
+    """Return a shared float object with this value.
+
+    Do not pass zero: the cache treats 0.0 and -0.0 as equal, and could swap them.
+    """
     return seconds
 
 
@@ -74,10 +77,10 @@ def _tags(tags: tuple[str, ...]) -> tuple[str, ...]:
 
 
 def shared_check(check: Check) -> Check:
-    """Return an equal check, which is shared.
+    """Return a shared check object that is equal to this check.
 
-    Equal checks may have different bytes: a default that the client sent is kept. So
-    the bytes are compared, not the checks.
+    The cache compares the encoded bytes, not the checks. Two checks can be equal but
+    encode differently, because a default value is kept if the client sent it.
     """
     encoded = _encode(check)
     return _check(encoded) if len(encoded) <= MAX_SHARED_BYTES else check

@@ -38,7 +38,8 @@ MAX_PORT = 65_535
 
 MAX_HEALTH_ENDPOINT_LENGTH = 2_048
 
-# Gateways such as Traefik read their routing rules from tags.
+# The limits on tags are high, because gateways such as Traefik read their routing rules
+# from tags.
 MAX_TAGS = 128
 MAX_TAG_LENGTH = 1_024
 # All tags together, as UTF-8 JSON.
@@ -50,8 +51,8 @@ MAX_METADATA_STRING_LENGTH = 1_024
 # All keys and values together, as UTF-8 JSON.
 MAX_METADATA_BYTES = 8_192
 MIN_METADATA_INTEGER = -(2**63)
-# The range of msgpack: signed below zero, unsigned above. Fractions have the same
-# range, because JSON does not distinguish a whole number beyond it from a fraction.
+# The integer range of msgpack, from the smallest int64 to the largest uint64. Floats
+# are held to the same range, because JSON cannot tell a larger integer from a float.
 MAX_METADATA_INTEGER = 2**64 - 1
 
 # For each label, such as the zone and the version.
@@ -66,7 +67,8 @@ MAX_TTL_SECONDS = 2_592_000.0
 
 MAX_CAUSE_LENGTH = 256
 
-# Where a copy comes from, and why its source finds it unhealthy.
+# The limit for two texts of a sync's copy: where the copy comes from, and why its
+# source reports it as unhealthy.
 MAX_ORIGIN_LENGTH = 512
 
 MAX_CHECKS = 16
@@ -95,15 +97,18 @@ LINKS_SHARE = 0.5
 # Expired registrations, which a heartbeat can revive.
 MAX_GONE = 100_000
 MAX_GONE_BYTES = 256 * 1024**2
-# Registrations that were deregistered, replaced or displaced, for `registry why`.
+# How many ended registrations are remembered for `registry why`. They were
+# deregistered, evicted by another service, or dropped because their instance had too
+# many registrations.
 MAX_ENDED = 20_000
 MAX_ENDED_BYTES = 64 * 1024**2
-# Claims on names and tags that a service still holds, although no registration uses
-# them any more.
+# A service keeps its claim on a name or tag ("I had it first") for a while after its
+# last registration with that name or tag has ended. These two limit such claims.
 MAX_LEFT_CLAIMS = 50_000
 MAX_LEFT_TAGS_OF_SERVICE = 256
-# How long expired registrations, ended registrations and unused claims are remembered,
-# in lease time: a day.
+# How long expired registrations, ended registrations and unused claims on names are
+# remembered: one day. Time in which the cluster cannot accept heartbeats does not
+# count.
 GONE_FOR_S = 86_400.0
 
 # One exclusive Register ends at most this many registrations of other services at its
@@ -114,41 +119,45 @@ MAX_CLEARED = 100
 MAX_LOOKED_AT_TO_CLEAR = 1_000
 
 MAX_SYNCS = 5_000
-# How many syncs may be links, and how many names and prefixes one list of a link may
-# have.
+# How many of the syncs may be links. The second limit is for each list of service names
+# and prefixes in a link's settings, such as ``failover``.
 MAX_LINKS = 64
 MAX_LINK_PATTERNS = 100
 MAX_LINK_ORDER = 1_000
-# A name, or the start of names and `*`.
+# Matches a service name such as `shop`, a prefix such as `shop-*`, or `*` alone.
 SERVICES_PATTERN = rf"(?:{NAME_PATTERN}\*?|\*)"
 SERVICES_RULE = "must be the name of a service, or the start of names and *"
-# How many of its problems the report of a sync names.
+# The most problems that one report of a sync lists.
 MAX_SYNC_PROBLEMS = 10
-# The copies in one request, and those that one EndSync ends.
+# The most copies in one request of a sync, the most bytes of that request, and the most
+# copies that one EndSync command ends.
 MAX_COPIES_AT_ONCE = 100
 MAX_COPIES_BYTES = 512 * 1024
 MAX_COPIES_ENDED = 500
-# The names and addresses of the machine of one copy.
+# The most names and addresses that a copy may give for its machine.
 MAX_MACHINE_NAMES = 8
 # The names that all syncs together have reserved.
 MAX_RESERVED_NAMES = 50_000
 
 # The most outage records that are kept for each state: down, dismissed and idle.
 MAX_OUTAGES = 20_000
-# The most records of each kind of setback (losses, crashes, ...), for each retention.
+# The catalog remembers recent problems of services, such as lost instances and crashes.
+# This is the most records for each kind of problem and each retention period.
 MAX_SETBACKS = 20_000
-# The most expectations by operators. The same limit applies separately to those kept
-# from the metadata of services that have no instances left.
+# An expectation says how many instances a service should have. This is the most that
+# operators may declare. Expectations from metadata are stored when a service's last
+# instance ends; they have their own limit of the same size.
 MAX_EXPECTATIONS = 10_000
 # The most instances that can be expected of a service.
 MAX_EXPECTED = MAX_REGISTRATIONS
-# Pairs of a caller and a service: in all, of one service, and of unknown names.
+# A dependency is one caller of one service. These are the most dependencies in total,
+# the most for one service, and the most for names that no service has.
 MAX_DEPENDENCIES = 50_000
 MAX_CALLERS = 500
 MAX_UNKNOWN_DEPENDENCIES = 1_000
 
-# The most entries of the cluster's tokens. The same limit applies separately to each
-# kind of their tombstones.
+# The most tokens that the cluster stores. The records of removed tokens have their own
+# limit of the same size. So do those of tokens that lost their access to keys.
 MAX_TOKENS = 10_000
 MAX_TOKEN_BYTES = 16 * 1024**2
 
@@ -163,8 +172,8 @@ MAX_HISTORY = 100_000
 MAX_HISTORY_OF_SERVICE = 50
 # The services of other datacenters have a history of their own.
 MAX_REMOTE_HISTORY = 20_000
-# Events that are not in a shipped log yet: those of some seconds, while there is a
-# leader.
+# The most events that are kept until the leader has shipped them to a durable log.
+# While there is a leader, only the events of the last few seconds are waiting.
 MAX_EVENTS = 20_000
 # Clients that use little of a shared limit may exceed it by this percentage; see
 # ``budgets.fair_share``.

@@ -69,7 +69,7 @@ for _module in (handlers, sync_handlers, caller_handlers, state_handlers, past):
 
 
 class Listener(ABC):
-    """Follows the catalog on every replica, also while the log is replayed at a start.
+    """Is notified of catalog changes, on every replica and also during log replay.
 
         within an entry      renewed, suspected, opined, heard, counted,
                              versions_counted
@@ -78,16 +78,17 @@ class Listener(ABC):
                              tokens_changed, applied
         after a snapshot     restored
 
-    1. These calls announce every change that a reader can see, except the time of the
-       last heartbeat, bodies of checks, the reports and reserved names of syncs,
-       callers, outages, setbacks, expectations, and the use and marks of tokens.
-    2. A listener reads the catalog and never another listener, so the order of
-       ``CatalogMachine.listeners`` does not matter. Within an entry it must not read
-       the catalog either.
+    1. These calls announce every change that a reader can see, except changes of:
+       the time of the last heartbeat, the response bodies of checks, the reports and
+       reserved names of syncs, callers, outages, ``setbacks``, expectations, the last
+       use of tokens, and the flags of the token store.
+    2. A listener may read the catalog but never another listener, so the order of
+       ``CatalogMachine.listeners`` does not matter. In the calls "within an entry", it
+       must not read the catalog either.
     3. The calls run on the event loop. A listener must not raise, and must not change
        the catalog or the arguments. It makes a note, returns at once, and acts later.
 
-    Subclasses leave out the calls that they ignore, except ``restored``.
+    A subclass must implement ``restored``. All other methods are optional.
     """
 
     @abstractmethod
@@ -99,10 +100,12 @@ class Listener(ABC):
         return
 
     def vacated_changed(self, name: ServiceName) -> None:
-        """Remote instances changed at addresses that this service has lost or drained.
+        """A remote instance changed at an address that this service has vacated.
 
-        This concerns only services whose policy has a failover. ``changed`` gets each
-        address that such a service vacates or frees.
+        An address is vacated if the service's instance there was lost, or ended while
+        drained. Failovers avoid such addresses. This method is called only for services
+        whose policy has a failover. For those services, ``changed`` also gets each
+        address that becomes vacated or stops being vacated.
         """
         return
 
@@ -117,19 +120,19 @@ class Listener(ABC):
         return
 
     def instances_changed(self, keys: list[InstanceKey]) -> None:
-        """Like ``changed``, for a listener that follows each instance by itself.
+        """Like ``changed``, for a listener that tracks instances, not addresses.
 
-        This call also gets the keys of separate instances and of machine records, so
-        the listener need not look at all instances of an address. A key may name an
-        instance that does not exist.
+        Besides the address keys, this call gets the keys of machine records and of
+        instances that are identified by their id (``SeparateKey``). So the listener
+        need not examine all instances at an address. A key may belong to an instance
+        that does not exist.
         """
         return
 
     def outputs_changed(self, keys: list[InstanceKey]) -> None:
-        """Checks of these instances or machines have passed again, with a new output.
+        """Passing checks of these instances or machines have a new output text.
 
-        This does not change their service: its index stays, and no other call announces
-        it.
+        The service's index does not change, and no other call announces the new output.
         """
         return
 
@@ -181,7 +184,8 @@ class CatalogMachine:
         self.listeners = ()
         self._state = State(limits)
         self._replaced: deque[State] = deque()
-        # The services that were in panic after the last entry.
+        # The services that were in panic mode after the last entry. In panic mode, all
+        # healthy instances are ejected, so they are listed anyway.
         self._panicking: set[ServiceName] = set()
         self.catalog = Catalog(self._state)
 
@@ -222,10 +226,12 @@ class CatalogMachine:
     def apply_all(
         self, position: int, commands: list[bytes], answered: list[bytes]
     ) -> None:
-        """Carry out the commands of an entry that have no outcome in ``answered`` yet.
+        """Apply the remaining commands of an entry; append outcomes to ``answered``.
 
-        ``position`` is that of the first command. Raises like ``apply``, for the first
-        command that is left without an outcome.
+        ``answered`` holds the outcomes of the commands that are already applied.
+        ``position`` is the log position of the entry's first command. This method
+        raises the same exceptions as ``apply``. The command that failed is then the
+        first one without an outcome.
         """
         while (place := len(answered)) < len(commands):
             if is_register(commands[place]):
@@ -235,9 +241,10 @@ class CatalogMachine:
             answered.append(self.apply(position + place, commands[place]))
 
     def apply(self, position: int, command: bytes) -> bytes:
-        """Carry out one encoded command by its handler; return its encoded outcome.
+        """Apply one encoded command, and return its encoded outcome.
 
-        Raises UnknownCommandError. Any other exception is the same on every replica.
+        Raises UnknownCommandError if the command is from a newer version. Any other
+        exception is deterministic: every replica raises it for the same command.
         """
         decoded, state = decode(command), self._state
         marks = failing_over.marks_of(state) if state.failovers.records else None
@@ -377,8 +384,8 @@ class CatalogMachine:
         self._adopt(reader.finish())
 
     def _adopt(self, restored: State) -> None:
-        # Keep the newer schema rules, because listeners read the catalog before
-        # ``agreed`` sets the rules again.
+        # If the snapshot has older schema rules than the current state, keep the
+        # current rules. Listeners read the catalog before ``agreed`` is called again.
         if restored.rules.schema < self._state.rules.schema:
             restored.rules = self._state.rules
         restored.events.logs_registrations = self._state.events.logs_registrations

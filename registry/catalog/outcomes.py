@@ -51,7 +51,7 @@ class Code(IntEnum):
     KEY_CHANGED = 23
     # Another session holds the key.
     KEY_LOCKED = 24
-    # The key's last holder has ended, and its lock-delay has not.
+    # The session that last held the key has ended, and its lock-delay is still running.
     LOCK_DELAYED = 25
     # This session does not hold the key.
     NOT_HELD = 26
@@ -70,7 +70,7 @@ class Code(IntEnum):
 
     # The tokens of this name have changed since the proposer read them.
     TOKEN_CHANGED = 36
-    # Another entry has this secret or certificate.
+    # Another stored token has the same secret or certificate.
     TOKEN_TAKEN = 37
     # A removed secret may have leaked, so it can never be added again.
     TOKEN_REMOVED = 38
@@ -82,10 +82,11 @@ class Code(IntEnum):
 class Outcome(
     msgspec.Struct, frozen=True, gc=False, array_like=True, omit_defaults=True
 ):
-    """One command's answer. ``items`` holds one code per item of a command with many.
+    """The result of one command. For a batch, ``items`` has a code for each item.
 
-    For Forget and EndSync, ``generation`` is the number of removed records. For
-    ReserveNames, it is the number of names that found no room.
+    Some commands use ``generation`` for a count. For Forget and EndSync, it is the
+    number of removed records. For ReserveNames, it is the number of names that could
+    not be reserved because of the limit.
     """
 
     code: Code

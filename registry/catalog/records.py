@@ -1,4 +1,7 @@
-"""The records in the catalog's state. Crowd, Service and Changes are mutable. Pure."""
+"""The records in the catalog's state. Pure.
+
+Only ``Crowd``, ``StoredService`` and ``Changes`` are mutable.
+"""
 
 from collections.abc import Callable, Iterator, Mapping
 from heapq import heapify, heappop, heappush
@@ -44,8 +47,8 @@ class Lease(
     """
 
     registration: Registration
-    # The log position of the lease's last renewal or of its expiry. Until then, that of
-    # the registration.
+    # The log position at which the lease was last renewed, or expired. At first, this
+    # is the position of the Register command.
     renewed_at: int
     # Wall time of the last proof of life, for people. A renewal only moves it forward.
     # A new Register sets it, which corrects a time from a clock that was ahead.
@@ -60,10 +63,11 @@ class Lease(
 class Slot(
     msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
 ):
-    """One instance: its registrations and its own status.
+    """The stored form of an instance: its registration ids and its own status.
 
-    Invariant: ``ids`` is not empty. It holds exactly the registrations at this address
-    that are not separate, oldest generation first.
+    Invariant: ``ids`` is not empty. It holds all registrations of the service at this
+    address, oldest generation first, except those marked ``is_separate``. Each of those
+    has its own ``SeparateSlot``.
     """
 
     key: Key
@@ -82,7 +86,10 @@ class Slot(
 
 
 class SeparateSlot(Slot, frozen=True, gc=False):
-    """The instance of one separate registration. It is stored like any slot."""
+    """The slot of a registration that is an instance of its own (``is_separate``).
+
+    It is stored in the same format as any other slot.
+    """
 
     @property
     def instance_key(self) -> InstanceKey:
@@ -93,12 +100,14 @@ _Rank = tuple[bool, bool, int, InstanceKey]
 
 
 class Crowd:
-    """The instances at an address that has several, and its representative.
+    """All instances of a service at one address, if there are several.
 
-    The representative is healthy if possible: the elected leader, or else the newest.
-    A heap finds it, as thousands of monitoring targets may have one address.
+    Lists show only one of them, the representative. Healthy instances are preferred,
+    then the service's elected leader, then the newest instance. A heap finds the
+    representative, because thousands of monitoring targets may share one address.
 
-    Invariant: ``_ranks`` holds the rank of each member. Its other entries are outdated.
+    Invariant: the heap ``_ranks`` holds the current rank of each member. It may also
+    hold outdated ranks.
     """
 
     __slots__ = ("_ranks", "healthy", "members")
@@ -150,15 +159,16 @@ def _rank(key: InstanceKey, instance: Instance) -> _Rank:
 class ServiceView(msgspec.Struct, frozen=True, gc=False):
     """An immutable view of a service that has at least one instance.
 
-    Its tuples have each address once: the representative, if it has several instances
-    (see ``Crowd``). A reader with a filter calls ``preferring`` or ``listed_of``, and a
-    reader that goes by ids calls ``every``.
+    ``instances``, ``healthy`` and ``listed`` have at most one instance for each
+    address. If an address has several instances, they have its representative (see
+    ``Crowd``). To filter instances, call ``preferring`` or ``listed_of``. To get all
+    instances, call ``every``.
     """
 
     name: ServiceName
     # Log index of its last change. Renewals do not count.
     index: int
-    # One for each address, oldest first.
+    # One instance for each address, oldest first.
     instances: tuple[Instance, ...]
     # The healthy ones among ``instances``, in the same order.
     healthy: tuple[Instance, ...]
@@ -167,7 +177,7 @@ class ServiceView(msgspec.Struct, frozen=True, gc=False):
     listed: tuple[Instance, ...]
     # True if all healthy instances are ejected, and are listed all the same.
     is_panic: bool = False
-    # All instances of the addresses that have several.
+    # For each address that has several instances: all of those instances.
     crowds: Mapping[Key, tuple[Instance, ...]] = {}
 
     def every(self) -> Iterator[Instance]:
@@ -183,10 +193,11 @@ class ServiceView(msgspec.Struct, frozen=True, gc=False):
         )
 
     def preferring(self, matches: Callable[[Instance], bool]) -> "ServiceView":
-        """Return the view for a reader that wants only instances that match.
+        """Return a view in which instances that match represent their addresses.
 
-        Each address is shown by the best such instance, if it has one. The reader must
-        still apply its filter.
+        If an address has several instances, the view shows the best one that matches,
+        if there is one. The view may still have instances that do not match, so the
+        reader must apply its filter to the result.
         """
         if not self.crowds:
             return self
@@ -201,11 +212,11 @@ class ServiceView(msgspec.Struct, frozen=True, gc=False):
         return view_of(self.name, self.index, tuple(instances), self.crowds)
 
     def listed_of(self, matches: Callable[[Instance], bool]) -> tuple[Instance, ...]:
-        """Return the instances to choose from for a reader that wants only some.
+        """Return the listed instances for a reader with the filter ``matches``.
 
-        Breakers do not empty a filtered list either: if every wanted instance is
-        ejected, the ejected instances are returned too. ``matches`` tells if the reader
-        wants an instance.
+        Circuit breakers must not leave the reader with nothing. So if no listed
+        instance matches, the result also has the ejected instances, except those whose
+        breaker an operator forced open. The reader must still apply its filter.
         """
         view = self.preferring(matches)
         is_cut = not view.is_panic and len(view.listed) < len(view.healthy)
@@ -256,10 +267,10 @@ def is_forced_open(instance: Instance) -> bool:
 
 
 class StoredService(msgspec.Struct, gc=False):
-    """A service that has an instance.
+    """The stored form of a service that has at least one instance.
 
-    Invariant: ``view`` is None or shows exactly ``index`` and ``shown``. It is None
-    while there is anything in ``renewed``.
+    Invariant: the cached ``view`` is either None or matches the current ``index`` and
+    ``shown``. It is None while ``renewed`` is not empty.
     """
 
     name: ServiceName
@@ -286,7 +297,7 @@ class StoredService(msgspec.Struct, gc=False):
 
     @property
     def lists_any(self) -> bool:
-        """True if a caller without a filter gets an instance, even with no failover."""
+        """True if the service lists an instance of its own, not counting stand-ins."""
         return self.healthy > self.cut_off or self.ejected > 0
 
     @property
@@ -334,7 +345,10 @@ class PolicyRecord(
     at_ms: int
 
     def as_change(self) -> PolicyChange:
-        """Return this policy as a change, if it was set before histories were kept."""
+        """Return this policy as a history entry without an author.
+
+        This is for a policy that was set before the catalog kept policy histories.
+        """
         return PolicyChange(self.position, self.at_ms, self.policy)
 
 
@@ -343,10 +357,11 @@ class Changes:
 
     def __init__(self) -> None:
         self.addresses: list[Key] = []
-        # Separate instances, and records of machines.
+        # The keys of machine records, and of instances that are identified by their id
+        # (``SeparateSlot``).
         self.separate: list[InstanceKey] = []
         self.policies: list[ServiceName] = []
-        # The instances whose checks have only a new output.
+        # The instances at which only the output text of a check has changed.
         self.outputs: list[InstanceKey] = []
 
     def announce(self, slot: Slot) -> None:

@@ -13,10 +13,13 @@ from typing import Any, overload
 
 
 class _Gate:
-    """A feature that decides what a replica proposes, stores or answers."""
+    """A feature that a replica may use only once the cluster has agreed on its schema.
+
+    It affects what the replica proposes, stores or responds.
+    """
 
     def __init__(self, schema: int, brings: str = "") -> None:
-        """Operators read ``brings`` before they finalize an upgrade."""
+        """``brings`` describes the feature to operators who finalize an upgrade."""
         self.schema, self.brings = schema, brings
 
     @overload
@@ -54,10 +57,12 @@ class SchemaOf:
     addresses_by_value = _Rule(
         6, "one instance for all spellings of an address, such as fd00::a and [FD00::A]"
     )
-    # Snapshots are in a form that the command line of 0.1.0 refuses. That version
-    # does not confirm backups.
+    # The `registry` command of version 0.1.0 cannot read snapshots any more. So a
+    # snapshot that it downloads no longer counts as a backup.
     snapshots_outgrow_first_release = _Gate(6)
-    # A lenient check is no longer stored as an ordinary check.
+    # A lenient check is one whose failure does not override heartbeats. Before this
+    # schema, it is stored as an ordinary check. From here until ``lenient_checks``, it
+    # is dropped instead.
     no_strict_stand_in = _Gate(6)
 
     named_checks = _Gate(
@@ -66,7 +71,8 @@ class SchemaOf:
         " them",
     )
 
-    # A lenient check is stored as a lenient check.
+    # Lenient checks are stored as such: a pass keeps the instance alive, and a failure
+    # does not override heartbeats.
     lenient_checks = _Gate(
         8, "checks of another port, or that cannot be made, keep an instance alive"
     )
@@ -79,10 +85,11 @@ class SchemaOf:
     )
     # Machines have records, and a registration can name its machine.
     machines = _Rule(9)
-    # Two live services can both stay at an exclusive address: a heartbeat revives a
-    # replaced registration, and a registration can choose to share.
+    # Two running services can stay at one address although one registered as exclusive.
+    # A heartbeat revives the evicted registration, and a registration can set
+    # ``shares_address`` to avoid eviction.
     address_sharing = _Rule(9)
-    # Our own API takes `checks`, and reports of them with a heartbeat.
+    # Our own API accepts `checks` in a registration, and their results in a heartbeat.
     native_named_checks = _Gate(9)
     # The response bodies of failing checks are kept.
     check_bodies = _Rule(9)
@@ -96,10 +103,11 @@ class SchemaOf:
     # After a drain or a maintenance, an instance's `since` is the time at which it was
     # listed again.
     since_follows_return = _Rule(9)
-    # Consul's reads merge all spellings of a name, and their index also follows
-    # machines and the removal of a spelling.
+    # Consul reads merge services whose names differ only in letter case. The index of
+    # such a read also rises when a machine changes or one of those services is removed.
     consul_merged_reads = _Gate(9)
-    # A Spring instance is stored under Eureka's id, and not under that of 0.2.0.
+    # A Spring instance is stored under the id that Eureka would give it. Version 0.2.0
+    # used another id.
     eureka_original_ids = _Gate(9)
 
     syncs = _Gate(10, "`registry sync`: copies of pods, containers and files")
@@ -114,34 +122,39 @@ class SchemaOf:
         12,
         "no token takes over a name, or erases a tombstone, of another token's service",
     )
-    # The copies of a sync have a lease only within the permissions of its token.
+    # A sync's reports renew only the copies of services that its token may register.
     sync_rights = _Gate(
         12, "copies end with their lease when a sync's token loses their service"
     )
-    # A sync can reserve names for parts of its source, and be stale in part.
+    # A sync can reserve service names for parts of its source, such as namespaces. It
+    # can also report that it cannot read one part.
     sync_parts = _Gate(
         12,
         "a name stays with its Kubernetes namespace; a sync that cannot read one"
         " namespace is stale",
     )
-    # A reported failure counts even if its note reads "no report yet".
+    # A failure that a service reports counts even if its output is "no report yet". The
+    # registry uses that same text for a check that still awaits its first report.
     any_note_fails = _Rule(12, "a check fails whatever its note says")
-    # A snapshot has the agreed schema, and its header counts every section.
+    # A snapshot is marked with the agreed schema. Its header has the number of items in
+    # every section, so that an incomplete snapshot is detected.
     counted_snapshots = _Rule(12, "an incomplete snapshot is refused")
-    # Losses, relapses and expectations are recorded. Neither the end of a drained
-    # instance nor a single empty lookup begins an outage.
+    # The catalog records lost instances, repeated outages, and how many instances a
+    # service should have. An outage no longer begins just because a drained instance
+    # ends, or because one lookup finds no instance.
     service_states = _Rule(
         12,
         "`registry expect`, lost instances, services that keep crashing, no outage by"
         " a maintenance or by one look-up",
     )
-    # The leader unlists a silent sync's copies whose ports no longer answer. An
-    # older leader would never list them again.
+    # If a sync stops reporting, the leader probes the ports of its copies, and unlists
+    # the copies that do not answer. This needs a schema, because an older leader would
+    # never list those copies again.
     port_probes = _Gate(12, "copies that die with their sync leave the lists")
     releases = _Gate(
         12, "`registry canary`, the calls of each version, the history of policies"
     )
-    # Keys and sessions can be written, so a read of them must be current.
+    # Keys and sessions can be written. From now on, a read of them must be up to date.
     keys = _Gate(12, "Consul's keys, sessions and transactions")
     elections = _Gate(12, "locks and elections")
     # Links keep copies of other datacenters' services.
@@ -152,19 +165,21 @@ class SchemaOf:
     # The record of an expired sync says whether it had no copies left, apart from
     # drained ones.
     empty_syncs = _Rule(12)
-    # The last policies are kept, with their authors and releases.
+    # The catalog keeps each service's recent policies, with their authors and canary
+    # releases.
     policy_history = _Rule(12)
-    # Replicas write the calls of each version and instance.
+    # Replicas write traffic metrics for each version and instance to the Raft log.
     version_traffic = _Gate(12)
-    # Routes of xDS can name a cluster by its subsets. An older replica would not
-    # know such a name.
+    # An xDS route can refer to an Envoy cluster by a name that is made from its
+    # subsets. An older replica would not recognize such a name.
     stable_cluster_names = _Gate(12)
 
-    # A machine that leaves, or is removed, ends its sessions without a TTL.
+    # A Consul session that has no TTL can end when its machine leaves or is removed.
     sessions_end_with_machine = _Rule(
         13, "Consul's sessions can end with their machine"
     )
-    # The failures of each address are counted, and not only a service's last 16.
+    # Failures are counted for each address. Before, only a service's last 16 failures
+    # were counted.
     failures_by_address = _Rule(
         13, "a service is `crashing` however many of its instances keep failing"
     )
@@ -172,28 +187,31 @@ class SchemaOf:
     vacated_addresses = _Rule(
         13, "a failover also replaces cut-off instances, and avoids vacated addresses"
     )
-    # Empty lookups count during a failover. For a service that has never run here,
-    # they also count after its failover.
+    # Lookups that find no instance can make a service count as down even during a
+    # failover. For a service that has only ever run in another datacenter, they can
+    # also do so after the failover has ended.
     misses_in_failover = _Rule(
         13, "callers that a failover does not serve make a service down"
     )
-    # A lead ends when its registration moves to another address.
+    # A service's leader loses its leadership when it registers at another address.
     lead_stays_at_address = _Rule(
         13, "a lead ends when its id registers at another address"
     )
-    # A rollback can take its version off the lists.
+    # Rolling back a canary can also stop listing the instances of that version.
     unlisting = _Rule(13, "`registry canary --unlist`")
     seven_replicas = _Gate(13, "seven replicas")
-    # The change of an expectation can name the number that it replaces.
+    # An ``Expect`` command can compare-and-set: it can name the expected number of
+    # instances that it replaces.
     guarded_expectations = _Gate(13, "`registry apply` and `dump`")
     # The cluster can store tokens, and their last use.
     tokens = _Gate(13, "tokens in the cluster, and the last use of each token")
-    # A service's index rises when a claim on a name may block or unblock its stand-ins,
-    # so that watchers notice.
+    # A service's stand-ins can be blocked from a name that another service had first.
+    # The service's index rises whenever that may have changed, so that watchers notice.
     index_follows_bars = _Rule(13)
     # A link's failover also begins when all healthy instances are ejected.
     panic_fails_over = _Rule(13)
-    # Every replica tells links which instances are held back.
+    # Every replica tells the links of other datacenters which instances have a version
+    # that is rolled back or retired (``held_back``).
     exports_held_back = _Gate(13)
     # A release has ``old_instances``. An older replica would drop that field.
     release_counts_instances = _Gate(13)
@@ -208,7 +226,7 @@ class SchemaOf:
         "policies with `timeout_ms`, `explicit`, `breaker.compare` or the strategy"
         " `adaptive`",
     )
-    # Given-up calls count in the traffic and the state of a service.
+    # Calls that the caller gave up on count in a service's traffic metrics and state.
     given_up_calls = _Gate(
         14, "given-up calls count in the traffic and the state of a service"
     )
@@ -221,7 +239,8 @@ class SchemaOf:
     # 10%. It is for clients that use little of the limit, and for expired registrations
     # that a heartbeat brings back.
     reserves = _Rule(14, "a reserve for light users at each shared limit")
-    # Every replica tells links the scheme and protocol that checks imply.
+    # Every replica tells the links of other datacenters which scheme and protocol an
+    # instance uses, as far as its health checks show that.
     exports_schemes = _Gate(14)
 
 

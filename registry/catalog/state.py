@@ -6,7 +6,7 @@ something, and everything else is rebuilt from them after a restore (I8).
 The values are immutable and replaced whole. So a snapshot is a shallow copy of each
 map, which takes milliseconds for 100,000 registrations. Rejected: mutable leases, which
 are cheaper to renew, but a snapshot would have to copy them one by one on the event
-loop. (A Service is mutable: it holds what is derived for readers.)
+loop. (A ``StoredService`` is mutable: it holds what is derived for readers.)
 
 No value refers back: a slot holds ids, not leases. So there are no cycles, and the
 garbage collector can ignore all of it (``gc=False``).
@@ -83,8 +83,9 @@ class State(Stores):
         # The maps of ``instances`` that nearly every command reads.
         self.leases, self.slots = self.instances.leases, self.instances.slots
         self.services = self.instances.services
-        # The stores that can affect a new instance. Each does so only while its map in
-        # ``concerned_while`` has entries.
+        # ``concerned`` has the stores that can affect a new instance, and
+        # ``concerned_while`` has one map of each such store. While that map is empty,
+        # the store affects no new instance.
         self.concerned = [s for s in self.stores() if s.concerns_while is not None]
         self.concerned_while = [store.concerns_while for store in self.concerned]
 
@@ -234,7 +235,9 @@ class State(Stores):
         self._bring_back(lease, when, cause)
         copy, key = self.leases.get(service_id), instance_key(lease.registration)
         if copy is not None and instance_key(copy.registration) == key:
-            return lease  # The copy with its id has taken over the instance.
+            # A sync's copy with the same id was hidden by this registration, and has
+            # now taken over the instance.
+            return lease
         self.leave(lease.registration, when, cause, lease.heartbeat_ms * was_renewed)
         if self.rules.service_states and following.was_restarted(self, lease, cause):
             service = self.services[lease.registration.name]
@@ -246,9 +249,10 @@ class State(Stores):
         self.show(replace(slot, status=status, cause=cause, since_ms=when.at_ms), when)
 
     def refresh(self, key: Key, when: When, why: str = "") -> None:
-        """Update all instances at an address after a change of its drain.
+        """Recompute all instances at an address after its drain has changed.
 
-        ``why`` is for the history, if it differs from the cause that readers see.
+        ``why`` is the cause to write to the history. If it is empty, the history gets
+        the cause that readers see.
         """
         if key not in self.slots:
             self.changes.addresses.append(key)
@@ -267,10 +271,10 @@ class State(Stores):
         return service
 
     def put_slot(self, slot: Slot) -> tuple[Instance | None, Instance]:
-        """Store an instance and derive what readers see, without notifying listeners.
+        """Store a slot and derive the instance that readers see. Notify no listener.
 
-        Its service and leases must be set before. Returns what readers saw, and what
-        they see now.
+        The slot's service and leases must already be stored. Return the instance that
+        readers saw before (None if it is new), and the one that they see now.
         """
         key, instance = slot.key, self._derived(slot)
         if is_machine(key):
@@ -374,8 +378,9 @@ class State(Stores):
         position, at_ms = when.position, when.at_ms
         healthy, draining = Status.HEALTHY, Status.DRAINING
         lines: list[tuple[ServiceName, Transition]] = []
-        # The last service found to need no outage or setback update for such a change.
-        # Remembering it saves repeating that test for each instance.
+        # The last service for which ``is_settled`` was true: draining or relisting one
+        # of its instances does not affect its outage or failure records. Remembering
+        # the service avoids repeating that test for each instance.
         settled = None
         for slot, after in changes:
             name, host, port = key = slot.key
@@ -420,11 +425,12 @@ class State(Stores):
     def show(
         self, slot: Slot, when: When, why: str = "", split_from: Instance | None = None
     ) -> None:
-        """Set an instance, and note the change that readers see.
+        """Store an instance, and record the change for listeners and the history.
 
-        ``why`` is the cause for the history, as in ``refresh``. An instance that is
-        ``split_from`` another one is not new to readers, so the history shows only how
-        the two differ.
+        ``why`` is the cause to write to the history, as in ``refresh``. ``split_from``
+        is the shared instance that this one was split from, if any. Readers do not see
+        such an instance as new, so the history records only a status or cause that
+        differs from that of ``split_from``.
         """
         key = slot.key
         if is_machine(key):
@@ -442,8 +448,8 @@ class State(Stores):
         was_off = before is not None and before.status is not Status.HEALTHY
         is_back = was_off and after.status is Status.HEALTHY
         if is_back and self.rules.since_follows_return and after.since_ms < when.at_ms:
-            # A drain or its machine has kept the instance off the list until now, so
-            # its ``since_ms`` is the time of its return.
+            # A drain or an unhealthy machine has kept the instance off the list until
+            # now. So set ``since_ms`` to now, when the instance is listed again.
             _, after = self.put_slot(replace(slot, since_ms=when.at_ms))
         self.changes.announce(slot)
         was, cause = "", why or after.cause
@@ -476,7 +482,7 @@ class State(Stores):
     def leave(
         self, registration: Registration, when: When, cause: str, alive_ms: int = 0
     ) -> None:
-        """Take a registration off its instance, which ends with the last one."""
+        """Remove a registration from its instance. An instance with none left ends."""
         slot = self.instances.slot_of(registration)
         service_id = registration.service_id
         ids = tuple([other for other in slot.ids if other != service_id])
@@ -500,10 +506,11 @@ class State(Stores):
         cause: str,
         alive_ms: int = 0,
     ) -> None:
-        """Remove an instance whose last registration, ``service_id``, has left.
+        """Remove an instance whose last registration, ``service_id``, has ended.
 
-        Without a ``cause`` the history does not show it. ``alive_ms`` is the last
-        renewal of that registration; 0: there was none.
+        If ``cause`` is empty, the removal is not written to the history. ``alive_ms``
+        is the wall time of that registration's last renewal, or 0 if it was never
+        renewed.
         """
         key = slot.key
         if is_machine(key):
@@ -536,7 +543,10 @@ class State(Stores):
         self.changes.announce(slot)
 
     def vacate(self, key: Key, when: When, cause: str) -> None:
-        """Record whether failovers must avoid an address, if it has no instance now."""
+        """If an address has no instance left, record whether failovers must avoid it.
+
+        They must avoid it if its instance was lost, or if the address is drained.
+        """
         if key in self.slots or is_remote(key[0]) or not self.rules.vacated_addresses:
             return
         is_lost = kind_of(cause) in LOSSES

@@ -31,13 +31,16 @@ class Section(Struct, frozen=True):
     # True if the order of the items may differ between replicas, so that they must be
     # sorted for writing.
     is_sorted: bool = False
-    # Returns the schema that one item needs. Only for item types that gained fields
-    # before schema 12.
+    # Returns the schema that one item needs. This is set only if the item type gained
+    # fields before schema 12, so that its items may need different schemas.
     schema_of: Callable[[Any], int] | None = None
 
 
 def of_map(tag: str, item: Any, schema: int, entries: dict[Any, Any]) -> Section:
-    """Return the section of a map from which no index is derived."""
+    """Return a snapshot section that saves and loads a plain dict.
+
+    Loading only sets the dict's items, so use this only if no index depends on them.
+    """
     return Section(tag, item, schema, entries.items, entries.__setitem__)
 
 
@@ -82,5 +85,5 @@ def free(count: int, *maps: _Freeable) -> bool:
 
 
 def getter(entries: Mapping[Any, V]) -> Callable[[str], V | None]:
-    """Return the ``get`` of a map by name or id, typed to accept any text."""
+    """Return ``entries.get``, typed so that it accepts any ``str`` as the key."""
     return entries.get

@@ -68,7 +68,10 @@ class Stores:
         return [getattr(self, name) for name in STORES]
 
     def expectation(self, name: str) -> Expectation | None:
-        """Return how many instances an operator, or else the metadata, expects."""
+        """Return how many instances a service should have, if that is declared.
+
+        An operator's declaration takes priority over the instances' metadata.
+        """
         if not self.rules.service_states:
             return None
         # Skip the call of ServiceName() for speed: every status change runs this.

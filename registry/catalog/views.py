@@ -59,9 +59,10 @@ from registry.names.remote_names import is_remote, plain_name
 
 
 def is_panic(service: StoredService) -> bool:
-    """True if all healthy instances are ejected, not all of them by an operator.
+    """True if all healthy instances are ejected, at least one of them automatically.
 
-    Lists must use ``Catalog.is_panic``, as stand-ins may replace these instances.
+    This ignores failovers, in which stand-ins may replace the ejected instances. Code
+    that lists instances must therefore use ``Catalog.is_panic``.
     """
     return 0 < service.cut_off == service.healthy and service.ejected > 0
 
@@ -99,10 +100,11 @@ def build(service: StoredService, state: State) -> ServiceView:
 
 
 class Catalog(Stores):
-    """The read side: the stores of the present state, and reads that need several.
+    """The read side: all current stores, and the reads that combine several stores.
 
-    Readers may keep the catalog, as it outlives a ``restore``. Its stores do not. So a
-    reader must not keep a store or one of its methods, and must never change a store.
+    A ``restore`` replaces the stores, but not this object. So a reader may keep a
+    reference to the catalog, but not to a store or to a store's method. A reader must
+    never change a store.
     """
 
     def __init__(self, state: State) -> None:
@@ -228,7 +230,11 @@ class Catalog(Stores):
         return service is not None and is_panic(service)
 
     def hides_instances(self, name: str) -> bool:
-        """True if a filter may find healthy instances that the plain list lacks."""
+        """True if the service may have healthy instances that its default list omits.
+
+        These are instances that are ejected, or that share an address with another one.
+        A lookup with a filter may still find them.
+        """
         service = self.instances.service(name)
         if service is not None and (service.cut_off or service.crowds):
             return True
@@ -249,7 +255,7 @@ class Catalog(Stores):
         return self.instances.leases.get(ServiceId(service_id))
 
     def maintenance(self, service_id: str) -> Drain | None:
-        """Return the maintenance of a registration, also if it has lost its address."""
+        """Return a registration's maintenance, even if another service evicted it."""
         wanted, gone = ServiceId(service_id), self.tombstones.gone
         return self.drains.maintenance.get(wanted) or gone.maintenance.get(wanted)
 
@@ -261,11 +267,12 @@ class Catalog(Stores):
         return self.instances.get(instance_key(lease.registration))
 
     def lists(self, name: str, service_id: str) -> bool:
-        """True if the service lists this registration, which is local and unexpired.
+        """True if the service lists this registration, and it is local and unexpired.
 
-        A failover makes no difference, as a stand-in cannot become the leader. An
-        instance that a rollback has unlisted counts, because becoming the leader lists
-        it again.
+        This decides whether the registration may be the service's leader. So failovers
+        are ignored, because a stand-in cannot become the leader. And an instance that a
+        rollback has taken off the list counts as listed, because it would be listed
+        again as the leader.
         """
         lease, instance = self.lease(service_id), self.instance(service_id)
         if lease is None or instance is None or lease.expired or is_remote(name):
@@ -288,7 +295,11 @@ class Catalog(Stores):
         return self.claims.barred.total() + leads
 
     def _has_barred_lead(self, name: str, election: Election | None) -> bool:
-        """True if a leader is blocked from a name only through its election."""
+        """True if the service's leader is blocked only from the leader's DNS name.
+
+        That block is stored in the election and not in the registration, so
+        ``claims.barred`` does not count it.
+        """
         if election is None or election.end is not None or not election.bars:
             return False
         leader = self.registration(election.service_id)
@@ -346,7 +357,7 @@ class Catalog(Stores):
         return find(key)
 
     def contact(self, name: str) -> Contact:
-        """Return the owner and the runbook of a service, also after its end."""
+        """Return a service's owner and runbook, even after its last instance ended."""
         if (service := self.instances.service(name)) is not None:
             return contact_in(newest_of(service))
         return self.outages.contacts.get(ServiceName(name), NO_CONTACT)
@@ -357,9 +368,11 @@ class Catalog(Stores):
         return min(filter(None, oldest), default=0)
 
     def senior_of(self, name: str, tag: str = SPELLING) -> str:
-        """Return the senior service that blocks all instances from a claim, or "".
+        """Return the service that blocks all instances of ``name`` from a name, or "".
 
-        In a failover only the stand-ins count, as no other instance is listed.
+        That is the service that had the name first. ``tag`` selects which name is
+        meant: by default the service's own name, or else, for example, the DNS name of
+        a tag. In a failover only the stand-ins count, as no other instance is listed.
         """
         if (failover := self.failovers.get(name)) is not None:
             bars = failover.bars()
@@ -370,11 +383,14 @@ class Catalog(Stores):
         return barred_by(next(iter(service.shown.values())).registration, tag)
 
     def senior_of_target(self, name: str) -> str:
-        """Like ``senior_of``, for a client that may add a port to a name."""
+        """Like ``senior_of``, for a client to which `shop:80` may also mean `shop`."""
         return self.senior_of(name, WITH_PORT if PORT.search(name) else SPELLING)
 
     def state_of(self, name: str) -> ServiceState:
-        """Return a service's stored state. Users get the state from ``verdict``."""
+        """Return a service's state as the catalog stores it.
+
+        Users see the state that ``service_states.verdict`` works out instead.
+        """
         if (outage := outage_of(self, name)) is not None:
             return outage.state
         return ServiceState.UP if self.counts(name)[0] else ServiceState.UNKNOWN
@@ -407,7 +423,10 @@ class Catalog(Stores):
         return None if last is None else last.registration
 
     def substitutes(self, wanted: str) -> tuple[ServiceId, ...]:
-        """Return the ids of all substitutes for an id, including ended ones."""
+        """Return the ids that registrations got in place of the id ``wanted``.
+
+        The result includes registrations that have expired or ended.
+        """
         return (
             *self.instances.substitutes.ids.get(wanted, ()),
             *self.tombstones.gone.substitutes.ids.get(wanted, ()),
