@@ -30,19 +30,23 @@ from cluster.errors import (
 from cluster.ledger import Batch, BatchResult, encode_batch
 from cluster.state_machine import LEFT_OUT, POSITIONS_PER_INDEX, Applied, Withdrawn
 
-# Time between two checks of the deadlines. One check takes at most about 4 ms, with
-# 16,384 callers.
+# How often the batcher looks for callers whose deadline has passed. One such check
+# takes at most about 4 ms, with 16,384 callers.
 SWEEP_S = 0.05
-# A batch counts as large if the batch and the waiting commands together reach this
-# size: about two registrations or a dozen heartbeats.
+# After a large batch, the batcher pauses briefly, so that the callers that it has just
+# answered can add their next commands to the next batch. A batch counts as large if it
+# and the commands queued behind it total this size, which is about two registrations or
+# a dozen heartbeats.
 LARGE_BATCH_BYTES = 512
-# The pause after a large batch ends early once the waiting commands reach this fraction
-# of the combined size of that batch and the commands queued behind it.
+# The pause after a large batch ends early once the queue has refilled to this fraction
+# of the former load. Example: a batch of 800 bytes finishes while 200 bytes are queued.
+# The pause then ends as soon as 900 bytes are queued.
 ENOUGH_SHARE = 0.9
 # Longest pause after a large batch, as a share of the time that the batch took.
 PAUSE_SHARE = 0.25
-# Bounds of the pause after a large batch. The event loop's timers are no finer than the
-# minimum. The maximum is needed because the batch may have waited for an election.
+# Bounds of the pause after a large batch. The event loop cannot time a shorter pause
+# than the minimum. Without the maximum, a batch that was held up by an election would
+# be followed by a long pause.
 MIN_PAUSE_S, MAX_PAUSE_S = 0.001, 0.01
 # Pause before a refused batch is proposed again, unless the leader changes earlier.
 RETRY_S = 0.01
@@ -63,16 +67,18 @@ OnOutcome = Callable[[AttemptOutcome, BatchResult | None], None]
 
 
 class Waiter(msgspec.Struct):
-    """One caller: its commands, and when it stops waiting.
+    """A caller that waits for the outcome of its commands, until its deadline.
 
-    The commands go into one entry together. A barrier has no commands.
+    All commands of one caller go into the same log entry. A caller without commands is
+    a barrier: it only waits until a new entry is applied.
     """
 
     commands: Sequence[bytes]
     size_bytes: int
     future: "asyncio.Future[Applied[Any]]"
     deadline_s: float
-    # Set only for a group, which gets a list of outcomes. See ``Batcher.propose_all``.
+    # Tells which commands the caller no longer wants. Only ``Batcher.propose_all`` sets
+    # this function, and its caller gets a list of outcomes instead of one outcome.
     withdrawn: Withdrawn | None = None
     # The offsets, in ``commands``, of the commands that the caller had withdrawn when
     # the batch was built. They are not proposed.
@@ -103,7 +109,10 @@ class Waiter(msgspec.Struct):
         self.future.set_result(Applied(position, outcomes))
 
     def expire(self, now_s: float, error: ClusterError) -> bool:
-        """Fail with ``error`` if the deadline has just passed; return True if so."""
+        """Fail the caller with ``error`` if it still waits and its deadline has passed.
+
+        Returns True if this call has failed the caller.
+        """
         if self.future.done() or now_s < self.deadline_s:
             return False
         self.future.set_exception(error)
@@ -220,8 +229,9 @@ class BatchInFlight:
     def expire(self, now_s: float, error: Refused) -> tuple[int, float]:
         """Fail overdue waiters; return their count and the next deadline.
 
-        The batch may be in the log, so the outcome of its commands is unknown. A
-        barrier changes nothing, so it gets ``error``: a retry is safe.
+        The batch may be in the log already, so a waiter with commands gets
+        OutcomeUnknown. A waiter without commands (a barrier) gets ``error``, which
+        tells it that a retry is safe.
         """
         unknown = OutcomeUnknown(str(error))
         expired = sum(
@@ -236,8 +246,9 @@ class BatchInFlight:
 class Batcher:
     """Gathers commands into numbered batches, and proposes one batch at a time.
 
-    ``submit(payload, answer)`` proposes once, and calls ``answer`` at most once. It
-    returns a function that cancels the call.
+    The callback ``submit(payload, answer)`` makes one attempt to propose a batch to
+    Raft, and reports the result by calling ``answer`` at most once. ``submit`` returns
+    a function with which the batcher stops waiting for that result.
     """
 
     def __init__(
@@ -291,10 +302,10 @@ class Batcher:
     ) -> "asyncio.Future[Applied[list[bytes]]]":
         """Like ``propose``, for a group of commands that go into one entry.
 
-        The commands of a group may total at most ``Limits.command_bytes``. Commands
-        that are ``withdrawn`` when the entry is built are left out, and get the outcome
-        LEFT_OUT. The position is that of the first remaining command, or 0 if none
-        remains.
+        The commands of a group may total at most ``Limits.command_bytes``. When the
+        entry is built, ``withdrawn()`` tells which commands the caller no longer wants.
+        Those are not proposed, and get the outcome LEFT_OUT. The result has the log
+        position of the first command that was proposed, or 0 if all were withdrawn.
         """
         if not 0 < len(commands) <= POSITIONS_PER_INDEX:
             raise ValueError(f"a group has 1 to {POSITIONS_PER_INDEX} commands")
@@ -332,7 +343,10 @@ class Batcher:
         return future
 
     def _check_large(self, commands: Sequence[bytes], size_bytes: int) -> None:
-        """Raise TooLarge unless this is a single command with a higher size limit."""
+        """Raise TooLarge if the commands together exceed their size limit.
+
+        The higher limit applies only to a single command that ``may_be_large`` allows.
+        """
         max_bytes = self._limits.command_bytes
         if len(commands) == 1 and self._may_be_large(commands[0], self._schema()):
             max_bytes = self._limits.large_command_bytes
@@ -414,10 +428,12 @@ class Batcher:
         self._timer = self._loop.call_later(RETRY_S, self._attempt)
 
     def _dissolve(self, flight: BatchInFlight) -> None:
-        """Return the commands of a batch that is certainly not in the log to the queue.
+        """Break up a batch that is certainly not in the log, and requeue its commands.
 
-        A command that is refused at its deadline must not be proposed with the others
-        afterwards, so the same batch cannot be used again, nor its number.
+        The batch cannot simply be sent again. One of its callers may reach its deadline
+        meanwhile, and be told that its command is not in the log. That command must
+        then never be proposed. So the remaining commands go into a new batch, with a
+        new number.
         """
         self._flight = None
         self._waiting.put_back(flight.waiters)

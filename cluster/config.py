@@ -30,12 +30,14 @@ class Timing:
 
     @property
     def vote_counts_s(self) -> float:
-        """A candidate counts votes for this long after its request.
+        """How long after its vote request a candidate still counts the votes.
 
-        A replica that lost its disk waits this long before it joins, so a vote that it
-        gave before can no longer elect a leader. The time suffices for a disk sync on
-        both sides plus the network round trip. A replica with a slower disk may not
-        lead anyway.
+        A replica that lost its disk has forgotten its votes. It waits this long before
+        it joins, so that those forgotten votes can no longer elect a leader.
+
+        The time is enough for a disk sync on the candidate and on the voter, plus the
+        network round trip. A replica whose disk is slower is not allowed to lead
+        anyway.
         """
         return 3 * self.election_max_s
 
@@ -43,8 +45,8 @@ class Timing:
     def near_s(self) -> float:
         """The largest lag at which a follower still counts as up to date ("near").
 
-        This is longer than ``attempt_s``, so every replica that can complete a write is
-        near.
+        This is longer than ``attempt_s``, the timeout of one proposal. So a follower
+        that is fast enough to complete a write always counts as up to date.
         """
         return 2 * self.attempt_s
 
@@ -100,7 +102,7 @@ def none_is_large(_command: bytes, _schema: int) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class ClusterConfig:
-    """One replica's id, and the ids of all members, itself included."""
+    """The settings of one replica. ``members`` includes its own ``node_id``."""
 
     node_id: str
     members: tuple[str, ...]
@@ -110,13 +112,13 @@ class ClusterConfig:
     schema: int = 1
     timing: Timing = field(default_factory=Timing)
     limits: Limits = field(default_factory=Limits)
-    # ``host:port`` where peers reach this replica. They learn it from the hello, since
-    # their settings may be old.
+    # The ``host:port`` at which peers reach this replica. The replica announces it in
+    # each handshake, since the address in the peers' settings may be outdated.
     address: str = ""
-    # Says whether a command, under the agreed schema, may exceed
-    # ``Limits.command_bytes``. It must return False for every schema under which a
-    # member may still have a lower size limit on the wire: that member would close the
-    # link.
+    # ``may_be_large(command, agreed_schema)`` says whether a command may exceed
+    # ``Limits.command_bytes``. It must return False for a schema that still allows
+    # members of an older version with a lower limit on message sizes. Such a member
+    # would close the connection when it receives the large command.
     may_be_large: Callable[[bytes, int], bool] = none_is_large
     # Once the members have agreed on this schema, the cluster may have more than five
     # members (FORMER_MAX_MEMBERS), which older versions do not support.

@@ -31,8 +31,8 @@ from cluster.status import (
 from cluster.upgrade import NONE_YET
 
 LEADER_SILENT_S = 1.0
-# A disk write that hangs this long is reported as `disk_hangs`. After DISK_HANGS_S it
-# ends the process.
+# A disk write that hangs this long is reported as `disk_hangs`. If the write still
+# hangs after DISK_HANGS_S, the process ends.
 HANG_REPORTED_S = 3.0
 # The most unapplied log entries that `may_apply` searches.
 MAX_SEARCHED_ENTRIES = 64
@@ -62,7 +62,7 @@ def before_start(config: ClusterConfig, *, stopping: bool) -> ClusterView:
 
 
 def glance(node: RaftNode) -> Glance:
-    """Return the part of the status that may change at any moment."""
+    """Return the fast-changing part of the status: role, term, and progress."""
     core = node.core
     return Glance(
         role=Role.LEADER if core.is_leader else Role.FOLLOWER,
@@ -135,9 +135,9 @@ def _may_schema_rise(node: RaftNode) -> bool:
 
 
 def may_apply(node: RaftNode, matches: Callable[[bytes], bool]) -> bool:
-    """True if an unapplied entry of our log may satisfy ``matches``.
+    """True if our log has an entry that is not applied yet and satisfies ``matches``.
 
-    Also True if there are too many unapplied entries to search.
+    If too many entries are unapplied, they are not searched, and the result is True.
     """
     unapplied = node.journal.last_index - node.ledger.index
     return unapplied > MAX_SEARCHED_ENTRIES or (
@@ -174,9 +174,13 @@ def _trouble(node: RaftNode, peer: str) -> Trouble | None:
 def _stands_aside(node: RaftNode) -> bool:
     """True if this replica must wait for an operator to resolve conflicting logs.
 
-    That is the case if a majority has another history, or if any peer has one and no
-    leader is heard. Hearing a leader is not enough: a replica that was the only voter
-    when the image of its disk was made leads itself.
+    Two logs conflict if each has acknowledged writes that the other lacks. This replica
+    must wait in either of two cases:
+
+    1. Its log conflicts with the logs of a majority. This applies even if it has a
+       leader, since that leader may be the replica itself: its disk may have been
+       restored from a time when it was the only voter.
+    2. Its log conflicts with the log of any peer, and it hears no leader.
     """
     others = len(node.peers.with_other_history())
     is_outvoted = 2 * others > 1 + len(node.peers.members)
@@ -234,7 +238,8 @@ def _is_alone_in_cluster(node: RaftNode) -> bool:
 
 def _degraded(node: RaftNode) -> tuple[str, ...]:
     codes, identity = set(node.peers.refusals().values()), node.identity
-    # After a removal, peers may not know yet that we, or they, were added again.
+    # Ignore handshakes that were refused because one side was removed from the cluster.
+    # That member may have been added again, and the other side may not know it yet.
     codes -= {REMOVED, "left"}
     codes.discard(OTHER_HISTORY)
     # A conflict of logs counts as our problem only if we must wait for an operator.

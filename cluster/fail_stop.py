@@ -24,13 +24,13 @@ def fail_stop(
         except Exception as error:
             fatal(f"{callback.__qualname__}: {type(error).__name__}: {error}")
 
-    # `functools.wraps` would cost more than the call
+    # Copy only the name: `functools.wraps` would take longer than the callback itself.
     call.__qualname__ = callback.__qualname__
     return call
 
 
 class FailStopWorker:
-    """A worker that calls back through ``fail_stop``."""
+    """Wraps a worker so that an exception in a job's callback ends the process."""
 
     def __init__(self, worker: Worker, fatal: Callable[[str], NoReturn]) -> None:
         self._worker = worker

@@ -13,7 +13,8 @@ from msgspec import UNSET, UnsetType
 
 from cluster.members import Members
 
-# Version of segments, snapshots and hellos. Readers accept this one and older ones.
+# The format version of log segments, snapshots, and handshake messages (hellos).
+# Readers accept this version and older ones.
 FORMAT_VERSION = 1
 
 _RESTORED = re.compile(r"[0-9a-f]{16}-([0-9a-f]{1,16})")
@@ -31,11 +32,15 @@ def first_index(cluster_id: str) -> int:
 
 
 class Standing(StrEnum):
-    """What a replica may do in elections.
+    """Whether a replica may take part in elections.
 
-    ``empty`` has no cluster yet, and ``member`` votes. ``joining`` came with an empty
-    disk to a cluster that has held elections. It neither votes nor campaigns until it
-    has caught up, since it may have voted before its disk was lost.
+    ``empty``: the replica belongs to no cluster yet.
+
+    ``member``: the replica votes, and may become a candidate.
+
+    ``joining``: the replica started with an empty disk in a cluster that has held
+    elections. It may have voted before its disk was lost, so it neither votes nor
+    becomes a candidate until it has caught up.
     """
 
     EMPTY = "empty"
@@ -46,9 +51,11 @@ class Standing(StrEnum):
 class Identity(msgspec.Struct, frozen=True):
     """A replica's node id, cluster id and member list, without any addresses.
 
-    Invariant: ``cluster_id`` is empty exactly while ``standing`` is ``empty``, and
-    ``members`` is sorted and contains ``node_id``. ``joining`` is written only if it is
-    not empty, so that older versions can read the rest.
+    Invariants: ``cluster_id`` is empty if and only if ``standing`` is ``empty``.
+    ``members`` is sorted and contains ``node_id``.
+
+    ``joining`` lists the members that do not vote yet. If there are none, the field is
+    left out of the encoding, so that older versions can read the identity.
     """
 
     node_id: str

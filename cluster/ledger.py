@@ -26,8 +26,9 @@ from cluster.state_machine import (
 # The newest format of the ledger's part of a snapshot that this version understands.
 FORMAT = 1
 REMEMBERED_BATCHES = 16
-# For each replica, the ledger remembers the batches of this many process runs
-# (incarnations). A duplicate batch may arrive late, but not several restarts late.
+# To detect duplicates, the ledger remembers the batches from this many process runs
+# (incarnations) of each replica. That is enough, since a duplicate is not delayed
+# across several restarts of its sender.
 REMEMBERED_INCARNATIONS = 4
 # The largest chunk of the ledger's own part of a snapshot.
 PIECE_BYTES = 512 * 1024
@@ -61,7 +62,7 @@ class BatchResult(msgspec.Struct, frozen=True, array_like=True, gc=False):
 
 
 class _Header(msgspec.Struct, frozen=True, array_like=True):
-    """The first chunk of a snapshot: the ledger's own state."""
+    """The ledger's own state, which a snapshot stores before the state machine's."""
 
     format: int
     min_schema: int
@@ -91,10 +92,11 @@ def raises_schema(entry: bytes) -> bool:
 
 
 class Ledger:
-    """Applies batches to the user's state machine.
+    """Applies batches to the application's state machine, and skips duplicates.
 
-    Invariant: each batch number of a session is applied at most once, and ``crc``
-    depends only on the applied part of the log.
+    Each run of a replica's process numbers its own batches; the code calls such a run a
+    session. Invariants: each batch number of a session is applied at most once, and the
+    checksum ``crc`` depends only on the applied part of the log.
     """
 
     def __init__(self, machine: StateMachine, schema: int = 1) -> None:
@@ -113,9 +115,11 @@ class Ledger:
         self._sessions: dict[str, OrderedDict[bytes, _Session]] = {}
 
     def apply(self, index: int, entry: bytes) -> BatchResult | None:
-        """Apply the entry at ``index``; return None for a NO_OP or a forgotten batch.
+        """Apply the entry at ``index``, and return the result of its batch.
 
-        Raises UnknownCommand for a newer schema, and any other exception that must stop
+        Returns None if the entry holds no batch, or a batch so old that the ledger no
+        longer remembers its result. Raises UnknownCommand if the entry needs a newer
+        schema than this replica understands. Every exception from this method must stop
         the replica.
         """
         result = self._apply_batch(index, entry) if entry[:1] == REGULAR else None
@@ -139,7 +143,9 @@ class Ledger:
             return known
         if session and batch.number <= next(reversed(session)) - REMEMBERED_BATCHES:
             self.duplicates += 1
-            return None  # The batch was applied or abandoned long ago.
+            # This batch is too old to be remembered. Either it was applied already, or
+            # its proposer gave up on it long ago.
+            return None
         if batch.raise_to > self.min_schema:
             self.min_schema = batch.raise_to
             self._machine.agreed(batch.raise_to)
@@ -176,8 +182,9 @@ class Ledger:
     def _remember(session: _Session, number: int, result: BatchResult) -> None:
         is_late = bool(session) and number < next(reversed(session))
         session[number] = result
-        # An abandoned batch may arrive late. Keep the order by number, so that the
-        # oldest is forgotten first.
+        # A batch that its proposer gave up on may still reach the log, after batches
+        # with higher numbers. Keep the batches sorted by number, so that the lowest
+        # number is forgotten first.
         if is_late:
             for later in [n for n in session if n > number]:
                 session.move_to_end(later)
@@ -187,8 +194,8 @@ class Ledger:
     def begin_anew(self, index: int) -> None:
         """Make the current state the initial state of a new cluster, at ``index``.
 
-        No batch of the former cluster is proposed again. The caller must move the state
-        machine to the same index.
+        The remembered batches are dropped, since no batch of the former cluster will be
+        proposed again. The caller must move the state machine to the same index.
         """
         self.index = index
         self._sessions.clear()

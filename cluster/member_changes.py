@@ -103,7 +103,11 @@ class MemberChanges:
         return is_joining or self._me in node.journal.member_lists.committed.joining
 
     async def join_cluster(self) -> None:
-        """Become a voter once an entry proposed after our hello was applied here."""
+        """Wait until this replica has caught up, and then make it a voter.
+
+        To prove that it has caught up, the replica proposes a new entry (a barrier),
+        and waits until it has applied that entry.
+        """
         node, loop = self._node, asyncio.get_running_loop()
         while self.is_joining_cluster:
             deadline_s = loop.time() + JOIN_RETRY_S
@@ -128,10 +132,11 @@ class MemberChanges:
     async def _reach(
         self, step: Callable[[Members], Members | None], deadline_s: float
     ) -> Members:
-        """Propose ``step(members)`` until it returns None, meaning the change is done.
+        """Propose member lists until the wanted change is committed.
 
-        Raises subclasses of Refused, or OutcomeUnknown if any attempt may have taken
-        effect.
+        ``step`` gets the committed member list. It returns the next list to propose, or
+        None if the change is done. Raises a subclass of Refused, or OutcomeUnknown if
+        any attempt may have taken effect.
         """
         loop, lists = asyncio.get_running_loop(), self._node.journal.member_lists
         failed: ChangeRefused | OutcomeUnknown | None = None

@@ -17,8 +17,8 @@ import msgspec
 
 # More members would only slow down each write.
 MAX_MEMBERS = 7
-# Older versions do not start with more peers. So this is the limit while a replica may
-# still be rolled back: see ``ClusterConfig.max_members_schema``.
+# Older versions refuse to start in a larger cluster. So this lower limit applies as
+# long as a replica may still be downgraded: see ``ClusterConfig.max_members_schema``.
 FORMER_MAX_MEMBERS = 5
 
 
@@ -43,14 +43,16 @@ class Members(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
         return sum(one in some for one in voters) >= len(voters) - len(voters) // 2
 
     def is_enough_to_hear(self, some: Collection[str], *, me: str) -> bool:
-        """True if ``some`` know of every leader that ``me`` may have helped to elect.
+        """True if ``me`` has heard from enough members to learn of every past election.
 
-        ``some`` are the members that replica ``me`` has heard since it started with
-        an empty or outdated disk.
+        Replica ``me`` started with an empty or outdated disk, so it may have forgotten
+        its votes. ``some`` are the members that it has heard from since. They are
+        enough if every majority contains one of them: then one of them knows of each
+        leader that ``me`` may have helped to elect.
 
-        The next list may be in some logs already, so each majority of every list that
-        may follow must contain one of ``some``, too. The list in which ``me`` is the
-        only voter is left out: no other member could know of its votes.
+        A change of the member list may be in some logs already. So the same must hold
+        for every member list that can follow this one. The exception is a list in which
+        ``me`` is the only voter, since no other member could know of its votes.
         """
         next_ones = [one for one in self.with_other_voters() if one.voters != (me,)]
         return all(one.every_majority_has_one_of(some) for one in (self, *next_ones))
@@ -78,7 +80,7 @@ class Members(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
         return type(self)(*made)
 
     def is_followed_by(self, other: Self) -> bool:
-        """True if ``other`` is the next list after a change of one id."""
+        """True if ``other`` results from adding, promoting or removing one member."""
         return other in (
             *(self.add(one) for one in {*other.ids} - {*self.ids}),
             *(self.promote(one) for one in self.joining),
@@ -86,7 +88,7 @@ class Members(msgspec.Struct, frozen=True, array_like=True, forbid_unknown_field
         )
 
 
-# Stands for the member list until a real one is known.
+# A placeholder that is used until the real member list is known.
 NO_MEMBERS = Members(0, ())
 
 

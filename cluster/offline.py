@@ -38,8 +38,9 @@ from cluster.storage.wal import Wal
 # A restored log starts at an index derived from the wall clock, at this rate. No real
 # log grows so fast, so that index is higher than every index used before.
 INDEXES_PER_MS = 10
-# Added to the state's index if the clock was set back. No cluster has appended this
-# many entries since that state was saved.
+# If the clock is so far behind that it gives no index beyond the restored state's, the
+# log skips ahead by this many indexes instead. We assume that the former cluster has
+# appended fewer entries than this since the state was saved.
 LEAP = 1_000_000_000
 # A restored log begins beyond this index, even if the clock says 1970.
 RESTORED_BEYOND = 10**12
@@ -55,10 +56,11 @@ class Held:
 
 
 def first_index_at(now_ms: int, *, after: int) -> int:
-    """Return where a new cluster's log begins if its state is that of index ``after``.
+    """Return the first log index for a cluster that is restored from a saved state.
 
-    The result must be an index that no client has seen: neither in the cluster that the
-    state comes from, nor in another cluster that was restored from the same file.
+    ``after`` is the index at which the state was saved. The result must be an index
+    that no client has seen: neither in the cluster that the state comes from, nor in
+    another cluster that was restored from the same file.
     """
     by_time, after = now_ms * INDEXES_PER_MS, max(after, RESTORED_BEYOND)
     return by_time if by_time > after else after + LEAP
@@ -107,7 +109,7 @@ def read(files: Files, ledger: Ledger) -> Held:
 
 
 def load(file: ReadFile, ledger: Ledger) -> SavedMeta:
-    """Bring ``ledger`` to the state in a saved file, after all of it was verified.
+    """Load a backup file into ``ledger``, and verify the whole file while doing so.
 
     Raises StartRefused, or DiskCorrupt if the file is damaged.
     """
@@ -135,8 +137,8 @@ def _restore(ledger: Ledger, chunks: Iterator[bytes]) -> None:
 def restoring(files: Files) -> Iterator[None]:
     """Mark an empty directory so that no replica starts in it during a restore.
 
-    The mark stays if the restore is interrupted. Otherwise a replica would found a
-    cluster without the restored state.
+    If the restore is interrupted, the marker file stays. Without it, a replica could
+    start in the directory and create a new, empty cluster.
     """
     files.open_append(RESTORING).close()
     files.sync_directory()
@@ -155,10 +157,12 @@ def begin(files: Files, ledger: Ledger, *, bits: int) -> SnapshotMeta:
     # The member list stays empty here; the replica's first start fills it in.
     meta = SnapshotMeta(ledger.index, 0, cluster_id, 0, ())
     store = SnapshotStore(files)
-    # This disk may be full, too, if a full disk is what stopped the other replicas.
+    # Free the reserved disk space to make room for the snapshot. The former cluster may
+    # have failed because its disks were full, including this one.
     store.release_reserve()
     meta = store.write(meta, ledger.snapshot(), is_only_copy=True)
-    for name in files.names():  # oldest first, so that the rest has no gap
+    # Delete the oldest log segment first, so that a crash leaves no gap in the log.
+    for name in files.names():
         if sequence_of(name) is not None or name == member_addresses.FILE:
             files.unlink(name)
             files.sync_directory()

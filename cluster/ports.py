@@ -73,7 +73,7 @@ class Files(Protocol):
         """Open for reading; FileNotFoundError if it is missing."""
 
     def rename(self, old: str, new: str) -> None:
-        """Atomically give ``old`` the name ``new``, replacing it."""
+        """Rename ``old`` to ``new`` atomically, replacing any file named ``new``."""
 
     def unlink(self, name: str) -> None:
         """Remove the file."""
@@ -111,20 +111,29 @@ class Worker(Protocol):
 
 
 class LinkEvents(Protocol):
-    """How links inform their owner. All calls happen on the event loop."""
+    """The callbacks by which the connections to peers (links) report to the replica.
+
+    All calls happen on the event loop.
+    """
 
     def hello(self) -> bytes:
-        """Return our hello (at most 4 KiB); called for each handshake."""
+        """Return our hello: the message that introduces this replica in a handshake.
+
+        Called for each handshake. A hello has at most 4 KiB.
+        """
 
     def on_hello(self, peer: str, hello: bytes) -> str | None:
-        """Return None to accept a peer's authenticated hello, or a short reason."""
+        """Check an authenticated peer's hello; return None to accept the connection.
+
+        To refuse the connection, return a short reason.
+        """
 
     def knows_trials(self, peer: str) -> bool:
-        """True if ``peer`` expects trial handshakes, which only test our credentials.
+        """True if the version of ``peer`` knows about trial handshakes.
 
-        A trial disconnects before the handshake is complete.
-
-        Older versions log such a handshake as a rejected connection.
+        A trial handshake only tests whether the peer accepts our credentials, and
+        disconnects before the handshake is complete. Older versions log each trial as a
+        rejected connection.
         """
 
     def on_refused(self, peer: str, reason: str) -> None:
@@ -141,7 +150,10 @@ class LinkEvents(Protocol):
 
 
 class Links(Protocol):
-    """Sends frames to peers: in order while a link lasts, and lost when it breaks."""
+    """Sends messages (frames) to peers, over one outgoing connection (link) each.
+
+    Frames arrive in order. When a link breaks, the frames in transit may be lost.
+    """
 
     async def start(self, events: LinkEvents) -> None:
         """Bind the Raft port, then dial the peers. Raises StartRefused when it cannot
@@ -159,19 +171,21 @@ class Links(Protocol):
         """End the links with ``peer``; they are dialled again with back-off."""
 
     def reach(self, peer: str, address: str) -> None:
-        """Dial ``peer`` from now on, also at the address from its hello.
+        """Keep a connection to ``peer``, and add ``address`` to the addresses to dial.
 
-        ``address`` is ``host:port``; an empty or invalid one is ignored.
+        ``address`` is the ``host:port`` that the peer announced in its handshake. An
+        empty or invalid address is ignored.
         """
 
     def hint(self, peer: str, address: str) -> None:
-        """Also dial ``peer`` at this ``host:port``, where another member reaches it.
+        """Add an address to dial for ``peer``, which another member has told us of.
 
-        Ignored if the address is invalid, or if we do not dial this peer.
+        ``address`` is ``host:port``. It is ignored if it is invalid, or if we do not
+        dial this peer.
         """
 
     def peer_addresses(self) -> dict[str, str]:
-        """Return the resolved ``host:port`` of each connected peer, not its name."""
+        """Return ``host:port`` of each connected peer, with an IP address as host."""
 
     def moved(self) -> frozenset[str]:
         """Return the peers that are no longer at the address in our settings."""

@@ -56,7 +56,7 @@ DRAIN_S = 4.0
 CLOSE_S = 3.0
 # A removed replica waits this long for the outcome of its last batch.
 LAST_ANSWER_S = 0.3
-# `Replica.save` yields pieces of at least this size.
+# `Replica.save` yields pieces of at least this size, except for the last piece.
 SAVED_PIECE_BYTES = 256 * 1024
 
 # Work that only the leader does.
@@ -137,7 +137,12 @@ class Replica:
         self._waiters.reached(index)
 
     def ticked(self) -> None:
-        """Start or stop leader-only tasks, the schema agreement, and joining."""
+        """React to the state of the Raft node, after each of its ticks.
+
+        This starts or stops the leader-only tasks, and fails the waiting callers if no
+        more entries can arrive. It also drives the agreement on a schema, and starts
+        the task that makes a joining replica a voter.
+        """
         node = self._running()
         leads = node.core.is_leader and node.core.applied_term == node.core.term
         self.leadership.update(is_leading=leads and not self._stopping)
@@ -160,9 +165,10 @@ class Replica:
         return self._ledger.min_schema
 
     def _refuse_callers(self, error: Refused, *, in_flight: bool) -> None:
-        """Answer all callers, since this replica learns of no more entries.
+        """Fail the waiting callers, since no more log entries will reach this replica.
 
-        With ``in_flight``, also answer callers whose commands are in a batch already.
+        Callers whose commands were proposed already are failed only if ``in_flight`` is
+        true.
         """
         batcher = self._batcher
         if batcher is not None and not batcher.is_idle:
@@ -255,9 +261,10 @@ class Replica:
         return batcher
 
     async def barrier(self, *, deadline_s: float) -> int:
-        """Return an index that includes everything acknowledged before this call.
+        """Wait until this replica has applied all writes acknowledged before this call.
 
-        That index is applied here. Raises subclasses of Refused.
+        This proposes a log entry, and returns its index once it is applied here. Raises
+        subclasses of Refused.
         """
         batcher = await self._started(deadline_s)
         index = (await batcher.barrier(deadline_s)).index
@@ -268,10 +275,10 @@ class Replica:
         return index
 
     async def read_barrier(self, *, deadline_s: float) -> int:
-        """Like ``barrier``, but it usually writes nothing; see `read_index`.
+        """Like ``barrier``, but try Raft's ReadIndex first, which writes no log entry.
 
-        Unlike ``barrier``, it usually does not wait for the commands that are queued in
-        this replica's batcher.
+        ReadIndex does not wait for the commands that are queued in this replica's
+        batcher. If it does not succeed quickly, this falls back to ``barrier``.
         """
         await self._started(deadline_s)
         now_s = asyncio.get_running_loop().time()
@@ -282,7 +289,11 @@ class Replica:
         return index
 
     async def catch_up(self, *, deadline_s: float) -> int | None:
-        """Like ``read_barrier``, but return None instead of writing to the log."""
+        """Wait for all acknowledged writes by ReadIndex, and return the index reached.
+
+        Unlike ``read_barrier``, this never writes to the log: it returns None if
+        ReadIndex is not possible, or does not finish by the deadline.
+        """
         if (asking := self._running().read_index.begin()) is not None:
             with suppress(TimeoutError):
                 async with asyncio.timeout_at(deadline_s):
@@ -292,13 +303,16 @@ class Replica:
         return None
 
     def answer(self, topic: str, handler: Handler) -> None:
-        """Let ``handler`` answer the members' questions on ``topic``."""
+        """Let ``handler`` answer the requests that members send by ``ask(topic)``."""
         self._handlers[topic] = handler
 
     async def ask(
         self, topic: str, body: bytes, *, deadline_s: float
     ) -> dict[str, bytes | None]:
-        """Return each member's answer, or None if it gave none: see `questions`."""
+        """Send ``body`` to all members, and return their answers by node id.
+
+        The answer is None for a member that gave none. See `cluster.raft.questions`.
+        """
         if self._node is None:
             return dict.fromkeys(sorted((self._config.node_id, *self._config.peers)))
         return await self._node.questions.ask(topic, body, deadline_s)
@@ -335,7 +349,10 @@ class Replica:
         return await self._changing.add(node_id, deadline_s=deadline_s)
 
     def refusal_of(self, node_id: str) -> str:
-        """Return the code with which that replica was recently refused, or ""."""
+        """Return why a handshake with ``node_id`` was recently refused, as a code.
+
+        Returns "" if none was refused.
+        """
         return "" if self._node is None else self._node.peers.refusal_of(node_id)
 
     async def remove_member(self, node_id: str, *, deadline_s: float) -> Members:
@@ -368,10 +385,10 @@ class Replica:
         return True
 
     def may_apply(self, part: bytes) -> bool:
-        """False if no unapplied entry in this replica's log contains ``part``.
+        """True if a log entry that is not applied yet may contain the bytes ``part``.
 
-        Always True while this replica is joining, as the log on its lost disk may have
-        been longer.
+        Always True while this replica is joining: its lost disk may have held more
+        entries than its log has now.
         """
         if self._node is None or not self._node.eligibility.may_vote():
             return True
@@ -435,9 +452,10 @@ class Replica:
     # -- stopping
 
     async def hand_over(self) -> None:
-        """Announce the stop, and hand the lead over; requests are still answered.
+        """Mark this replica as stopping, and transfer its leadership, if it leads.
 
-        New proposals wait for some milliseconds, and then go to the new leader.
+        Requests are still answered. New proposals are held back during the transfer,
+        usually for some milliseconds, and then go to the new leader.
         """
         self._stopping = True
         self._has_started.set()
@@ -472,8 +490,9 @@ class Replica:
         if node is not None:
             node.close()
         closing = asyncio.create_task(self._close(node))
-        # Wait in two halves: after a SIGSTOP, the first timeout may fire although the
-        # disk has finished and its result is only waiting to be read.
+        # Split the timeout into two waits. If the process was suspended (SIGSTOP), the
+        # first wait may time out before the event loop has seen that the disk work is
+        # finished. The second wait then picks up that result.
         for _ in range(2):
             await asyncio.wait({closing}, timeout=CLOSE_S / 2)
         if not closing.done():

@@ -18,8 +18,9 @@ POSITIONS_PER_INDEX = 256
 # decoded from them.
 Outcome = TypeVar("Outcome")
 
-# Returns the positions, within a group, of the commands that their proposer no longer
-# wants. Those commands get the outcome LEFT_OUT. The function must not raise.
+# A function that tells which commands of a group their proposer no longer wants, as
+# offsets into the group. Those commands get the outcome LEFT_OUT. The function must not
+# raise.
 Withdrawn = Callable[[], Collection[int]]
 LEFT_OUT = b""
 
@@ -38,13 +39,15 @@ class StateMachine(Protocol):
     def apply_all(
         self, position: int, commands: list[bytes], answered: list[bytes]
     ) -> None:
-        """Apply the commands of one entry, the first of which has this ``position``.
+        """Apply the commands of one entry; ``position`` is that of the first command.
 
-        Start with the first command that has no outcome in ``answered``, and append
-        each outcome there, for the command's proposer. A refusal is an outcome, too. An
-        exception is attributed to the first command without an outcome, and must occur
-        on all replicas alike. That command gets the outcome
-        ``ledger.INTERNAL_REFUSAL``, and this method is called again for the rest.
+        ``answered`` holds the outcomes of the commands that are done already. Skip
+        those commands, and append the outcome of each further command. A command that
+        is refused has an outcome, too.
+
+        If this method raises, it must raise at the same command on every replica. The
+        ledger then gives the first command without an outcome the outcome
+        ``ledger.INTERNAL_REFUSAL``, and calls this method again for the rest.
         MemoryError, RecursionError and UnknownCommand stop the replica instead.
         """
 
@@ -66,11 +69,11 @@ class StateMachine(Protocol):
         """
 
     def restore(self, chunks: Iterator[bytes]) -> Iterator[None]:
-        """Replace the state by that of ``chunks``, with a yield per millisecond of
-        work.
+        """Replace the state by the state in ``chunks``, in small steps.
 
-        Readers see the former state until the last step, which may be long if memory
-        is short. Raises ValueError for an invalid chunk, which stops the replica.
+        Yield after each millisecond of work. Readers see the former state until the
+        last step. If memory is short, that last step may take long. Raises ValueError
+        for an invalid chunk, which stops the replica.
         """
 
 

@@ -6,8 +6,9 @@ from typing import NamedTuple
 
 # In ``ClusterView.waiting_for``, this text precedes the names of unreachable peers.
 OUT_OF_REACH = "; out of reach: "
-# The next three are reasons to refuse a hello (`cluster.raft.hello`), and also codes in
-# ``ClusterView.degraded``. This replica was removed from the cluster:
+# The next three codes say why a handshake between two replicas is refused
+# (`cluster.raft.hello`). They also appear in ``ClusterView.degraded``.
+# This replica was removed from the cluster:
 REMOVED = "removed"
 # A peer's data directory belongs to another cluster:
 OTHER_CLUSTER = "other_cluster"
@@ -23,7 +24,7 @@ LAGGING = "lagging"
 
 
 def other_cluster_text(peers: str) -> str:
-    """Say what to do on a replica whose data is of another cluster than its peers'."""
+    """Return advice for a replica whose data directory belongs to another cluster."""
     return (
         f"this data directory is of another cluster than that of {peers}. If they have"
         " the catalog, empty this directory (in Kubernetes: delete its claim and its"
@@ -33,7 +34,7 @@ def other_cluster_text(peers: str) -> str:
 
 
 def other_history_text(peers: str) -> str:
-    """Say what it means that peers have acknowledged other writes than we."""
+    """Return the explanation for a replica whose log conflicts with its peers' logs."""
     return (
         f"this replica and {peers} have acknowledged different writes, probably since"
         " disks were restored from old images. Neither side accepts the other's data:"
@@ -78,7 +79,8 @@ class TroubleCode(StrEnum):
     """The kinds of connection problems with a peer that diagnostics distinguish."""
 
     OUT_OF_REACH = "out_of_reach"
-    # In ``Trouble.codes``, the code after this one is the reason: see REFUSALS in
+    # One side refused the other's handshake message (hello). In ``Trouble.codes``, this
+    # code is followed by a second code with the reason: see REFUSALS in
     # `cluster.raft.hello`.
     HELLO_REFUSED = "hello_refused"
     # The keys differ, or only one side has a key or a certificate.
@@ -109,8 +111,9 @@ class Condition:
     sync_p99_s: float | None = None
     # Codes of the replica's current problems.
     degraded: tuple[str, ...] = ()
-    # This digest is equal on replicas that admit the same clients, and empty from an
-    # older version. Only peers may see it, as it could confirm a guess of a weak token.
+    # A digest of the replica's access settings: replicas that admit the same clients
+    # have the same digest. Older versions send none. Only peers may see the digest,
+    # since an attacker could use it to check guesses of a weak token.
     access_digest: str = field(default="", repr=False)
 
 
@@ -135,8 +138,9 @@ class MemberView:
     address: str = ""
     # Why the member cannot be reached now; None if it can.
     trouble: Trouble | None = None
-    # True if the member has sent a hello since this replica started. Until then, the
-    # member's disk may hold acknowledged writes that no other disk has.
+    # True if the member has introduced itself in a handshake since this replica
+    # started. While this is False, we know nothing about the member's log, which may
+    # hold acknowledged writes that no other replica has.
     greeted: bool = True
     # The member's health report of the last seconds; None for this replica itself, and
     # while unknown.
@@ -144,7 +148,7 @@ class MemberView:
 
 
 class Glance(NamedTuple):
-    """The part of a status that may change at any moment; cheap to read often."""
+    """The fast-changing part of a replica's status, which is cheap to read often."""
 
     role: Role
     term: int
@@ -169,6 +173,8 @@ class ClusterView:
     # ``Timing.near_s``, at any time since its start.
     caught_up: bool
     # Seconds since the leader was last heard (0.0 on the leader); None if it never was.
+    # While a disk problem blocks our log, this is instead the time since our log last
+    # had all committed entries.
     contact_age_s: float | None
     stopping: bool
     # What this replica waits for before it can serve, as text ("the leader's log");
@@ -192,8 +198,9 @@ class ClusterView:
     # True if this replica lags far behind the leader while a majority of the voters is
     # known to be up to date.
     lags_behind_majority: bool = False
-    # Seconds since this process took part in founding a cluster with an empty state.
-    # None if it has joined or restarted, and in a restored cluster.
+    # Seconds since this process helped to create a new cluster with an empty state.
+    # None if the process joined an existing cluster, restarted on existing data, or
+    # belongs to a cluster that was restored from a saved state.
     began_empty_s: float | None = None
     # The voters that our settings omit, or list at an outdated address.
     outdated_peers: tuple[str, ...] = ()

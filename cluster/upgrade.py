@@ -20,14 +20,16 @@ from cluster.waiters import IndexWaiters
 
 # The schema of a new cluster, before its members have agreed on one.
 NONE_YET = 1
-# The longest time that a command waits for unreachable members to agree on a schema.
-# The wait is short because those members may be gone for days.
+# A new cluster agrees on its first schema only when all members are connected. While a
+# member is unreachable, a command waits at most this long for the agreement. The wait
+# is short because that member may be gone for days.
 MISSING_FOR_S = 1.0
 
 
 class SchemaAgreement:
-    """One replica's part in the agreement. ``schema`` is the newest that it
-    understands.
+    """Decides, on one replica, when the cluster may move to a newer schema.
+
+    ``schema`` is the newest schema that this replica understands.
     """
 
     def __init__(self, ledger: Ledger, schema: int, waiters: IndexWaiters) -> None:
@@ -51,10 +53,10 @@ class SchemaAgreement:
         return common if common > written else 0
 
     async def demand(self, schema: int, peers: Peers, deadline_s: float) -> None:
-        """Return if ``schema`` may be written. Raises SchemaNotAgreed.
+        """Raise SchemaNotAgreed unless commands of ``schema`` may be written.
 
-        This waits only in a new cluster, which agrees on a schema within moments if all
-        members are running.
+        In a new cluster that has no agreed schema yet, this first waits for the
+        agreement. That takes only moments if all members are running.
         """
         if peers.missing():
             soon_s = asyncio.get_running_loop().time() + MISSING_FOR_S
@@ -75,8 +77,9 @@ class SchemaAgreement:
     async def finalize(self, peers: Peers, *, deadline_s: float) -> int:
         """Allow the newest schema to be written, and return it.
 
-        Call it after a barrier. Raises SchemaNotAgreed with the members that must be
-        upgraded or reached first, or OutcomeUnknown, after which it may be repeated.
+        Call ``Replica.barrier`` first, so that this replica is up to date. Raises
+        SchemaNotAgreed, which names the members that must first be upgraded or reached.
+        Raises OutcomeUnknown at the deadline; the call may then be repeated.
         """
         if missing := peers.missing():
             raise SchemaNotAgreed(

@@ -36,7 +36,7 @@ class IndexWaiters:
             self._sweep()
 
     def _sweep(self) -> None:
-        """Remove cancelled callers, before they outnumber the waiting ones."""
+        """Remove the callers that no longer wait, once they fill most of the heap."""
         if len(self._heap) > 2 * self._alive + SWEEP_FROM:
             self._heap = [entry for entry in self._heap if not entry[2].done()]
             heapq.heapify(self._heap)

@@ -20,7 +20,10 @@ HEAD_BYTES = _HEAD.size
 
 
 class Batch(NamedTuple):
-    """The byte range of a valid batch's payload, and the batch's synced length."""
+    """Where the payload of a valid batch starts and ends in its log segment.
+
+    ``synced_bytes`` is how much of the segment was on disk when the batch was written.
+    """
 
     start: int
     end: int
@@ -52,7 +55,11 @@ def read_batch(data: bytes, offset: int, sequence: int) -> Batch | None:
 
 
 def proves_synced(data: bytes, bad_offset: int, sequence: int) -> bool:
-    """True if a later batch proves that the damaged ``bad_offset`` had been synced."""
+    """True if the damaged data at ``bad_offset`` had already been synced to disk.
+
+    Each batch records how much of the segment was synced when the batch was written. So
+    a valid later batch can prove that the damage is not an unfinished write.
+    """
     place = data.find(MAGIC, bad_offset + 1)
     while place >= 0:
         # Run the cheap test first: client data may contain the magic bytes many times.

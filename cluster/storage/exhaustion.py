@@ -23,7 +23,10 @@ _CODES = {
 
 
 def lacking(error: BaseException) -> str:
-    """Return the code of what the disk or the process lacks; empty for other errors."""
+    """Return a code such as ``disk_full`` if ``error`` is a temporary shortage.
+
+    Returns "" for any other error.
+    """
     if not isinstance(error, OSError) or error.errno is None:
         return ""
     return _CODES.get(error.errno, "")

@@ -28,7 +28,8 @@ def _sync(descriptor: int) -> None:
 def _write_all(descriptor: int, data: bytes, offset: int) -> None:
     written = os.pwrite(descriptor, data, offset)
     while written < len(data):
-        # The disk is nearly full, or a signal came: the next call raises the reason.
+        # A short write means that the disk is nearly full, or that a signal arrived.
+        # Write the rest: if the disk is full, this call raises the error.
         rest = memoryview(data)[written:]
         written += os.pwrite(descriptor, rest, offset + written)
 
@@ -153,10 +154,10 @@ class DirectoryFiles:
             os.close(descriptor)
 
     def _check_place(self) -> None:
-        """Raise OSError if the path leads to another directory than at first.
+        """Raise OSError if the path now leads to another directory than it first did.
 
-        Otherwise, after the volume was unmounted, the log would continue in the mount
-        point.
+        This detects an unmounted volume. Without the check, the log would be written to
+        the empty directory underneath the mount point.
         """
         found = os.stat(self._directory)
         place = (found.st_dev, found.st_ino)

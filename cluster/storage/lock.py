@@ -19,7 +19,8 @@ _PID_BYTES = 32
 def prepare_directory(path: Path) -> None:
     """Make the data directory (mode 0700) if it is missing. Raises StartRefused.
 
-    Its parent must exist: a new path could hide that a volume is not mounted.
+    Parent directories are not created: a missing parent may mean that a volume is not
+    mounted, and creating it would hide that mistake.
     """
     try:
         path.mkdir(mode=0o700)
@@ -82,7 +83,9 @@ class DirectoryLock:
             message = _refusal(path, descriptor, error)
             os.close(descriptor)
             raise StartRefused(message) from error
-        with suppress(OSError):  # On a full disk the replica must start, to free space.
+        # Write our process id, but ignore errors: the replica must be able to start on
+        # a full disk, so that it can free space.
+        with suppress(OSError):
             os.ftruncate(descriptor, 0)
             os.pwrite(descriptor, b"%d\n" % os.getpid(), 0)
         return cls(descriptor)

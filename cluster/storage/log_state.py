@@ -13,9 +13,10 @@ from cluster.storage.segment import SegmentHeader
 class LogState:
     """Term, vote, commit index, and the end of the log.
 
-    Invariant: ``_runs`` has (first index, term) of each run of entries of one term, in
-    order, up to ``last_index``. So the last term is known after a truncation, without
-    keeping the entries.
+    Invariant: ``_runs`` has one pair (first index, term) for each term in the log, in
+    order, up to ``last_index``. For example, [(1, 1), (8, 3)] means that entries 1 to 7
+    have term 1, and the rest term 3. This gives the term of the last entry after a
+    truncation, without keeping the entries.
     """
 
     def __init__(self) -> None:

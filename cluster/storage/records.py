@@ -45,7 +45,10 @@ class Commit(msgspec.Struct, frozen=True, gc=False):
 
 
 class Reset(msgspec.Struct, frozen=True, gc=False):
-    """The log is now one base entry: a snapshot up to ``index`` was installed."""
+    """A snapshot up to ``index`` was installed, and replaces the whole log.
+
+    The log then holds only one empty entry, with this index and term.
+    """
 
     index: int
     term: int

@@ -67,7 +67,11 @@ class Recovered:
 
 @dataclass(slots=True)
 class LiveSegment:
-    """A segment on disk. Any entries after ``last_index`` in it were truncated."""
+    """A segment file of the log.
+
+    The file may still contain entries after ``last_index``, but a truncation has
+    removed those from the log.
+    """
 
     sequence: int
     last_index: int
@@ -100,9 +104,10 @@ class EndMarker:
         self._names = [name for name in names if _MARKER.fullmatch(name)]
 
     def names_later(self, sequence: int, cluster_id: str) -> str:
-        """Return the marker's name if it names a later segment of this log, or "".
+        """Return the marker's file name if it points beyond segment ``sequence``.
 
-        ``cluster_id`` is empty until the replica is in a cluster.
+        Returns "" otherwise. A marker of another cluster is ignored, unless
+        ``cluster_id`` is empty because the replica belongs to no cluster yet.
         """
         for name in self._names:
             match = _MARKER.fullmatch(name)
@@ -125,7 +130,9 @@ class EndMarker:
         except OSError as error:
             if not lacking(error):
                 raise
-            return  # The marker is moved again when the next segment begins.
+            # A shortage such as a full disk is harmless here: an outdated marker is
+            # ignored, and is moved again when the next segment begins.
+            return
         self._names[-1:] = [name]
 
 

@@ -23,9 +23,10 @@ class _OutOfTurn(Exception):
 
 
 class RetryingWorker:
-    """A worker that keeps jobs for a retry after an `exhaustion` error.
+    """A worker that retries a job after a temporary error, such as a full disk.
 
-    The owner must call ``repeat`` periodically.
+    `exhaustion` lists those errors. The owner must call ``repeat`` periodically to
+    start the retry.
     """
 
     def __init__(self, worker: Worker) -> None:

@@ -23,12 +23,12 @@ _SLICE_BYTES = 1024 * 1024
 
 
 class SegmentHeader(msgspec.Struct, frozen=True):
-    """The replica's identity, and the state of the log before the segment's first
-    batch.
+    """The replica's identity, and the state of the log where this segment begins.
 
-    Since the header has that state, older segments can be removed. ``last_term`` is 0
-    if it is unknown, since everything before was truncated. ``previous_bytes`` is the
-    final length of the previous segment, 0 for the first one.
+    Each header repeats that state, so that older segments can be deleted. ``last_term``
+    is 0 if the term is unknown because all earlier entries were truncated.
+    ``previous_bytes`` is the final length of the previous segment, or 0 if there is no
+    previous segment.
     """
 
     identity: Identity
@@ -108,9 +108,10 @@ def begin_segment(files: Files, sequence: int, content: bytes) -> AppendFile:
 def read_segment(files: Files, sequence: int, *, newest: bool) -> SegmentContent:
     """Read one segment.
 
-    Raises DiskCorrupt for damage in a part that was synced, as a later batch or a later
-    segment proves. Other damage at the end of the ``newest`` segment is an unfinished
-    write, which was never acknowledged.
+    Raises DiskCorrupt if data is damaged that had been synced. Data counts as synced if
+    a later batch says so, or if this is not the ``newest`` segment. Other damage at the
+    end of the newest segment is an unfinished write, which was never acknowledged, and
+    is no error.
     """
     name = segment_name(sequence)
     data = _read_all(files, name)

@@ -55,8 +55,9 @@ class SnapshotMeta(msgspec.Struct, frozen=True):
 
     @property
     def begins_cluster(self) -> bool:
-        """True if a restored cluster began with this snapshot, before its first
-        term.
+        """True if this snapshot is the initial state of a restored cluster.
+
+        Such a snapshot precedes the cluster's first election, so its term is 0.
         """
         return self.term == 0 and self.index == first_index(self.cluster_id) > 1
 
@@ -132,7 +133,8 @@ def read_saved_ends(file: ReadFile) -> SavedMeta:
     payload = file.read_at(max(place, 0) + _FRAME.size, _TRAILER.size)
     if place < 0 or len(payload) < _TRAILER.size:
         raise SnapshotDamaged("the file ends too early")
-    # Bound the unverified count: a damaged one could overflow the frame's number.
+    # The chunk count is not verified yet. Cap it, so that ``count + 1`` fits into the
+    # 64-bit frame number even if the count is damaged.
     count = min(_TRAILER.unpack(payload)[0], meta.size_bytes)
     kind, _ = _read_frame(file, place, count + 1)
     if kind != _TRAILER_KIND:
@@ -158,9 +160,9 @@ def _read_header(file: ReadFile, decoder: msgspec.msgpack.Decoder[M]) -> M:
 
 
 def read_chunks(file: ReadFile) -> Iterator[bytes]:
-    """Yield the chunks. The file is verified only when all of them were read.
+    """Yield the chunks. The check of the file is complete only after the last chunk.
 
-    Raises SnapshotDamaged or NewerFormat, even after some chunks.
+    Raises SnapshotDamaged or NewerFormat, possibly after some chunks were yielded.
     """
     read_meta(file)
     place = len(_read_frame(file, 0, 0)[1]) + _FRAME.size

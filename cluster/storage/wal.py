@@ -41,10 +41,11 @@ AHEAD_BYTES = 256 * 1024
 
 
 class Wal:
-    """The log's segments.
+    """The write-ahead log, stored as a series of segment files.
 
-    Invariant: between calls, all segments are completely synced. The exception is the
-    data after ``size_bytes`` of the newest segment while ``_has_loose_end`` is set.
+    Invariant: between calls, all segments are completely synced, except after a failed
+    write. Then ``_has_loose_end`` is set, and the newest segment may have unsynced data
+    beyond its ``size_bytes``.
     """
 
     def __init__(self, files: Files, segment_bytes: int, found: Replay) -> None:
@@ -71,8 +72,9 @@ class Wal:
     ) -> tuple["Wal", Recovered]:
         """Read the log, cut off an unfinished write, and return the log for writing.
 
-        Raises DiskCorrupt if the disk does not hold what was synced to it, StartRefused
-        if the files are not this program's, OSError if they cannot be read or written.
+        Raises DiskCorrupt if the disk does not hold what was synced to it. Raises
+        StartRefused if a newer version wrote the files, or the disk is too full to
+        recover. Raises OSError if the files cannot be read or written.
         """
         found = replay(files)
         wal = cls(files, (limits or Limits()).segment_bytes, found)
@@ -91,9 +93,12 @@ class Wal:
     def write(self, records: Sequence[Record]) -> None:
         """Return once all ``records`` are on disk.
 
-        Raises OSError if they may not be, then and on every later call (but see rule
-        4). Raises ValueError, before anything is written, for records that do not
-        continue the log.
+        Raises OSError if the write or the sync fails. Every later call then fails too,
+        unless the error was temporary, such as a full disk. In that case, repeat the
+        same call (rule 4 at the top of this file).
+
+        Raises ValueError, before anything is written, for records that do not continue
+        the log.
         """
         if not records:
             return

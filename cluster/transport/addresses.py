@@ -60,24 +60,26 @@ def render(address: Address) -> str:
 
 
 class AddressBook:
-    """The addresses at which each peer may be, the likeliest first.
+    """The addresses to dial for each peer, the likeliest first.
 
-    1. The names: the one in the peer's hello may be newer than the one in the settings,
-       or valid only on the peer's host (``localhost``). A cache may answer with a
-       former address.
-    2. The host from which the peer has connected to us. It is right after a move, but
-       behind a NAT it is a gateway.
-    3. The literal addresses at which other members reach the peer.
+    1. The address that the peer announced in its handshake, then the one in our
+       settings. The announced address may be newer, but it may also be valid only on
+       the peer's host (``localhost``). For either, a DNS cache may return an outdated
+       IP address.
+    2. The host from which the peer has connected to us. This finds a peer that has
+       moved. Behind a NAT, however, that host is only a gateway.
+    3. The IP addresses at which other members reach the peer.
 
-    Each is only a place to dial: the handshake proves who is there. Addresses of the
-    last two kinds are given up after MAX_TRIES failures, as other machines may have
-    them by then.
+    No address is trusted: the handshake proves which replica listens there. Addresses
+    of kinds 2 and 3 are guesses. A guess is dropped after MAX_TRIES failures, since the
+    address may belong to another machine by then.
     """
 
     def __init__(self, configured: Mapping[str, Address]) -> None:
         self._configured = configured
         self._learned: dict[str, Address] = {}
-        # By peer, the failures of each guessed address, the likeliest address first.
+        # Maps each peer to its guessed addresses, the likeliest first, and each address
+        # to its number of failed attempts.
         self._guesses: dict[str, dict[Address, int]] = {}
 
     def learn(self, peer: str, text: str) -> None:
@@ -87,12 +89,12 @@ class AddressBook:
             self._learned[peer] = address
 
     def at_host(self, peer: str, host: str) -> Address | None:
-        """Return the address of a peer on ``host``, None if its port is unknown."""
+        """Combine ``host`` with the peer's known port; None if no port is known."""
         names = self._names(peer)
         return (host, names[0][1]) if names else None
 
     def meet(self, peer: str, host: str) -> None:
-        """Keep the host from which a peer has connected to us, and no other guess."""
+        """Replace a peer's guessed addresses by the host that it connected from."""
         address = self.at_host(peer, host)
         if address is not None:
             self._guesses[peer] = {address: 0}
@@ -114,7 +116,11 @@ class AddressBook:
         return True
 
     def failed(self, peer: str, address: Address, *, is_other: bool = False) -> None:
-        """Note a failed attempt; ``is_other``: another replica listens there."""
+        """Count a failed attempt to connect, and drop a guess that fails too often.
+
+        ``is_other`` means that a different replica answered at the address. A guessed
+        address is then dropped at once.
+        """
         guesses = self._guesses.get(peer, {})
         if address in guesses:
             guesses[address] += 1

@@ -17,8 +17,9 @@ class Outcome:
     error: ssl.SSLError | None = None
 
 
-# Set by the task that accepts a connection; the event loops copy it into the callbacks
-# of that connection.
+# The task that accepts a connection sets this variable. The event loop copies the
+# task's context into the callbacks of that connection, so `AlertingObject` can store
+# the handshake's error where the task finds it.
 outcome: ContextVar[Outcome | None] = ContextVar("outcome", default=None)
 
 

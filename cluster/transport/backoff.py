@@ -4,10 +4,10 @@ from random import Random
 
 
 class Backoff:
-    """Random waits from ``min_s`` to a limit that doubles up to ``max_s``.
+    """Exponential back-off with jitter.
 
-    Random over the whole range, so that replicas that lost each other at the same
-    moment do not dial at the same moment.
+    Each wait is random, between ``min_s`` and a ceiling that doubles up to ``max_s``.
+    So replicas that were disconnected at the same moment do not all redial at once.
     """
 
     def __init__(self, random: Random, *, min_s: float, max_s: float) -> None:

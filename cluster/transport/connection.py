@@ -77,7 +77,7 @@ class Connection(asyncio.Protocol, ABC):
         """An established connection has ended."""
 
     def _may_leave(self, _exc: Exception | None) -> bool:
-        """True if the peer may disconnect at this stage of the handshake."""
+        """True if a disconnect at this stage of the handshake is not an error."""
         return False
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
@@ -154,8 +154,9 @@ class Connection(asyncio.Protocol, ABC):
     def _stood_still(self, due_at_s: float) -> bool:
         """True if a timer is so late that our own event loop must have been blocked.
 
-        Then the peer is not to blame: its bytes may wait in the kernel, since some
-        loops run timers before they read.
+        In that case a timeout does not prove that the peer is silent. Its data may be
+        waiting unread in the kernel, since some event loops run timers before they read
+        sockets.
         """
         return self._loop.time() - due_at_s > self._limits.silence_s / 4
 

@@ -90,10 +90,13 @@ class _Refused(ConfigError):
 class Credentials:
     """Holds the keys and certificates in use, and new ones not yet tested on peers.
 
-    A changed certificate, or another first key, is only offered until a peer has
-    accepted it (`trials`): ``ways`` lists the new one first, and the former one next.
-    The caller then calls ``settle``. Connections that we accept get the former
-    certificate until then, and the authorities and keys of both are accepted.
+    A new certificate, or a new first key in the key file, does not replace the old one
+    at once. It is first "offered": outgoing connections try the new one, and fall back
+    to the old one. Once a peer has accepted it and none refuses it, `trials` calls
+    ``settle`` to make the switch.
+
+    Until then, we present the old certificate on incoming connections. We accept the
+    old and the new keys, and trust the old and the new certificate authorities.
     """
 
     def __init__(
@@ -143,9 +146,10 @@ class Credentials:
 
     @property
     def flaw(self) -> str:
-        """Why a peer with our CA file refuses the certificate in force, if it does.
+        """Why a peer with our CA file would refuse the certificate in use, or "".
 
-        The certificate had this flaw at the start, or has expired since.
+        This happens if the certificate was already faulty when we began to use it, or
+        has expired since.
         """
         certificates = self._certificates
         if self._tls is None or certificates is None:
@@ -215,16 +219,18 @@ class Credentials:
         if stamp != self._stamp or is_due:
             self._stamp, self._look_again_at_s = stamp, None
             problem = "; ".join(self._read())
-            # Not ``accepts()``: it would look at the files again, and report a newer
-            # change before this one.
+            # Call the private ``_accepts()``. The public ``accepts()`` would check the
+            # files again, and could report a newer change before this one.
             self._on_read(problem, self._accepts())
         return self
 
     def is_changed_unseen(self) -> bool:
-        """True if the files became readable or unreadable without a change in stat.
+        """True if the files became readable or unreadable since they were loaded.
 
-        For example, an access list or a bad disk can keep a restart from reading the
-        files. This check can take a while, so it may be called in a thread.
+        This finds changes that ``stat`` does not show. For example, a changed ACL or a
+        failing disk can make the files unreadable, so that the next restart would fail.
+        This check reads the files and can take a while, so it may be called in a
+        thread.
         """
         try:
             self._read_certificates()
@@ -248,7 +254,7 @@ class Credentials:
         self._certificates = replace(present, flaw=flaw)
 
     def _read(self, *, is_start: bool = False) -> list[str]:
-        """Use or offer the valid files, and return the errors of the invalid ones."""
+        """Load the certificate and key files; return the errors of the invalid ones."""
         problems: list[ConfigError] = []
         try:
             self._take_certificates(self._read_certificates())
@@ -262,15 +268,20 @@ class Credentials:
         return [str(error) for error in problems]
 
     def _take_certificates(self, new: _Certificates | None) -> None:
-        """Use or offer new certificates. Raises ConfigError if peers would refuse."""
+        """Use a new certificate at once, or keep it until peers have accepted it.
+
+        Raises ConfigError if peers would refuse the new certificate while the old one
+        is still good.
+        """
         former = self._certificates
         self._offered = None
         if new is None or former is None or former.has_ended:
             self._certificates = new
         elif new.flaw and not former.flaw:
             assert self._tls is not None
-            # Read the files again when the former certificate expires: even a flawed
-            # certificate is no worse then.
+            # Keep the old certificate for now, and read the files again when it
+            # expires. From then on, the faulty new certificate is no worse than the old
+            # one.
             self._look_again_at_s = former.lifetime.ends_s if former.lifetime else None
             raise _Refused(
                 f"a replica with the CA file {self._tls.ca_file} refuses the"

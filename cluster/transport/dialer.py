@@ -15,10 +15,11 @@ from cluster.transport.settings import LinkLimits, Way
 
 
 class Dialer:
-    """Connects to one peer, and again with back-off whenever the connection ends.
+    """Connects to one peer, and reconnects with back-off when the connection ends.
 
-    ``make`` and ``ways`` as in `Race`. Each round reads ``book`` and resolves the
-    names, so a peer that has moved is found.
+    See `Race` for the parameters ``make`` and ``ways``. Each reconnect gets the peer's
+    current addresses from ``book`` and resolves their host names again, so it finds a
+    peer that has moved.
     """
 
     def __init__(
@@ -53,7 +54,8 @@ class Dialer:
         self._link: OutgoingLink | None = None
         self._hurried = asyncio.Event()
         self._report = report
-        # Why the last connection uses the key instead of a certificate, if it does.
+        # Why TLS failed, if the last connection fell back to the shared key; else
+        # empty.
         self._setback = ""
         # Why the peer cannot be reached now; None if it can.
         self.problem: Trouble | None = None

@@ -52,10 +52,11 @@ LABEL = b"service-registry link 1"
 
 @dataclass(frozen=True, slots=True)
 class Party:
-    """This replica in a handshake.
+    """This replica's side of a handshake: its id, credentials and callbacks.
 
-    ``hello()`` is called for each handshake. ``judge(peer, hello)`` returns None to
-    accept, or a reason.
+    ``hello()`` returns the message that introduces this replica, and is called for each
+    handshake. ``judge(peer, hello)`` checks the peer's hello: it returns None to accept
+    the peer, or else the reason for the refusal.
     """
 
     node_id: str
@@ -71,7 +72,10 @@ class Party:
         return wire.Mode.TLS if isinstance(self.security, Tls) else wire.Mode.NONE
 
     def check_hello(self, peer: str, hello: bytes, sealer: Sealer) -> None:
-        """Raise HandshakeFailed, with a sealed reason for the peer, if we refuse it."""
+        """Raise HandshakeFailed if we refuse the peer's hello.
+
+        The exception carries a last message with the reason, to be sent to the peer.
+        """
         refusal = self.judge(peer, hello)
         if refusal is not None:
             farewell = sealer.seal(wire.encode_no(refusal))
@@ -89,7 +93,11 @@ class Established:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """The reaction to a message: an answer, and the result if the handshake is over."""
+    """What to do after a handshake message was received.
+
+    ``send`` is the reply, if any. ``established`` is set once the handshake is
+    complete.
+    """
 
     send: bytes = b""
     established: Established | None = None
@@ -131,8 +139,9 @@ def responder_keys(
 def _derive(key: SharedKey, exchanged: bytes, transcript: bytes) -> tuple[bytes, bytes]:
     """Return (key towards the responder, key towards the initiator).
 
-    Both inputs are of fixed length, so joining them is unambiguous. Each connection has
-    its own transcript, hence its own salt.
+    The shared key and the X25519 secret both have a fixed length, so concatenating them
+    is unambiguous. The salt is the hash of the handshake's transcript, which differs
+    for each connection.
     """
     derived = HKDF(
         algorithm=SHA256(),
@@ -166,7 +175,10 @@ class Initiator:
         self._ends: tuple[Sealer, Opener] | None = None
 
     def start(self) -> bytes:
-        """Return the offer. Raises HandshakeFailed for the wrong certificate."""
+        """Return the first message of the handshake (the offer).
+
+        Raises HandshakeFailed if the responder's certificate is for another node id.
+        """
         party = self._party
         if isinstance(party.security, Tls) and self._peer not in self._names:
             raise _wrong_certificate(self._names, self._peer)
@@ -205,9 +217,11 @@ class Responder:
     """The side that was dialled, and receives the frames afterwards.
 
     ``names`` are the node ids in the initiator's certificate (TLS mode). ``claimed`` is
-    the id that the initiator claims; it is proved only when the handshake is over.
-    ``Party.judge`` decides whether the initiator is a member, since settings may be
-    old.
+    the node id that the initiator has sent; it is verified only when the handshake is
+    complete.
+
+    This class does not compare that id with the configured peers, since the settings
+    may be outdated. ``Party.judge`` decides whether the initiator is a member.
     """
 
     def __init__(self, party: Party, *, names: Collection[str] = ()) -> None:

@@ -50,8 +50,9 @@ class IncomingLink(Connection):
         return self._responder
 
     def _may_leave(self, exc: Exception | None) -> bool:
-        # A peer may disconnect after our answer: it only tested its credentials
-        # (`trials`), or has reached us at another address.
+        # It is normal for a peer to disconnect after our first handshake reply. Either
+        # it only wanted to test its credentials (`trials`), or it has connected to us
+        # at another address.
         is_answered = self._responder is not None and self._responder.has_answered
         return exc is None and is_answered
 

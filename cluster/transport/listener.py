@@ -37,7 +37,8 @@ NO_IPV6 = (errno.EAFNOSUPPORT, errno.EADDRNOTAVAIL)
 TLS_HANDSHAKE = b"\x16"
 # A fatal alert: handshake_failure (RFC 8446, 6).
 TLS_REFUSED = bytes((21, 3, 3, 0, 2, 2, 40))
-# An upper bound on the size of a TLS hello, and of our own offer.
+# An upper bound on the size of the first message of a connection, whether that is a TLS
+# ClientHello or the start of our own handshake.
 HELLO_BYTES = 65_536
 
 
@@ -62,7 +63,8 @@ async def bind(address: Address) -> list[socket.socket]:
             absent = one.family == socket.AF_INET6 and error.errno in NO_IPV6
             (without_ipv6 if absent else failures).append(error)
     if not failures and sockets:
-        # A host without IPv6 may still list its wildcard address; IPv4 suffices.
+        # Ignore the failures in ``without_ipv6``. A host without IPv6 may still resolve
+        # to the IPv6 wildcard address, and the IPv4 socket is enough.
         return sockets
     for sock in sockets:
         sock.close()
@@ -104,10 +106,12 @@ def _listen(address: Resolved) -> socket.socket:
 class Listener:
     """Accepts connections, and keeps them until they are authenticated.
 
-    Invariant: ``strangers``, the unauthenticated connections, never exceed their limit;
-    a further connection is closed at once. ``make(remote)`` returns the protocol of a
-    new connection. A connection's first byte shows whether it uses TLS. Call ``admit``
-    when its handshake is over.
+    ``strangers`` holds the unauthenticated connections. While their number is at its
+    limit, each further connection is closed at once. The owner must call ``admit`` when
+    the handshake of a connection is complete.
+
+    ``make(remote)`` returns the asyncio protocol for a new connection. The first byte
+    of a connection shows whether it uses TLS.
     """
 
     def __init__(
@@ -128,7 +132,7 @@ class Listener:
         self._loop = asyncio.get_running_loop()
         self._tasks: set[asyncio.Task[None]] = set()
         self._retries: set[asyncio.TimerHandle] = set()
-        # Held by the connection that begins its TLS handshake in this turn of the loop.
+        # This lock lets only one TLS handshake start per turn of the event loop.
         self._agreeing = asyncio.Lock()
         for sock in sockets:
             self._loop.add_reader(sock, self._accept, sock)
@@ -248,10 +252,10 @@ class Listener:
         return first
 
     async def _turn(self) -> None:
-        """Let only one caller go on in each turn of the loop.
+        """Wait so that only one TLS handshake starts per turn of the event loop.
 
-        A TLS handshake takes milliseconds of processor time. Many in one turn would
-        take as long as an election timeout.
+        A TLS handshake takes milliseconds of CPU time. Many handshakes in one turn
+        could block the loop for as long as an election timeout.
         """
         async with self._agreeing:
             await asyncio.sleep(0)

@@ -18,8 +18,9 @@ LOOKS_PER_SILENCE = 4
 class OutgoingLink(Connection):
     """Sends frames to one peer; frames of one event loop turn share one write.
 
-    The peer sends nothing here. So the link ends if the kernel accepts no bytes for
-    ``silence_s``, or the peer's host acknowledges none (TCP_USER_TIMEOUT).
+    The peer sends nothing on this connection, so a dead peer shows only when we send.
+    The link ends if, for ``silence_s``, our kernel accepts none of the waiting bytes,
+    or the peer's host acknowledges none (TCP_USER_TIMEOUT).
     """
 
     def __init__(
@@ -144,9 +145,10 @@ class OutgoingLink(Connection):
 
 
 def _limit_unacknowledged(transport: asyncio.Transport, limit_s: float) -> None:
-    """Let the kernel end a connection without acknowledgements (Linux only).
+    """Make the kernel end the connection if data is unacknowledged for ``limit_s``.
 
-    Otherwise a peer that lost its power looks connected until the buffer is full.
+    This works on Linux only. Without it, a peer that has lost power looks connected
+    until our send buffer is full.
     """
     if hasattr(socket, "TCP_USER_TIMEOUT"):
         sock = transport.get_extra_info("socket")

@@ -54,7 +54,8 @@ class _Attempt:
     task: asyncio.Task[bool] | None = None
     # Set once the TCP connection to this address is open.
     link: OutgoingLink | None = None
-    # This stays False if another attempt had already dialled the same address.
+    # True if the attempt has failed. It stays False if the attempt was skipped because
+    # another attempt had already dialled the same IP address and port.
     has_failed: bool = False
 
     def end(self) -> None:
@@ -65,15 +66,17 @@ class _Attempt:
 
 
 class Race:
-    """Attempts to connect to one peer; the first that finds it wins.
+    """Dials the addresses of one peer in parallel, and keeps the first that works.
 
-    1. The next attempt starts when the last one has failed, or when there was no
-       progress for NEXT_ATTEMPT_S.
-    2. An attempt wins when the peer's hello is accepted. The others end before our own
-       hello is sent, so the peer never sees two established connections.
+    1. The next attempt starts when the previous one has failed, or has made no progress
+       for NEXT_ATTEMPT_S.
+    2. An attempt wins when we accept the peer's handshake message (hello). The other
+       attempts end before we send our own hello, so the peer never sees two established
+       connections.
 
-    ``make(remote, way)`` returns the protocol of a new connection. ``ways()`` lists how
-    to secure it. If one way fails, the next is used at the same address.
+    ``ways()`` lists the credentials to try, such as a certificate and then the shared
+    key. If one fails, the next is tried at the same address. ``make(remote, way)``
+    returns the asyncio protocol for a new connection.
     """
 
     def __init__(
@@ -104,12 +107,15 @@ class Race:
         # For each failed attempt: whether anything answered at the address, and what
         # went wrong.
         self._problems: list[tuple[bool, Trouble]] = []
-        # Why the connection uses the key although we have a certificate.
+        # Why TLS failed, if the connection fell back to the shared key; else empty.
         self.setback = ""
 
     @property
     def problem(self) -> Trouble:
-        """Why the peer was not reached. A refusal is preferred to "no answer"."""
+        """Why the peer was not reached.
+
+        If several attempts have failed, this prefers one that got an answer.
+        """
         if not self._problems:
             return Trouble("it is not in our peer list, and has not sent its address")
         return max(self._problems, key=lambda one: one[0])[1]
@@ -186,7 +192,10 @@ class Race:
         self._next_at_s = self._loop.time() + NEXT_ATTEMPT_S
 
     def _win(self, attempt: _Attempt) -> None:
-        """End the other attempts; they are repeated if this one fails after all."""
+        """Make ``attempt`` the winner, and end the other attempts.
+
+        The others are queued again, in case the rest of the winner's handshake fails.
+        """
         self._winner = attempt
         for other in self._running:
             if other is not attempt:
@@ -222,8 +231,9 @@ class Race:
                 return False
             problem = await self._secure(attempt, sock, way)
             if problem is None:
-                # A refusal of a new, untested certificate is not reported here. The
-                # test handshakes in `trials` report it.
+                # Keep the earlier failures only if we fell back to the shared key. If
+                # the peer refused our new certificate but accepts the old one, `trials`
+                # reports that.
                 is_by_key = way.context is None
                 self.setback = combined(troubles).text if is_by_key else ""
                 return True
@@ -302,7 +312,9 @@ class Race:
         attempt.has_failed = True
         self._book.failed(self._peer, attempt.address, is_other=is_other)
         if is_other and attempt.address not in self._book.of(self._peer):
-            return  # The address was dropped, so its failure is not worth reporting.
+            # This was a guessed address at which another replica listens. The guess is
+            # dropped now, so its failure is not worth reporting.
+            return
         text = f"{render(attempt.address)}: {trouble.text}"
         self._problems.append((answered, trouble._replace(text=text)))
 

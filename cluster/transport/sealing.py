@@ -15,18 +15,18 @@ TAG_BYTES = 16
 
 
 class Forged(ValueError):
-    """The bytes are not the next frame that the other side sealed."""
+    """A frame failed authentication: it was forged, altered, or is out of order."""
 
 
 class Sealer(Protocol):
-    """Seals the frames that we send, in order."""
+    """Encrypts and authenticates (seals) the frames that we send, in order."""
 
     def seal(self, frame: bytes) -> bytes:
         """Return the frame as it is sent."""
 
 
 class Opener(Protocol):
-    """Opens the frames that we receive, in order."""
+    """Verifies and decrypts (opens) the frames that we receive, in order."""
 
     # The bytes that sealing adds to a frame.
     overhead_bytes: int

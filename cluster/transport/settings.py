@@ -74,8 +74,8 @@ class TlsAndKey:
 class Way:
     """How to secure one connection. ``context`` is set if ``security`` is TLS.
 
-    ``is_offered`` is true if this way uses a changed certificate or key that is not in
-    force yet.
+    ``is_offered`` is true for a new certificate or key that is still being tested on
+    the peers, and has not replaced the old one yet.
     """
 
     security: Security

@@ -54,9 +54,10 @@ class TcpLinks:
     ) -> None:
         """Read the certificates, if any. Raises ConfigError.
 
-        ``random`` is used for jitter only. ``fatal`` is called for a defect in here
-        that would leave a peer undialled, ``on_rejected`` as in `LinkCounters`, and
-        ``report`` as in `Surroundings`.
+        ``random`` is used only for jitter. ``fatal`` is called if a background task of
+        this class, such as the one that dials a peer, ends because of a bug.
+        ``on_rejected(reason, remote)`` is called for each connection that we refuse or
+        end. ``report(event, fields)`` logs an event.
         """
         self._config = config
         self._random = random
@@ -139,18 +140,22 @@ class TcpLinks:
         self._dials[peer] = task
 
     def reach(self, peer: str, address: str) -> None:
-        """Dial ``peer`` from now on, also at the address from its hello."""
+        """Keep a connection to ``peer``, and add the address that it has announced."""
         self._book.learn(peer, address)
         if peer not in self._dials and self._events is not None and not self._closing:
             self._dial(self._events, peer)
 
     def hint(self, peer: str, address: str) -> None:
-        """Also dial ``peer`` where another member reaches it."""
+        """Add an address to dial for ``peer``, which another member has told us of."""
         if peer in self._dialers and self._book.hint(peer, address):
             self._dialers[peer].hurry()
 
     def peer_addresses(self) -> dict[str, str]:
-        """Return where we dialled each connected peer, or else where it came from."""
+        """Return the ``host:port`` of each connected peer.
+
+        This is the address of our outgoing connection. If there is only an incoming
+        connection, it is that connection's source host with the peer's Raft port.
+        """
         found = {
             peer: self._book.at_host(peer, source_host(link))
             for peer, link in self._incoming.items()
@@ -184,7 +189,8 @@ class TcpLinks:
     def drop(self, peer: str) -> None:
         """End both connections with ``peer``, and dial it again with back-off.
 
-        ``on_disconnected`` follows in a later turn of the loop, and no further frame.
+        These connections deliver no further frame. ``on_disconnected`` is called in a
+        later turn of the event loop.
         """
         for link in (self._outgoing.get(peer), self._incoming.get(peer)):
             if link is not None:
@@ -222,8 +228,7 @@ class TcpLinks:
     def certificate(self) -> Lifetime | None:
         """Return the validity period of our certificate; None if we have none.
 
-        This checks the files now, since long-lived links may not cause a read for
-        months.
+        This first reloads the certificate files if they have changed.
         """
         return self._credentials.lifetime
 
@@ -361,10 +366,11 @@ class TcpLinks:
         return link is not None and not link.is_closing
 
     def _is_replaceable(self, peer: str) -> bool:
-        """True if the connection uses the key although we have a certificate.
+        """True if our connection to ``peer`` should switch from the shared key to TLS.
 
-        Once the key is gone, a peer without a certificate could not be reached again.
-        So then the connection stays, unless the peer has shown a certificate.
+        That requires that we have a certificate. We must also be able to reconnect:
+        either we still have the shared key as a fallback, or the peer has shown a
+        certificate on its own connection to us.
         """
         if not self._is_up(peer) or peer not in self._dialers:
             return False
@@ -385,7 +391,8 @@ class TcpLinks:
     def _outgoing_up(self, link: OutgoingLink) -> None:
         assert self._events is not None
         self._outgoing[link.peer] = link
-        if link.peer in self._dialers:  # Otherwise the peer was just forgotten.
+        # The dialer is missing if ``forget(peer)`` was called a moment ago.
+        if link.peer in self._dialers:
             self._dialers[link.peer].reached()
         self._events.on_connected(link.peer)
 
@@ -420,14 +427,14 @@ def source_host(link: IncomingLink) -> str:
 
 
 class Replacement:
-    """Replaces connections that use the shared key once certificates may work.
+    """Moves connections from the shared key to TLS, once we have a certificate.
 
     Connections are ended one by one, and dialled again with TLS first. Invariant: no
     connection is ended until the previous one is back. So a replica never loses all its
     peers at once, whatever is wrong with the certificates.
 
-    ``is_due(peer)`` tells if the peer's connection uses the key although we have a
-    certificate; ``is_up(peer)`` if there is a connection, or none is wanted any more;
+    ``is_due(peer)`` is true if the connection to the peer should move to TLS.
+    ``is_up(peer)`` is true if the peer is connected, or is no longer dialled.
     ``replace(peer)`` ends the connection and dials again.
     """
 

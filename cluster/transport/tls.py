@@ -115,8 +115,9 @@ def _context(protocol: int, tls: Tls, node_id: str) -> ssl.SSLContext:
     context.minimum_version = ssl.TLSVersion.TLSv1_3
     context.check_hostname = False
     context.verify_mode = ssl.CERT_REQUIRED
-    # No partial chains: a certificate makes its holder a member, so it must lead to a
-    # root. The CA file may hold other certificates, which must not be trusted alone.
+    # Do not allow partial chains. A valid certificate makes its holder a member, so its
+    # chain must end at a root certificate in the CA file. Other certificates in that
+    # file, such as intermediates, are not trusted on their own.
     context.verify_flags = ssl.VERIFY_X509_TRUSTED_FIRST
     if protocol == ssl.PROTOCOL_TLS_SERVER:
         # Session tickets are useless, as links are long-lived.
@@ -169,8 +170,9 @@ def _read(path: Path, what: str) -> bytes:
         content = path.read_bytes()
     except OSError as error:
         raise ConfigError(f"{what} {path} cannot be read: {error.strerror}") from error
-    # OpenSSL silently skips a certificate that follows a UTF-8 byte-order mark. That is
-    # tolerated in a CA file with several authorities, since the others may be enough.
+    # If a file begins with a UTF-8 byte-order mark, OpenSSL silently skips its first
+    # certificate. So we reject such a file, unless it is a CA file with several
+    # certificates: the remaining ones may be enough.
     is_hidden = content.startswith(codecs.BOM_UTF8 + _BEGIN)
     is_only = what != _AUTHORITIES or content.count(_BEGIN) == 1
     is_utf16 = content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))

@@ -39,23 +39,24 @@ from cluster.transport.verdicts import (
 # A trial is a handshake that only tests our certificate or key. While either is refused
 # or untested, the pause between trials doubles up to this limit.
 RETRY_MAX_S = 5.0
-# Pause before a peer that closed the connection without a reason is tried again: the
-# peer may have stopped, and not refused us.
+# If a peer closes the connection without a reason, we try once more after this pause.
+# The peer may just have been shutting down, and not refusing our certificate.
 ASK_AGAIN_S = 0.5
 
 
 class Trials:
-    """Runs trial handshakes with the connected peers.
+    """Runs trial handshakes, which test whether the peers accept our credentials.
 
-    ``addresses()`` returns each peer's address; None if the peer is not connected.
+    ``addresses()`` maps each peer to its address, or to None if it is not connected.
 
-    ``knows_trials(peer)`` is false for an older version, which logs each trial as a
-    rejected connection. So such a peer is tried only after a change, and until it
-    accepts us.
+    ``knows_trials(peer)`` is false if the peer runs an older version, which logs each
+    trial as a rejected connection. Such a peer is tested only while we have new
+    credentials to test, or if its last trial has failed.
 
-    ``judged(name, accepted, refused)`` is called after each trial of an offered
-    ``certificate`` or ``key``: which peers accept it, and why others refuse it. The
-    refusal of a key has an empty reason.
+    ``judged(name, accepted, refused)`` is called after each round that has tested new
+    credentials. ``name`` is ``certificate`` or ``key``. ``accepted`` lists the peers
+    that accept them, and ``refused`` maps the peers that refuse them to the reason. For
+    a key, the reason is empty.
     """
 
     def __init__(
@@ -172,10 +173,12 @@ class Trials:
     async def _try(
         self, peer: str, address: Address, ways: Sequence[Way]
     ) -> dict[Way, Trouble | None]:
-        """Test each set of credentials (way) on a peer; map it to its failure or None.
+        """Test our credentials (``ways``) on one peer, and return the result of each.
 
-        Ways that the peer does not support or did not answer are left out. Every
-        offered way is tried; the other ways are tried until one works.
+        A result is the reason for the refusal, or None if the peer accepts. There is no
+        result if the peer did not answer, or does not support that kind of credentials.
+        New credentials are always tested. Credentials that are already in use are
+        skipped once one test has succeeded.
         """
         said: dict[Way, Trouble | None] = {}
         for way in ways:

@@ -26,7 +26,7 @@ OTHER_AUTHORITY = "its authority has the name of one in the CA file, but another
 WRONG_NAME = "it is for another node id"
 WRONG_PURPOSE = "its extended key usage must allow both server and client"
 
-# By X509_V_ERR_…, from OpenSSL's x509_vfy.h.
+# Maps OpenSSL's verification errors (X509_V_ERR_… in x509_vfy.h) to our texts.
 _BY_CODE = {
     2: UNKNOWN_AUTHORITY,
     7: OTHER_AUTHORITY,
@@ -64,7 +64,8 @@ def refused_certificate(why: str, *, is_ours: bool) -> Trouble:
     return Trouble(f"{OURS_REFUSED if is_ours else THEIRS_REFUSED}: {why}", codes, why)
 
 
-# An older version refuses a certificate without an alert.
+# Used when a peer closes a TLS connection during the handshake without a TLS alert.
+# That is how our older versions refuse a certificate.
 SILENTLY_REFUSED = refused_certificate("the log there says why", is_ours=True)
 
 

@@ -83,7 +83,7 @@ class AnswerHead:
     point: bytes = b""
 
     def encode(self) -> bytes:
-        """Return the head; the sealed hello goes after it."""
+        """Return the first bytes of the answer; the encrypted hello follows them."""
         return _head(MessageKind.ANSWER) + self.nonce + self.point
 
 
@@ -142,8 +142,9 @@ def decode_offer(data: bytes) -> Offer:
 
 
 def decode_answer(data: bytes, mode: Mode) -> tuple[AnswerHead, bytes]:
-    """Return the head and the sealed hello. Raises HandshakeFailed, also for an
-    alert.
+    """Split the responder's answer into its unencrypted part and its sealed hello.
+
+    Raises HandshakeFailed if the message is malformed, or is an alert instead.
     """
     kind, cursor = _open_head(data)
     if kind == MessageKind.ALERT:
@@ -164,19 +165,26 @@ def encode_alert(reason: Reason) -> bytes:
 
 
 def encode_yes(content: bytes = b"") -> bytes:
-    """Return an acceptance with its content; to be sealed."""
+    """Return the message that accepts the peer's hello, followed by ``content``.
+
+    The caller must encrypt (seal) the message before sending it.
+    """
     return _YES + content
 
 
 def encode_no(reason: str) -> bytes:
-    """Return a refusal with its reason, cut to REASON_BYTES; to be sealed."""
+    """Return the message that refuses the peer's hello, with the reason.
+
+    The reason is cut to REASON_BYTES. The caller must encrypt (seal) the message.
+    """
     return _NO + reason.encode()[:REASON_BYTES]
 
 
 def decode_judged(data: bytes) -> bytes:
-    """Return the content of an acceptance.
+    """Decode the peer's reply to our hello; return its content if the peer accepts.
 
-    Raises HandshakeFailed, with ``peer_refusal`` for a refusal.
+    Raises HandshakeFailed otherwise. If the peer has refused, the exception's
+    ``peer_refusal`` holds the reason.
     """
     if data[:1] == _YES:
         return data[1:]
