@@ -57,7 +57,8 @@ from registry.client.watching.view import HAND_OVER_S, View
 
 TIMEOUT_S = 10.0
 
-# The tasks of ``keep_registered``. They keep their clients from being collected.
+# The running tasks of ``keep_registered``, each with its client. The references here
+# keep both from being garbage collected.
 _holders: dict[asyncio.Task[None], "AsyncRegistry"] = {}
 
 
@@ -190,7 +191,8 @@ class AsyncRegistry:
             await last_report
 
     async def _disconnect_with_loop(self) -> AsyncGenerator[None, None]:
-        # ``asyncio.run`` closes open generators after all tasks have ended.
+        # This generator closes the connections when ``asyncio.run`` ends: after all
+        # tasks have ended, ``asyncio.run`` closes every open async generator.
         try:
             yield
         finally:

@@ -66,7 +66,8 @@ from registry.client.watching.view import HAND_OVER_S, Change, View
 P = ParamSpec("P")
 T = TypeVar("T")
 
-# The open blocks of ``keep_registered``. They keep their clients from being collected.
+# The context managers that ``keep_registered`` has entered, each with its client. The
+# references here keep both from being garbage collected.
 _blocks: dict[AbstractContextManager[Registered], "Registry"] = {}
 
 _NO_DEPUTY = (
@@ -119,8 +120,8 @@ class Registry:
     (8080, True)
     """
 
-    # Set at the first use in each process, not in ``__init__``, because gevent may
-    # still patch the threading locks until then.
+    # Set at the first use in each process, not in ``__init__``. The LoopThread creates
+    # threading locks, and gevent may monkey-patch these only after ``__init__``.
     _thread: LoopThread
 
     def __init__(

@@ -74,17 +74,20 @@ class Authorization:
     """Provides the Authorization header for requests to the replicas at ``urls``.
 
     The token file is read for each request, so that the token can be replaced while the
-    service runs. If any address is https, the token is never sent by http. A client
-    that moves from http to https names both, and an attacker could otherwise get the
-    token by blocking https.
+    service runs.
+
+    If any address is https, the token is never sent over http. During a migration from
+    http to https, a client lists both kinds of address. An attacker could then block
+    https to make the client send its token in plain text.
     """
 
     def __init__(
         self, urls: Sequence[str], token: str = "", former: Self | None = None
     ) -> None:
-        """Read the token, to notice a mistake early. Raises ValueError.
+        """Read the token now, so that a mistake shows early. Raises ValueError.
 
-        While the file cannot be used, the last token of ``former`` takes its place.
+        If the token cannot be read and ``former``, an earlier Authorization, is given,
+        its last token is used instead of raising.
         """
         logins = dict(map(without_login, urls))
         # The addresses without user and password, so that messages can show them
@@ -128,11 +131,12 @@ class Authorization:
 
 
 class Rotation:
-    """Gives a token file time to get a new secret, so that a wait survives rotation.
+    """A grace period in which a refused request is retried while its token is rotated.
 
-    A replica refuses a blocking request as soon as the request's secret expires, even
-    if the file already has the next secret. If the two secrets do not overlap, the file
-    is written only after the old secret has expired.
+    A replica refuses a blocking request as soon as that request's secret expires, even
+    if the token file already has the next secret. Also, the file may get the next
+    secret only shortly after the old one has expired. In both cases a retry can
+    succeed.
     """
 
     def __init__(self) -> None:
@@ -145,7 +149,10 @@ class Rotation:
         self._until_s = None
 
     def may_be_under_way(self) -> bool:
-        """True if a request whose token was unknown should be sent again."""
+        """True if a request that was refused for an unknown token should be retried.
+
+        That is so during the grace period, and only if the token comes from a file.
+        """
         if self._until_s is None:
             self._until_s = time.monotonic() + NEW_SECRET_S
         is_from_file = file_options.given(FILE_SETTING) or (

@@ -21,8 +21,9 @@ class PerProcess(Generic[T]):
     def __init__(self, make: Callable[[], T]) -> None:
         self._make = make
         self._values: dict[int, T] = {}
-        # A child must not even free its parent's values: closing them would change the
-        # selector and the connections that both processes share.
+        # Keeps the values inherited from the parent process from being garbage
+        # collected. Collecting them would close them, and so change the selector and
+        # the connections that both processes share.
         self._inherited: list[T] = []
 
     def __call__(self) -> T:

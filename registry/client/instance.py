@@ -54,8 +54,9 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True):
     _scheme: str = msgspec.field(default="", name="scheme")
 
     def __post_init__(self) -> None:
-        # Drop a redundant scheme. It would affect equality, and a copy with a new port
-        # would keep it.
+        # Clear ``_scheme`` if the other fields imply the same scheme. Otherwise equal
+        # instances could compare as different, and a copy with another port would keep
+        # the old port's scheme.
         said = self._scheme
         if said and said == scheme_at(self.port, self.metadata, self.health_endpoint):
             msgspec.structs.force_setattr(self, "_scheme", "")
@@ -133,7 +134,7 @@ class ServiceSummary(msgspec.Struct, frozen=True, kw_only=True):
     service_name: str
     instances: int
     healthy: int
-    # If this service is blocked from its name, the service that callers get instead;
-    # otherwise empty. That service belongs to another token and had the name first, in
-    # another letter case or without the port.
+    # If this service is blocked from its name, the name of the service that callers get
+    # instead; otherwise empty. That other service belongs to another token and had the
+    # name first, such as `shop` before `Shop` or before `shop:80`.
     barred_by: str = ""

@@ -59,8 +59,9 @@ class Lookups(ThreadPoolExecutor):
                     future.set_exception(error)
 
         if are_threads_green() and not self._is_green:
-            # The loop was created before the monkey patch, so it would never let a
-            # greenlet run. Run the job inline instead.
+            # gevent or eventlet has turned threads into greenlets since the loop was
+            # created. Such a loop never yields to a greenlet, so a new "thread" would
+            # never run. Run the job right here instead.
             run()
             return future
         running = [one for one in self._started if one.is_alive()]

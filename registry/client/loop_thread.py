@@ -135,8 +135,10 @@ class LoopThread:
         paused.acquire()
         resumed.acquire()
         self._resume = resumed.release
-        # The loop's thread releases ``paused`` and then blocks on ``resumed``. Both run
-        # within one call into C, so the thread keeps the GIL between them.
+        # The loop's thread releases ``paused`` and then blocks on ``resumed``. Both
+        # steps run within one call into C, so the thread keeps the GIL between them.
+        # When this thread runs again, the loop's thread is therefore already blocked,
+        # and does not wait for the GIL when uWSGI forks.
         steps: tuple[Callable[[], object], ...] = paused.release, resumed.acquire
         self._running[0].call_soon_threadsafe(list, map(operator.call, steps))
         paused.acquire(timeout=PAUSE_WITHIN_S)
@@ -148,8 +150,9 @@ class LoopThread:
 
 
 shared = PerProcess(LoopThread)
-# This thread keeps the registrations that need a child process (``Deputy``) but cannot
-# start one. It is idle between heartbeats, so a fork rarely happens while it works.
+# Under uWSGI, a child process normally sends a registration's heartbeats; see
+# ``Deputy``. If that process cannot start, this thread sends them. The thread is idle
+# between heartbeats, so uWSGI rarely forks while it is working.
 never_paused = PerProcess(lambda: LoopThread(may_pause=False))
 atexit.register(lambda: shared().end())
 atexit.register(lambda: never_paused().end())

@@ -22,7 +22,10 @@ def may_fork() -> bool:
 
 
 def stops_threads() -> bool:
-    """Tell if a thread of this process can run only while the program waits for it."""
+    """Tell if uWSGI keeps this process from running a thread in the background.
+
+    Our thread can then run only while the program is waiting for a result from it.
+    """
     server = _server()
     return server is not None and (may_fork() or not server.has_threads)
 

@@ -42,8 +42,8 @@ from registry.client.errors import (
 
 # Timeout of one try at one replica. It is longer than a leader election.
 TRY_S = 3.0
-# Timeout of the first try of a read that delays a call. It is short because the replica
-# may be frozen.
+# Timeout of the first try of a read for which a call to a service is waiting. It is
+# short, so that a frozen replica does not hold up that call for long.
 URGENT_TRY_S = 1.0
 # If a replica has not heard from a leader for this long, the client tries another
 # replica.
@@ -114,9 +114,10 @@ class Asker:
         return self._timeout_s
 
     def sibling(self, *, final_code: str) -> "Asker":
-        """Return an asker for the same client, with a retry budget of its own.
+        """Return a copy of this Asker that has its own retry budget.
 
-        It raises a 503 with ``final_code`` at once, as a refusal.
+        If a replica responds with 503 and the error code ``final_code``, the copy
+        raises Refused at once instead of trying another replica.
         """
         other = copy.copy(self)
         other._budget = RetryBudget()
@@ -161,7 +162,7 @@ class Asker:
         return await self._ask("GET", path, timeout_s=timeout_s)
 
     async def read_extra(self, path: str) -> None:
-        """Send a GET that only tells the registry of a lookup without an instance.
+        """Repeat a failed lookup as a GET, only so that the registry learns of it.
 
         Even the first try is taken from the retry budget, to limit this extra load.
         """
@@ -208,11 +209,13 @@ class Asker:
     async def report(
         self, path: str, body: object, *, to: str = "", is_once: bool = False
     ) -> ReplicaResponse:
-        """POST a body that must not arrive twice, to ``to`` or the current replica.
+        """POST a body that must not arrive twice. Raises Unavailable or Refused.
 
-        Another replica is tried only if the request cannot have been received. With
-        ``is_once`` the registry recognizes repetitions, so the caller may retry. Raises
-        Unavailable or Refused.
+        The request goes to the replica at the URL ``to``, or else to the current
+        replica. Another replica is tried only if the request cannot have been received.
+
+        Pass ``is_once=True`` if the registry recognizes a repetition of this request.
+        Unavailable is then always marked as safe to retry.
         """
         url = to or self.replicas.choose(now_s())[0]
         for left in reversed(range(1 + len(self.replicas))):
@@ -292,12 +295,14 @@ class Asker:
         """Return the response of one replica; None if another one must be tried."""
         kind, is_busy = _kind(path), False
         if url not in self._reasons and len(self._reasons) >= 2 * MAX_REPLICAS:
-            self._reasons.clear()  # Learned replicas come and go.
+            # Limit the size of this dict, as the client may learn ever new addresses.
+            self._reasons.clear()
         try:
             answer = await self._exchange(url, method, path, body, within_s)
         except FAILURES as error:
-            # The deadline may have shortened the last try. Its timeout then says
-            # nothing about the replica, so keep the earlier reason.
+            # If little time was left before the deadline, this try had a shortened
+            # timeout. Missing that timeout says nothing about the replica, so keep the
+            # reason of the replica's earlier failure.
             says_nothing = is_cut_short and isinstance(error, TimeoutError)
             if not says_nothing or url not in self._reasons:
                 self._reasons[url] = self._reason(error, url)
@@ -400,7 +405,9 @@ def _is_done(path: str, answer: ReplicaResponse) -> bool:
 
 
 def _kind(path: str) -> str:
-    """Return the kind of a request, as a replica may shed only some kinds.
+    """Return the kind of a request, which is usually the first segment of its path.
+
+    An overloaded replica may reject only some kinds, so the client backs off by kind.
 
     >>> _kind("/services/billing?zone=b"), _kind("/services?after=web")
     ('services', 'services')

@@ -40,10 +40,10 @@ def unnoted(is_unnoted: bool = True) -> Iterator[None]:
 
 @contextmanager
 def failing_over(fails_over: bool) -> Iterator[None]:
-    """Tell the registry that the reads in this block follow failover policies.
+    """Tell the registry that this client applies the failover policies itself.
 
-    The registry then does not count an empty list as a miss if the service has a
-    failover.
+    This holds for the reads in the block. Normally, a read that finds no instance marks
+    the service as down. These reads do not, if the service has a failover.
     """
     before = _fails_over.set(fails_over)
     try:
@@ -77,8 +77,9 @@ class CallerName:
             )
         # The first service that the client keeps registered.
         self._kept = ""
-        # The service that the client has registered with ``register``. It is empty if
-        # there were several, because the client then registers other programs.
+        # The service that the client has registered with ``register``; None if there is
+        # none. It is empty if the client has registered several services: such a client
+        # registers other programs, so none of the names is its own.
         self._single: str | None = None
         self._pid = os.getpid()
         self.name = self._best_name()

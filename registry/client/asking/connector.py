@@ -16,7 +16,7 @@ from registry.client.asking import uvloop_repair
 
 
 class Connector(aiohttp.TCPConnector):
-    """Remembers each TLS connection until the loop has dropped its protocol."""
+    """A connector that tracks its TLS connections, so ``abort_rest`` can close them."""
 
     def __init__(self, **options: Any) -> None:
         super().__init__(**options)

@@ -82,7 +82,10 @@ class Learning:
         memory: Memory | None,
         is_on: bool,
     ) -> None:
-        """Accept members only from URLs with ``scheme``, and only with that scheme.
+        """Prepare to learn the addresses of the cluster's members.
+
+        ``scheme`` is http or https. A member list counts only if it came from a URL
+        with this scheme, and members with another scheme are ignored.
 
         If ``is_on`` is False, the members are only stored in ``memory``, and never
         used.
@@ -198,14 +201,17 @@ class Learning:
                     await asyncio.wait_for(self._has_failed.wait(), rest_s)
 
     async def _choose(self) -> _Grade:
-        """Test the addresses, and use the learned ones if they beat the given ones.
+        """Probe the addresses, and choose between the configured and the learned ones.
 
-        Return the best grade among the given addresses.
+        The addresses learned from the cluster are used only if one of them has a better
+        grade than every configured address. Return the best grade of a configured
+        address.
         """
         given = max(await asyncio.gather(*map(self._grade, self._replicas.given)))
         urls = self._learned if given < _Grade.READY else []
         grades = await asyncio.gather(*map(self._grade, urls))
-        # Meanwhile a given replica may have named another cluster.
+        # Check ``_learned`` again. During the probes, a configured replica may have
+        # reported a different cluster id, which discards the learned addresses.
         passed = {
             url: grade
             for url, grade in zip(urls, grades, strict=True)

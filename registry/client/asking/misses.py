@@ -12,9 +12,10 @@ from registry.client.asking.asker import Asker
 from registry.client.asking.queries import service_path
 from registry.client.errors import RegistryError
 
-# The wait before each read. It leaves most of the retry budget to other requests. It
-# also gives a starting service time to register, which gives the client its caller
-# name.
+# The wait before each read that reports a failed lookup. These reads spend the retry
+# budget, and the wait leaves most of that budget to other requests. The wait also gives
+# a program that is just starting time to register, so that the read carries the name of
+# the program's service as its caller.
 BEFORE_READ_S = 0.5
 # The pause after all missed services were read once.
 PAUSE_S = 5.0

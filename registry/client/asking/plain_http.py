@@ -58,11 +58,11 @@ def request(
 ) -> tuple[int, bytes]:
     """Send one request; return the status, and the body as ``read`` returns it.
 
-    The replica may be silent for ``timeout_s``. With ``unix_socket`` the request goes
-    through that socket instead of the network. With ``ip_address`` it goes there, and
-    the host of the URL is not looked up; a certificate must still be for that host.
-    ``tls`` is for https; by default the system's authorities are trusted, or those of
-    SSL_CERT_FILE. Raises one of FAILURES.
+    The request fails if the replica sends nothing for ``timeout_s``. With
+    ``unix_socket`` the request goes through that socket instead of the network. With
+    ``ip_address`` it goes to that address, and the host of the URL is not looked up; a
+    certificate must still be for that host. ``tls`` is for https; by default the
+    system's authorities are trusted, or those of SSL_CERT_FILE. Raises one of FAILURES.
     """
     parts = urlsplit(url)
     connect_timeout_s = min(connect_timeout_s, timeout_s)

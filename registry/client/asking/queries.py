@@ -43,8 +43,8 @@ class RouteOptions(TypedDict, total=False):
 
     # A balancing policy, instead of the service's own.
     policy: str
-    # The routing key, such as a user id. The same key gets the same instance, also in a
-    # canary.
+    # The routing key, such as a user id. Calls with the same key stay on one side of a
+    # traffic split, and with ``consistent_hash`` at one instance.
     key: str
     # The caller's zone.
     zone: str
@@ -99,7 +99,7 @@ def _path(
     options: Mapping[str, str],
     conditions: Sequence[tuple[str, str]],
 ) -> str:
-    """Build the path. Empty options are left out, but a condition may be empty.
+    """Build the path. Empty ``options`` are left out, but all ``conditions`` stay.
 
     Raises InvalidRequest for an empty name, because the path would then list all
     services.

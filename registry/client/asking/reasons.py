@@ -38,7 +38,8 @@ def reason(
     >>> reason(ConnectionRefusedError(ECONNREFUSED, ""), "http://registry")
     "nothing listens at port 80; the registry's default port is 8100"
     """
-    # aiohttp wraps the error of the system in texts that repeat the address.
+    # Unwrap the underlying error from aiohttp's exception, whose message would repeat
+    # the address.
     error = getattr(error, "os_error", getattr(error, "certificate_error", error))
     if isinstance(error, TimeoutError):
         return "no answer in time"
@@ -62,7 +63,8 @@ def reason(
     if isinstance(error, socket.gaierror):
         return f"{UNKNOWN_HOST} ({error.strerror})"
     if isinstance(error, OSError):
-        # localhost is ::1, too, and many containers do not have that address.
+        # EADDRNOTAVAIL also means that nothing listens: localhost resolves to ::1, too,
+        # and connecting to ::1 gives this error in a container without IPv6.
         if error.errno in (ECONNREFUSED, EADDRNOTAVAIL):
             return _not_listening(url)
         # asyncio's message repeats the address instead of naming the system error.
@@ -75,7 +77,8 @@ def reason(
 def may_need_certificate(error: BaseException, url: str) -> bool:
     """True if the replica may have refused a client that has no certificate.
 
-    With TLS 1.3 it does so after the handshake, and often without an alert.
+    With TLS 1.3 the replica refuses only after the handshake, and often sends no TLS
+    alert. The client then sees only a broken connection.
 
     >>> may_need_certificate(ConnectionResetError(), "https://registry")
     True

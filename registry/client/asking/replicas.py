@@ -111,10 +111,12 @@ class Replicas:
             self._silent[url] = now_s + STALE_S
 
     def next_to_test(self, url: str, now_s: float) -> tuple[str, ...]:
-        """Return the replicas to probe when ``url`` is slow.
+        """Return the replicas to probe when the replica at ``url`` is slow.
 
-        These are the next replicas in order, as many as the cluster can lose in
-        addition to ``url``.
+        These are the replicas that follow ``url`` in the list. Together with ``url``
+        they make up half of the list, rounded down: with five replicas, one more is
+        probed. If more replicas than that hang, the cluster has lost its majority
+        anyway.
         """
         if url not in self.urls or now_s < self._next_look_s:
             return ()

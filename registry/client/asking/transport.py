@@ -75,7 +75,8 @@ class ReplicaResponse:
     body: bytes
     # ``X-Registry-Index``; 0 without that header.
     index: int = 0
-    # How old the response may be; above 0 if the replica hears no leader.
+    # How stale the data in the response may be. It is above 0 if the replica is not
+    # hearing from a leader.
     age_ms: int = 0
     # The ``Date`` header: the time of the replica.
     date: str = ""
@@ -210,7 +211,9 @@ class HttpTransport:
             ) as response:
                 self._warnings.note("GET", path, response.headers)
                 self._streams[response] = url
-                self._end_streams()  # The address may have gone out of use meanwhile.
+                # The client may have stopped using this replica while the stream was
+                # being opened. If so, close the stream now.
+                self._end_streams()
                 yield response
         except aiohttp.ClientError:
             self._on_failure(url)

@@ -47,8 +47,9 @@ from registry.selection.sliding_window import SlidingWindow
 OVERDUE_S, MAX_OVERDUE = 0.5, 64
 # The ejection time begins at the policy's ``open_ms``, and doubles up to this limit.
 MAX_WAIT_S = 30.0
-# An ejection also lasts this many times as long as the bad call took. Otherwise a
-# caller with a long timeout would spend most of its time in trial calls.
+# An ejection lasts at least this many times as long as the failed or slow call took (up
+# to the policy's ``open_max_ms``). Otherwise a caller with a long timeout would spend
+# most of its time waiting for trial calls.
 REST_RATIO = 2
 # After a suspect instance was compared with its peers, the comparison is not repeated
 # for this long.
@@ -68,7 +69,8 @@ class _Record:
     # The running calls that began after the last success, oldest first.
     waiting: dict[CallState, None] = field(default_factory=dict)
     compared_s: float = -math.inf
-    # When the last call ended, if the caller gave up on it; otherwise infinity.
+    # When the most recent call ended, if the caller gave up waiting for that call.
+    # Otherwise infinity.
     given_up_s: float = math.inf
 
     def overdue(self, now_s: float) -> list[CallState]:
@@ -80,19 +82,21 @@ class _Record:
 class _Ejection:
     wait_s: float
     until_s: float
-    # False while the ejection is based only on overdue calls.
+    # False while the only evidence against the instance is calls that are still waiting
+    # for their responses.
     is_proven: bool
-    # Calls that began after this time are trial calls. A streaming call may outlast
-    # several ejection periods.
+    # When the first trial call began. Every call that began since then counts as a
+    # trial call, even if it is a streaming call that ends several ejection periods
+    # later.
     trial_s: float = math.inf
 
 
 class Avoidance:
     """The client-side breakers of one service. Instances are keyed by ``key_of``.
 
-    Invariant: each instance in ``_ejections`` has a record, and there are at most
-    ``_limit`` of them. Loops run over copies, since the garbage collector may end an
-    abandoned call at any moment.
+    Invariant: ``_ejections`` has at most ``_limit`` instances, and each of them is also
+    in ``_records``. The methods iterate over copies of ``_ejections``, because the
+    garbage collector may end an abandoned call, and so change that dict, at any moment.
     """
 
     def __init__(self, service: str) -> None:
@@ -125,13 +129,20 @@ class Avoidance:
             self._ejections, self.changes_s = dict(kept[: self._limit]), 0.0
 
     def avoided(self, now_s: float) -> dict[str, bool]:
-        """Return the instances to avoid, and whether their routing keys move, too."""
+        """Return the instances that are ejected now, by ``host:port``.
+
+        A value is True if consistent hashing must also avoid the instance, and so move
+        the instance's routing keys to other instances.
+        """
         found = {k: e for k, e in self._ejections.copy().items() if now_s < e.until_s}
         self.changes_s = min((one.until_s for one in found.values()), default=math.inf)
         return {key: one.is_proven for key, one in found.items()}
 
     def begins_row(self, key: str) -> bool:
-        """True at the second consecutive failure, if the instance could be ejected."""
+        """True if the instance has just failed for the second time in a row.
+
+        False if no more instances may be ejected.
+        """
         record, has_room = self._records.get(key), len(self._ejections) < self._limit
         return has_room and record is not None and record.window.consecutive == 2
 
@@ -166,12 +177,18 @@ class Avoidance:
     def _others_respond(self, key: str, call: CallState, since_s: float) -> bool:
         if (record := self._records.get(key)) is None:
             return self._passed_s >= since_s
-        # A caller that makes one call at a time has no successes during a wait.
+        # A caller that makes one call at a time cannot have a success elsewhere while
+        # it waits for this call. So if it gave up on its previous call to this
+        # instance, too, count the successes since then.
         since_s = min(since_s, record.given_up_s)
         return call in record.waiting and self._passed_s >= since_s
 
     def ended(self, key: str, call: CallState, now_s: float) -> None:
-        """Judge a call by its ``meaning``, and set ``has_hung`` and ``is_excused``."""
+        """Record a call that has ended, and eject or readmit its instance if necessary.
+
+        ``call.meaning`` must be set. This sets ``call.has_hung`` and
+        ``call.is_excused``.
+        """
         is_good = call.meaning in PASSED
         is_timeout = call.outcome == "timeout" and not call.status
         if call.meaning == "given_up":
@@ -197,9 +214,12 @@ class Avoidance:
         record.given_up_s = now_s if is_given_up else math.inf
         if call.has_hung or call.meaning == "failed":
             if not call.is_reached:
-                return  # The class ``Unreachable`` avoids this instance.
+                # The connection failed. The class ``Unreachable`` handles that case.
+                return
             if compares(self._settings):
-                # In an overload, successes take nearly as long as timeouts.
+                # A timeout points to an overload, not to a fault of the instance, if
+                # the instance has completed another call meanwhile and successful calls
+                # take nearly as long as the timeout.
                 is_busy = is_timeout and has_responded and not call.has_hung
                 call.is_excused = is_busy or record.keys.excuses(call.key, now_s)
             if not call.is_excused:
@@ -262,7 +282,7 @@ class Avoidance:
             _log.warning("Avoiding %s of %s: %s", key, self._service, reason)
 
     def _readmit(self, key: str) -> bool:
-        """End an ejection. Return True if it was based on more than overdue calls."""
+        """End an ejection. Return its ``is_proven``, or False if there was none."""
         ejection, self.changes_s = self._ejections.pop(key, None), 0.0
         if is_proven := bool(ejection and ejection.is_proven):
             _log.info("Calling %s of %s again", key, self._service)

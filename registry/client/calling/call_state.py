@@ -14,10 +14,12 @@ from registry.client.calling.outcomes import NOT_CONNECTED, SUCCESS
 from registry.client.instance import Instance
 from registry.selection.results import Meaning
 
-# A server may close the connection of a caller that pauses for this long.
+# If the caller stops sending or reading for this long, the server may close the
+# connection. Such a failure is not counted against the instance.
 LONG_PAUSE_S = 2.0
-# A body counts as stalled after twice its longest gap so far, or after this time if
-# that is shorter.
+# When a caller gives up waiting for more of a response body, the body counts as stalled
+# if the wait was at least this long, or at least twice as long as the longest earlier
+# wait for a chunk.
 STALLED_S = 1.0
 
 
@@ -74,11 +76,14 @@ class CallState:
         self.answered_s = time.monotonic()
 
     def pause(self) -> None:
-        """Record that the request waits for its caller."""
+        """Record that the upload is waiting for the caller to supply more data."""
         self.waits_for_caller, self._paused_s = True, time.monotonic()
 
     def resume(self) -> None:
-        """Record progress. A long upload must not make its instance look slow."""
+        """Record that the upload has made progress, and restart the latency clock.
+
+        Otherwise a long upload would make the instance look slow.
+        """
         now_s = time.monotonic()
         if self.waits_for_caller:
             self.has_paused |= now_s - self._paused_s >= LONG_PAUSE_S

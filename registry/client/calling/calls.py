@@ -58,7 +58,8 @@ from registry.selection.results import (
 )
 from registry.selection.retries import ExpectedRetries
 
-# A call that has no response after this time counts as given up.
+# A call that has no response after this time is reported as if its caller had given up,
+# although the call keeps running.
 HANGS_S = 30.0
 # A call is overdue after OVERDUE_S without a response. The client then reads the
 # service's list again, as the instance may have moved. It looks for overdue calls every
@@ -66,14 +67,16 @@ HANGS_S = 30.0
 OVERDUE_S, OVERDUE_EVERY_S = 1.0, 0.5
 # Each called service is watched. Beyond this number, the longest unused view is closed.
 MAX_VIEWS = 1_000
-# The most names that are looked up concurrently. The retry budget lets this many
-# lookups switch to another replica.
+# The most names that are looked up concurrently. If their replica fails, the retry
+# budget is large enough for this many lookups to retry at another replica.
 MAX_LOOKUPS = 12
-# How long to wait before a name without instances is looked up again: if the name has a
-# view, and if it has none.
+# How long to wait before a name without instances is looked up again. LOOK_AGAIN_S
+# applies if the client watches that service, and UNKNOWN_AGAIN_S if it does not.
 LOOK_AGAIN_S, UNKNOWN_AGAIN_S = 5.0, 1.0
-# How long a call waits for the lookup of other spellings of a watched name: if the
-# service has instances, and if it has none.
+# A URL may have lost the letter case of a name. So even if a service of that name is
+# already watched, a call first asks the registry for other spellings (`Shop` for
+# `shop`). The call waits for the result for at most SPELLING_S, or for EMPTY_SPELLING_S
+# if the watched service has no instances.
 SPELLING_S, EMPTY_SPELLING_S = 1.0, 0.2
 NOT_PERMITTED = 403
 CASE_NOTE = (
@@ -104,8 +107,8 @@ class Call(CallState):
     # True for a trial call. Its instance is ejected by the circuit breaker, and
     # therefore not listed.
     is_trial = False
-    # ``is_first`` is False for a retry. A first try has the hash of its routing key if
-    # the service has several versions.
+    # ``is_first`` is False for a retry. ``key_hash`` is the hash of the routing key. It
+    # is set only for a first try, and only if the service has several versions.
     is_first, key_hash = True, 0
     # What was already reported when the call had waited for ``HANGS_S``.
     # ``was_compared``: it was counted as given up in its version's statistics.
@@ -138,8 +141,8 @@ class Calls:
         self._beginning: dict[object, asyncio.Task[View]] = {}
         self._lookups = asyncio.Semaphore(MAX_LOOKUPS)
         self._kept: set[str] = set()
-        # Once this many watched services have no instances, the client stops watching
-        # further unknown service names from URLs.
+        # Once this many watched services have no instances, a name in a URL is watched
+        # only if the registry knows that service.
         self.max_empty_views = MAX_VIEWS
         # In an application, the HTTP library's instrumentation makes the CLIENT span.
         self.span_kind = "INTERNAL"
@@ -175,7 +178,8 @@ class Calls:
         except Refused as error:
             if error.status != 404:
                 raise
-            # Either the URL is wrong, or it is a replica of 0.1.0.
+            # Either the URL is wrong, or the replica runs release 0.1.0, which has no
+            # ``/access``. A request for ``/services`` tells which.
             await self._source.asker.look("/services", timeout_s=timeout_s)
 
     def keep(self, name: str) -> None:
@@ -218,7 +222,7 @@ class Calls:
         return view if time.monotonic() < again_s else None
 
     async def close(self) -> None:
-        """Forget all views; the feed closes them."""
+        """Forget all views. Closing them is left to the feed that updates them."""
         self._views.clear()
         if self._overdue_timer is not None:
             self._overdue_timer.cancel()
@@ -240,7 +244,8 @@ class Calls:
             beginning = asyncio.create_task(begin(key), name=f"watch {key}")
             self._beginning[key] = beginning
             beginning.add_done_callback(lambda _: self._beginning.pop(key, None))
-            # If all callers have left, asyncio would log the error.
+            # Retrieve the task's exception. Otherwise asyncio would log it as never
+            # retrieved if all callers have stopped waiting.
             beginning.add_done_callback(lambda t: t.cancelled() or t.exception())
         await asyncio.wait([beginning], timeout=min(wait_s, asker.timeout_s))
         if not beginning.done():
@@ -310,7 +315,8 @@ class Calls:
     def _remember(self, wanted: UrlName, view: View) -> View:
         self._refused.pop(wanted, None)
         if wanted not in self._found and len(self._found) >= 4 * MAX_VIEWS:
-            # Evict the newest entry, so that a flood of spellings evicts only itself.
+            # Evict the newest entry, not the oldest. A flood of different spellings
+            # then replaces only its own entries, and the older names stay cached.
             self._found.popitem()
         self._found[wanted] = view.name, time.monotonic() + LOOK_AGAIN_S
         return view
@@ -327,8 +333,9 @@ class Calls:
             if is_plain and await self._has_instances(wanted.name):
                 return await self.view(wanted.name)
             name = await self._registered_name(wanted)
-            # A name that is requested repeatedly may be a stopped service, so let the
-            # registry record this read.
+            # A name that was not found before and is requested again is probably no
+            # typo, but a stopped service. So let the registry record this client as its
+            # caller.
             if self._has_room(name) or await self._source.exists(
                 name, is_noted=is_repeated
             ):
@@ -342,7 +349,7 @@ class Calls:
         raise NoInstance(f"{name} has no healthy instance", code="no_instance")
 
     def _has_room(self, name: str) -> bool:
-        """Tell if a name gets a view even if no such service exists."""
+        """Tell if the limits allow watching this name even if it is no service."""
         if name in self._views or name.lower() in self._kept:
             return True
         empty = sum(not view.instances for view in self._views.values())
@@ -388,8 +395,11 @@ class Calls:
     ) -> Iterator[Call]:
         """Pick an instance, and count the outcome of the ``with`` block.
 
-        ``wait_s``: see ``View.choose``; a task calls ``View.await_hand_over`` instead.
-        Raises NoInstance. It may be called from any thread.
+        ``wait_s`` is how long the thread may block while the requested tags, such as
+        ``leader``, move to another instance. Async code must not block, so it awaits
+        ``View.await_hand_over`` beforehand instead.
+
+        Raises NoInstance. Any thread may call this method.
         """
         for option in choice:
             if option not in Choice.__optional_keys__:
@@ -484,11 +494,12 @@ class Calls:
         return isinstance(exclude, Tried) or self._retries.take(addresses_of(exclude))
 
     def _count_hanging(self) -> None:
-        """Count calls that may never end as given up.
+        """Report the calls that have waited for ``HANGS_S``, as they may never end.
 
-        The statistics of the version count such a call again only if it fails. If late
-        successes counted, a canary would lack them at first, and its long polls would
-        look worse.
+        The statistics that compare versions count such a call as given up. If the call
+        succeeds later, they do not count it again. The reason is long polls: an old
+        version would already have many late successes while a new canary had none yet,
+        so the canary would look worse. A late failure does count.
         """
         now_s = time.monotonic()
         self._next_look_s = now_s + HANGS_S / 10
@@ -524,8 +535,9 @@ class Calls:
         except NoInstance:
             view.on_failure(view.name)
             if tags and view.instances:
-                # The service has instances, but none fits this call's tags. Do not
-                # report that as a failure of the service; the registry does the same.
+                # The service has instances, but none has this call's tags. Do not
+                # report that as a failure of the service. The registry does not count
+                # it as a failure in its own picks, either.
                 raise
             self._source.misses.add(view.name)
             self._reporter.count(view.name, NO_INSTANCE, "error")
@@ -547,14 +559,22 @@ class Calls:
 
 
 def _is_callers_fault(call: Call) -> bool:
-    """True if a call failed while waiting for its caller, or after a long pause."""
+    """True if the caller's own slowness, not the instance, explains the failure.
+
+    Either the instance was waiting for more of the upload, or the caller had made a
+    long pause in sending or reading.
+    """
     if call.outcome in (RESET, "error"):
         return call.has_paused or not call.status
     return call.waits_for_caller
 
 
 def _reported(call: Call, outcome: str, meaning: Meaning) -> str:
-    """Return the outcome for a report that has no status."""
+    """Return the outcome to report for a call whose meaning is not ``ok``.
+
+    The report carries no HTTP status, so the outcome alone must tell the registry
+    whether the call has failed.
+    """
     if meaning == "given_up" and not call.was_hung:
         return HUNG if call.has_hung else GIVEN_UP
     if meaning != "failed":

@@ -21,7 +21,9 @@ from registry.catalog.limits import NAME_PATTERN, NAME_RULE
 from registry.client.errors import InvalidRequest
 from registry.names.remote_names import SUFFIX_PATTERN, is_remote
 
-# Two pages are normal: one for each letter case of the first letter.
+# The search for a name's spellings reads at most MAX_PAGES pages of PAGE service names.
+# It usually needs two: one for the spellings that begin with a capital, and one for
+# those that begin with a lower-case letter.
 PAGE, MAX_PAGES = 100, 20
 _QUOTED = re.compile("%[0-9A-Fa-f]{2}")
 
@@ -34,7 +36,7 @@ class UrlName:
     """The name of a service in a URL."""
 
     name: str
-    # False if upper case may have been lost on the way.
+    # False if an HTTP library may have converted the name to lower case.
     is_exact: bool
     # The name ends like ``:8080``, which may be a port or a part of the name.
     has_port: bool = field(default=False, repr=False)
@@ -47,8 +49,9 @@ class UrlName:
 def url_name(host: str, *, keeps_case: bool = False, login: str = "") -> UrlName:
     """Parse the part of a URL that names the service.
 
-    A quoted letter keeps its case in every HTTP library. Raises InvalidRequest if there
-    is no name, or if anything but tags follows it. ``login`` precedes the name.
+    HTTP libraries convert that part to lower case, but a percent-encoded letter keeps
+    its case. ``login`` is the user and password that precede the name in the URL.
+    Raises InvalidRequest if there is no name, or if anything but tags follows the name.
 
     >>> url_name("orderservice")
     UrlName(name='orderservice', is_exact=False)
@@ -103,7 +106,8 @@ def quoted(name: str) -> str:
     ('%4Frder%53ervice', '%6Frders%3Aeu')
     """
     letters = [sign for sign in name if sign.isalpha()]
-    # One quoted letter is enough to say that the case counts.
+    # Percent-encode every capital. If there is none, encode the first letter: any
+    # encoded letter tells ``url_name`` that the letter case is exact.
     kept_by = [sign for sign in letters if sign.isupper()] or letters[:1]
     return "".join(
         f"%{ord(sign):02X}" if sign in kept_by or sign in ":@" else sign
@@ -128,12 +132,14 @@ async def alike(name: str, read: ReadNames) -> list[str]:
 
 
 def _before(name: str) -> str:
-    """Return a text that is sorted before ``name``, with few names between them."""
+    """Return a string that sorts just before ``name``, to start a page of names at."""
     return f"{name[:-1]}{chr(ord(name[-1]) - 1)}~"[:255]
 
 
 def _next_spelling(name: str, after: str) -> str:
-    """Return the first spelling of ``name`` that is sorted after a text, or "".
+    """Return the first upper/lower-case variant of ``name`` that sorts after ``after``.
+
+    Return "" if there is none.
 
     >>> [_next_spelling("ab", after) for after in ("AB", "Zoo", "ab")]
     ['Ab', 'aB', '']

@@ -14,15 +14,16 @@ IGNORED = "ignored"
 # The caller gave up on a call that had hung, or on one that had not. Only batched
 # reports have these outcomes.
 HUNG, GIVEN_UP = "hung", "given_up"
-# A timeout that took far longer than successes do, so it was no long poll.
+# A call that timed out after waiting far longer than successful calls take. It counts
+# as hung, and not as a long poll.
 HUNG_TIMEOUT = "hung_timeout"
 # No connection was made, so the instance has not received the request.
 NOT_CONNECTED = "connect_error"
 # The connection broke, so the instance may have received the request.
 RESET = "reset"
 _BY_NAME = {
-    # These take precedence over "Timeout", as the instance has not received the
-    # request.
+    # Some of these classes inherit from a general timeout class, but they count as
+    # failed connections, because the instance has not received the request.
     "ConnectTimeout": NOT_CONNECTED,
     "ConnectTimeoutError": NOT_CONNECTED,
     "ConnectionTimeoutError": NOT_CONNECTED,
@@ -95,7 +96,10 @@ def _of_last_try(error: BaseException) -> BaseException:
 
 
 def ends_a_wait(error: BaseException) -> bool:
-    """Tell if a call was cancelled, and not while it waited for the caller's pool."""
+    """True if the error is a cancellation of a call that waited for its instance.
+
+    False if the call was still waiting for a free connection of the caller's own pool.
+    """
     if type(error).__name__ not in _CANCELLATIONS:
         return False
     frames = walk_tb(error.__traceback__)

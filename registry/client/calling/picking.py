@@ -8,7 +8,8 @@ from registry.client.instance import Instance
 from registry.names.addresses import canonical_host, host_port
 
 ROUND_ROBIN = "round_robin"
-# An instance that restarts gets its share of the calls again after this time.
+# How long an instance is avoided after a connection to it has failed. An instance that
+# has restarted meanwhile then gets calls again.
 AVOIDED_S = 10.0
 MAX_AVOIDED = 1_000
 
@@ -18,7 +19,7 @@ Tags = tuple[str, ...]
 
 
 class _Default(str):
-    """A default string that ``is`` distinguishes from an equal string of a caller."""
+    """Marks a default argument, so that ``is`` tells it from an equal plain string."""
 
 
 # Round robin, unless the service's policy names another algorithm.

@@ -34,7 +34,8 @@ from registry.client.instance import Instance
 from registry.names.addresses import NO_INSTANCE
 from registry.selection.results import Meaning, key_hash_of
 
-# A report is due this long after the first call, or after an instance's failure.
+# A report is due SUCCESS_S after the first unreported call, or FAILURE_S after a call
+# to an instance has failed.
 SUCCESS_S = 5.0
 FAILURE_S = 0.25
 # If calls to more instances than this are unreported, the report is due after FAILURE_S
@@ -45,13 +46,13 @@ MAX_INSTANCES = 400
 MAX_WAITING_INSTANCES = 10_000
 # A larger report is sent in parts. A replica takes 1,000 entries and 256 KiB at once.
 MAX_ENTRIES, MAX_BODY_BYTES = 1_000, 128 * 1024
-# The most latency samples in one report: per instance, and in total for MAX_INSTANCES
-# instances.
+# A report has at most MAX_SAMPLE latency samples per instance. If it covers many
+# instances (up to MAX_INSTANCES), they share a total of MAX_SAMPLES.
 MAX_SAMPLE, MAX_SAMPLES = 32, 2_000
 # The registry refuses a report that contains a longer latency.
 MAX_LATENCY_S = 86_400.0
-# The report field that counts each failed outcome. Other failures are not the
-# instance's fault.
+# Maps each failed outcome to the field of the report that counts it. An outcome that is
+# not listed here does not count against the instance.
 _FIELDS = {
     "error": "error",
     "reset": "error",
@@ -122,7 +123,8 @@ class Counts(msgspec.Struct, omit_defaults=True):
     # The hash of the routing key if all these calls had the same key; otherwise 0.
     key_hash: int = 0
     sample_ms: list[float] = []
-    # Never empty, because an empty list would mean that all calls were first tries.
+    # The default is one group of 0 calls, and not an empty list. The registry would
+    # take an empty list to mean that all calls were first tries.
     first_tries: tuple[FirstTries, ...] = msgspec.field(
         default_factory=lambda: (FirstTries(0),)
     )
@@ -148,8 +150,8 @@ class _InstanceCounts:
     """
 
     before: Counts
-    # The routing key shared by all calls, and the key shared by the calls in ``since``.
-    # Each is empty if the calls had different keys.
+    # ``key`` is the routing key if all calls had the same one, and otherwise empty.
+    # ``since_key`` is the same for the failures since the last success.
     key: str
     since_key: str = ""
     since: Counts | None = None
@@ -392,7 +394,8 @@ class Reporter:
             await self._asker.report("/report", {"reports": counts})
         except RegistryError as error:
             _log.debug("A report of calls was not accepted: %s", error)
-            # If only a part is refused, the transport logs the replica's warning.
+            # Warn once if the token lacks the permission to report. If the replica
+            # refuses only some entries, it sends a warning, which the transport logs.
             lacks_right = isinstance(error, Refused) and error.status == 403
             if lacks_right and not self._has_warned:
                 self._has_warned = True

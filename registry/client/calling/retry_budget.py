@@ -19,7 +19,10 @@ class RetryBudget:
             self._saved_pct = min(self._saved_pct + pct, 100 * MAX_SAVED)
 
     def withdraw(self, pct: int) -> bool:
-        """Take one retry; return False if none is left, or the budget is 0."""
+        """Take one retry; return False if none is left, or if ``pct`` is 0.
+
+        ``pct`` is the policy's retry budget, in percent of the requests.
+        """
         with self._lock:
             if not pct or self._saved_pct < 100:
                 return False

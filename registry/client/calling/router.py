@@ -72,7 +72,7 @@ _NOBODY: frozenset[str] = frozenset()
 _CUT_OFF = {state.value: model.Breaker(state, "", 0, 0) for state in model.CUT_OFF}
 _ring_of = lru_cache(maxsize=256)(Ring)
 
-# A balancer, its candidates, and the instances in the order of the candidates.
+# A balancer, the pool that it picks from, and the pool's instances in the same order.
 _Side = tuple[BalancingPolicy, Pool, list[Instance]]
 
 
@@ -112,7 +112,8 @@ class Router:
         # True if the service has no policy for picks.
         self.is_plain = True
         self._defaults = USUAL
-        # False from a change of the service until the next pick applies it.
+        # False if the service has changed and the pools are not yet rebuilt. The next
+        # pick rebuilds them.
         self._is_current = False
         self._random = random
         # The calls in progress, by ``key_of``.
@@ -123,20 +124,23 @@ class Router:
         # The value is True if their routing keys move to other instances, too.
         self._sick: dict[str, bool] = {}
         self._chooser = Chooser(random, lambda _: False)
-        # Retries have separate balancers. If they shared the round robin, a failing
-        # instance would always be next.
+        # Retries have separate balancers. If first tries and retries advanced the same
+        # round robin, then with two instances every first try would go to the failing
+        # one, and every retry to the other.
         self._pools, self._retry_pools = (
             ServicePools(name, since_s=self._since_s, random=random, load=self._load)
             for _ in range(2)
         )
         # The cached lanes, by split, share, balancing policy, zone and tags.
         self._lanes: dict[tuple[Split, int, str, str, Tags], _Lane] = {}
-        # The cached lanes again, by group of instances and balancing policy. A balancer
-        # must always get the same pool object, so equal groups share a lane.
+        # The same cached pools (lanes), keyed by group of instances and balancing
+        # policy. A balancer must always get the same pool object, so all picks from one
+        # group share one lane.
         self._group_lanes: dict[tuple[Group, str], _Lane] = {}
         self._keys: dict[tuple[Destination, ...], set[str]] = {}
         self._entries: dict[str, Entry] = {}
-        # A cache by ``id(entry)``: the entry, its address, and its instances as models.
+        # Caches the conversion of entries to ``model.Instance``. It maps ``id(entry)``
+        # to the entry, its address, and its converted instances.
         self._models: dict[int, tuple[Entry, str, tuple[model.Instance, ...]]] = {}
         self._failed: list[Instance] = []
         self._avoided = _NOBODY
@@ -166,7 +170,11 @@ class Router:
         attributes: Mapping[str, object] | None,
         tags: Tags,
     ) -> Instance | None:
-        """Pick from a call's first destination; None if ``pick_from`` must decide."""
+        """Pick an instance for a call from the cached pools. This is the fast path.
+
+        Return None if the caller must use the slower ``pick_from``, as for most
+        retries.
+        """
         if not self._is_current:
             self._adopt()
         if policy is not BY_POLICY or key:
@@ -258,9 +266,9 @@ class Router:
         share = first.split.draw(key, self._random)
         owner = None
         group = first.first_group(share) if policy in NEED_KEYS else None
-        # Find the instance that now owns the routing key. Skip this if the group only
-        # fills in for an empty share of the split: it loses those keys anyway when that
-        # share has an instance again.
+        # Find the instance to which the routing key hashes now. Skip this if the call's
+        # share of the traffic split has no instance and another group takes its calls:
+        # the key returns to its own share as soon as any instance there recovers.
         if group and group.share == share:
             owner = self.pick_from(
                 first,
@@ -272,7 +280,8 @@ class Router:
                 is_repeated=False,
             )
         is_zoned = bool(call.zone) and first.policy.balancing.zone is not ZoneUse.IGNORE
-        # If the zone has no instance, the calls leave it anyway, or use a failover.
+        # Restrict the trial call to the caller's zone only if that zone has an
+        # instance. Otherwise ordinary calls go to other zones or to a failover, too.
         nearest = ((g.near or g.instances)[0].registration for g in first.groups(0))
         is_zoned &= any(one.zone == call.zone and not one.datacenter for one in nearest)
 
@@ -322,8 +331,9 @@ class Router:
             self._unreachable.discard(instance)
         self._pools.released(key)
         self._retry_pools.released(key)
-        # Tell the lanes' balancers too, because the pools of a large service may keep
-        # fewer balancers than there are lanes.
+        # Also tell the balancers of the cached lanes that the call has ended. In a
+        # large service, a lane may still use a balancer that ``ServicePools`` has
+        # dropped.
         for lane in self._group_lanes.values():
             for side in (lane.near, lane.far):
                 if side is not None:
@@ -343,10 +353,11 @@ class Router:
             self._skip_turn(key)
 
     def _skip_turn(self, key: str) -> None:
-        """Advance the balancers by one pick, so that periodic bad calls move on.
+        """Make the balancers skip one pick, to break a repeating pattern of bad calls.
 
-        If every fifth call is bad, round robin over five instances would send all bad
-        calls to the same instance.
+        If every fifth request fails wherever it goes, round robin over five instances
+        would send all of those requests to the same instance, and get that instance
+        ejected.
         """
         for lane in self._group_lanes.values():
             for balancer, candidates, _ in filter(None, (lane.near, lane.far)):
@@ -363,7 +374,10 @@ class Router:
     def _sick_among(
         self, pool: Pool, left_out: frozenset[str], policy: str
     ) -> frozenset[str]:
-        """Return the sick instances to avoid, at most half of those not left out."""
+        """Return the pool's instances to avoid because this client has ejected them.
+
+        The result has at most half of the instances that remain without ``left_out``.
+        """
         found = [
             key
             for key, moves_keys in self._sick.items()
@@ -385,7 +399,10 @@ class Router:
         return policy
 
     def _excluded(self, exclude: Collection[str], avoids: bool) -> frozenset[str]:
-        """Return the keys of the instances to leave out."""
+        """Return ``host:port`` of each instance that a pick must leave out.
+
+        With ``avoids``, these include the instances that were recently unreachable.
+        """
         if avoids:
             self._update_avoided()
         avoided = self._avoided if avoids else _NOBODY
@@ -397,7 +414,11 @@ class Router:
         return avoided | {key_of(entry.instance) for entry in entries if entry}
 
     def _update_avoided(self) -> None:
-        """Recompute the keys of the unreachable instances that are still unchanged."""
+        """Set ``_avoided`` to the instances that were recently unreachable.
+
+        An instance is no longer avoided if its entry in the list has changed since
+        then.
+        """
         failed = self._unreachable.present(time.monotonic())
         if failed is not self._failed:
             self._failed, before = failed, self._avoided
@@ -418,7 +439,7 @@ class Router:
     def _next_on_ring(
         self, policy: str, key: str, zone: str, exclude: Collection[str]
     ) -> Instance | None:
-        """Pick where the key would hash if the excluded instances had left.
+        """Pick the instance that owns the routing key once ``exclude`` is left out.
 
         This is only for services without a policy.
         """
@@ -445,7 +466,10 @@ class Router:
     def _sides(
         self, pool: PickPool, policy: str, left_out: frozenset[str]
     ) -> Iterator[_Side]:
-        """Yield the caller's zone and then the others, if they have instances left."""
+        """Yield a balancer and its candidates for the caller's zone, then for the rest.
+
+        A part of the pool is skipped if all its instances are left out or ejected.
+        """
         for side in filter(None, (pool.near or pool, pool.far)):
             balancer, candidates = self._pools.balancer(side, policy)
             if self._sick:
@@ -554,7 +578,11 @@ def attributes_of(
     headers: Headers | None,
     attributes: Mapping[str, object] | None,
 ) -> dict[str, str]:
-    """Return the attributes of a call. ``wanted``: see ``Router.headers``."""
+    """Return the attributes of a call, by which the policy's routes match it.
+
+    ``wanted`` maps the lower-case name of each header that a route uses to the name of
+    that header's attribute.
+    """
     known = {}
     if wanted and headers is not None:
         for name, value in headers.items():

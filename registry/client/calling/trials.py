@@ -45,8 +45,9 @@ REQUEST_EACH_S = 0.25
 NO_PERMIT_PAUSE_S = 2.0
 # The pause if the replica is too old for permits, or the token may not report.
 REFUSED_PAUSE_S = 60.0
-# A client is quiet if the gap between two calls exceeds QUIET_GAP_S. It then waits for
-# QUIET_WAIT_GAPS gaps, and asks for a permit AHEAD_S before each expected call.
+# A client is quiet if the gap between two calls exceeds QUIET_GAP_S. A quiet client
+# asks for permits only when the half-open instances have not changed for
+# QUIET_WAIT_GAPS such gaps. It then asks AHEAD_S before it expects its next call.
 QUIET_GAP_S, QUIET_WAIT_GAPS, AHEAD_S = 3.0, 4, 1.5
 # A trial call must begin within this fraction of its permit's lifetime.
 USABLE_PART = 2 / 3
@@ -193,11 +194,12 @@ class Trials:
         *,
         is_slow: bool,
     ) -> None:
-        """Report a trial call.
+        """Report the outcome of a trial call.
 
-        A report that names the permit cannot say "slow" or "hung", and is ignored after
-        the permit has expired. Slow, hung and late calls are therefore reported by
-        address, as are calls that mean nothing to a breaker.
+        Normally the report names the permit. But such a report cannot say "slow" or
+        "hung", and the replica ignores it once the permit has expired. So slow, hung
+        and late calls go into the regular batched report, which names the instance by
+        its address. So do calls that the caller cancelled or gave up.
         """
         with self._lock:
             self._services[view].busy.discard(key_of(permit.instance))
@@ -251,7 +253,8 @@ class Trials:
 
     async def _report(self, ended: _Ended) -> None:
         view, permit, outcome, _, first = ended
-        # Send no latency: the replica would judge it by the policy, not by ``slow_s``.
+        # Send no latency. The replica would compare it with the policy's ``slow_ms``,
+        # but the caller may have set its own threshold with ``slow_s``.
         body: dict[str, object] = {"pick": permit.pick, "outcome": outcome}
         if first and first.key_hash:
             body["key_hash"] = first.key_hash
@@ -259,8 +262,8 @@ class Trials:
             body["status"] = first.status
         await self._asker.report("/report", body, to=permit.url, is_once=True)
         if outcome == SUCCESS:
-            # Ask for the next permit now. Otherwise only every second call could be a
-            # trial call.
+            # Ask for the next permit now. Otherwise the next call would find no permit
+            # and only request one, so only every second call could be a trial call.
             with self._lock:
                 self._wanted.setdefault(view, [permit.instance])
 

@@ -71,7 +71,8 @@ class ServiceSession:
         self._options = checked(options)
         self._is_own = session is None
         if session is None:
-            # Send cookies back as they came, without added quotes, to other hosts too.
+            # aiohttp would add quotes to some cookie values. Turn that off, also for
+            # URLs that name no service, so that cookies go back as they were received.
             jar = aiohttp.CookieJar(quote_cookie=False)
             session = aiohttp.ClientSession(cookie_jar=jar)
         uvloop_repair.repair(session.connector)
@@ -149,7 +150,9 @@ class ServiceSession:
                     # Reading the body failed.
                     if error is response.content.exception():
                         call.outcome = outcome_of(error)
-                        call.read_began()  # aiohttp may raise without a wait.
+                        # aiohttp may raise without having waited for data, so no read
+                        # may be on record. Record one that begins and ends now.
+                        call.read_began()
                         call.read_ended()
                     raise
 
@@ -219,7 +222,8 @@ class ServiceSession:
             hint=target.name.hint,
             began_s=began_s,
         )
-        # As in the other libraries, a URL with tags has cookies of its own.
+        # The name under which the cookies are stored. As with httpx and requests,
+        # `registry://db;tag=leader` does not share cookies with `registry://db`.
         owner = ";".join((view.name, *target.name.tags))
         async with attempts:
             while True:
@@ -295,8 +299,8 @@ def _is_retried(error: Exception, hop: Hop, attempts: Attempts) -> bool:
     is_closed = is_reset or isinstance(error, aiohttp.ServerDisconnectedError)
     if is_closed and hop.call.waits_for_caller:
         # The instance closed the connection while it waited for more of the upload.
-        # ``resume`` records whether the caller had paused for long; only then is the
-        # failure not counted against the instance.
+        # ``resume`` records whether the caller had made a long pause. If so, the
+        # failure is the caller's fault; if not, it counts against the instance.
         hop.call.resume()
     return attempts.failed(outcome_of(error))
 

@@ -49,8 +49,8 @@ class Hop:
     def cookies_for(self, url: URL) -> str:
         """Return the Cookie header for a path of the instance."""
         cookies = self._jar.filter_cookies(self._of_service(url))
-        # Send each value as it was received. The jar adds or removes quotes, and
-        # gateways then lose the session.
+        # Send each cookie value exactly as it was received. The jar adds or removes
+        # quotes, and a gateway then no longer recognizes its session cookie.
         received = {
             (one.key, one.value): one.coded_value
             for one in (self._jar if cookies else ())

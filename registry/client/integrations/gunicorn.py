@@ -100,7 +100,8 @@ class _Helper:
         self._is_refused = False
         self._service_id = ""
         self._had_successor = False
-        # After TERM: when the instance leaves, and when gunicorn stops at the latest.
+        # Set when SIGTERM arrives: the time at which the instance deregisters, and the
+        # time at which gunicorn stops even if the helper has not ended.
         self._leave_at_s = self._stop_at_s = math.inf
         # gunicorn has no hook in its main loop, and none before it stops its workers.
         self._manage, server.manage_workers = server.manage_workers, self._on_turn
@@ -118,9 +119,9 @@ class _Helper:
                 self._start()
             except OSError as error:
                 self._server.log.error("The registry's helper cannot start: %s", error)
-        # If the new master of an upgrade (USR2) has exited, a service id that both
-        # masters used is still registered with that master's options. So register
-        # again.
+        # On SIGUSR2, gunicorn starts a second master for an upgrade. If that new master
+        # has exited again, and both used the same service id, the registry still has
+        # the new master's options under that id. So register again.
         is_rolled_back = self._had_successor and not self._server.reexec_pid
         self._had_successor = bool(self._server.reexec_pid)
         if self._sent is None and self._service_id:
@@ -144,7 +145,10 @@ class _Helper:
         self._manage()
 
     def _on_term(self) -> None:
-        """Delay TERM until the helper ends. Meanwhile workers are still replaced."""
+        """Handle SIGTERM: delay gunicorn's shutdown until the helper process has ended.
+
+        Until then, gunicorn keeps serving, and still replaces workers that exit.
+        """
         if self._stop_at_s == math.inf:
             wait_s = HANDOVER_S if self._server.reexec_pid else 0.0
             drain_s = _options[self._name]["drain_s"]
@@ -152,7 +156,7 @@ class _Helper:
             self._stop_at_s = self._leave_at_s + END_WITHIN_S + drain_s
 
     def _on_stop(self, graceful: bool = True) -> None:
-        """Leave the list at once, if gunicorn stops for another reason than TERM."""
+        """Deregister at once if gunicorn stops for a reason other than SIGTERM."""
         if self._pid == os.getpid():
             # gunicorn raises StopIteration for an orderly shutdown. Its HaltServer
             # exception has a ``reason``.
@@ -210,7 +214,11 @@ class _Helper:
 
 @cache
 def _locks_fd(server: Any) -> int:
-    """Return the file for the helpers' locks, which a new master inherits on USR2."""
+    """Return the descriptor of the file on which helper processes lock service ids.
+
+    A new master that gunicorn starts on SIGUSR2 inherits the file, so that the helpers
+    of both masters can see each other's locks.
+    """
     if not (server.master_pid and _LOCKS_FD in os.environ):
         with TemporaryFile(dir=server.cfg.worker_tmp_dir) as file:
             fd = os.dup(file.fileno())
@@ -220,8 +228,12 @@ def _locks_fd(server: Any) -> int:
 
 
 def _wanted(server: Any, options: dict[str, Any]) -> dict[str, Any]:
-    """Return the helper's order to register, with defaults from gunicorn's config."""
-    # With ``reuse_port``, only the workers have sockets.
+    """Return the message that tells the helper process what to register.
+
+    The host and the port default to the address that gunicorn is bound to.
+    """
+    # With ``reuse_port``, the master has no listening sockets. Use the configured
+    # addresses then.
     binds = [one.getsockname() for one in server.LISTENERS] or server.cfg.address
     bind = next((one[:2] for one in binds if isinstance(one, tuple)), None)
     if bind is None:

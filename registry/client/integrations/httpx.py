@@ -238,9 +238,10 @@ def _attempts(
 def _addressed(
     request: httpx.Request, call: Call, attempts: Attempts, cookies: ServiceCookies
 ) -> httpx.Request:
-    """Return the request for an instance.
+    """Return a copy of the request that is addressed to the picked instance.
 
-    The original stays as it is, as httpx compares it with redirects and cookies.
+    The original keeps its ``registry://`` URL, because httpx uses that URL to handle
+    redirects and cookies.
     """
     url = httpx.URL(call.instance.url()).copy_with(raw_path=request.url.raw_path)
     headers, service = request.headers.copy(), request.url.netloc.decode("ascii")

@@ -84,7 +84,7 @@ class ServiceSession(requests.Session):
         self.mount(f"{SCHEME}://", RegistryAdapter(registry, adapter, **options))
 
     def get_adapter(self, url: str) -> BaseAdapter:
-        """Return the adapter for a URL, without the connections of a parent process."""
+        """Return the adapter for a URL. After a fork, first close old connections."""
         if self._pid != os.getpid():
             self.close()
             self._pid = os.getpid()
@@ -122,7 +122,8 @@ class RegistryAdapter(BaseAdapter):
     ) -> Response:
         """Send the request to an instance of the service. Raises NoInstance.
 
-        It ignores ``proxies``, as the session has added those of the environment.
+        ``proxies`` is ignored, so instances are always called directly. The session has
+        already added the proxies of the environment to that argument.
         """
         if self._pid != os.getpid():
             self.close()  # This closes only the child process's copies of the sockets.
@@ -178,7 +179,8 @@ class RegistryAdapter(BaseAdapter):
                     if attempts.failed(_outcome_of(error)):
                         continue
                     is_late = call.timeout_s and call.outcome == TIMEOUT
-                    # A write timed out.
+                    # requests does not raise Timeout if sending the request times out.
+                    # With a timeout from the policy, convert that error to ReadTimeout.
                     if is_late and not isinstance(error, requests.Timeout):
                         raise requests.ReadTimeout(error, request=request) from error
                     raise
@@ -208,7 +210,8 @@ class RegistryAdapter(BaseAdapter):
         there, instance = request.copy(), call.instance
         there.url = f"{instance.scheme}://{instance.netloc}{request.path_url}"
         there.headers.setdefault("Host", host_header(instance.netloc))
-        # After a redirect, requests adds the password in ALL_PROXY.
+        # After a redirect, requests adds the proxy password from the variable
+        # ALL_PROXY. The instance must not get that password.
         there.headers.pop("Proxy-Authorization", None)
         given: Any = there.headers.pop("Cookie", "")
         if given:
@@ -316,7 +319,10 @@ def _causes(error: object, depth: int = 5) -> Iterator[BaseException]:
 
 
 def _redirect(response: Response, there: str, service: str) -> None:
-    """Make ``Location`` absolute; the instance's own address becomes the service."""
+    """Make a redirect's ``Location`` an absolute URL.
+
+    If it points to the same instance, rewrite it to the service's ``registry://`` URL.
+    """
     if not response.is_redirect:
         return
     try:
@@ -381,7 +387,8 @@ def _prepare_url(self: PreparedRequest, url: Any, params: Any) -> None:
         return
     _prepare_http_url(self, f"http://service{found[3]}", params)
     rest = (self.url or "").removeprefix("http://service")
-    # Spell the name as requests does in a redirect, or it would count as another host.
+    # Quote the service name as requests quotes it in a redirect. Otherwise requests
+    # would take a redirect within the service for one to another host.
     self.url = f"{SCHEME}://{found[1] or ''}{requote_uri(found[2])}{rest}"
 
 

@@ -151,7 +151,8 @@ class Attempts:
         return self._begin(self._hand_over_s() if self._tags else 0.0)
 
     async def __aenter__(self) -> Self:
-        if self._made is not None:  # The proxy continues a try that has begun.
+        # `registry proxy` may enter this block when the first try has already begun.
+        if self._made is not None:
             return self
         if self._tags:
             await self._view.await_hand_over(self._tags, self._hand_over_s())
@@ -218,9 +219,10 @@ class Attempts:
 
     @property
     def connect_s(self) -> float | None:
-        """The timeout of the next connection.
+        """The connect timeout for the current try.
 
-        The value leaves time for the other instances that may have to be tried.
+        If the request may be retried at other instances, this is only a share of the
+        remaining time, so that time is left for those retries.
         """
         left_s, tries = self.connect_left_s, self._tries_left(NOT_CONNECTED)
         if tries <= 1:
@@ -237,7 +239,8 @@ class Attempts:
     def answer_s(self, limit_s: float | None) -> float | None:
         """Return what is left of a timeout for reading or writing.
 
-        If a timeout would be retried, the result leaves time for the other instances.
+        If the request may be retried after a timeout, return only a share of that time,
+        so that time is left for the retries at other instances.
         """
         left_s = _left(self._after_lookup_s(limit_s), self._waited_s)
         if (tries := self._tries_left(TIMEOUT)) <= 1:
@@ -322,7 +325,7 @@ class Attempts:
         return retry is None or self._view.retry_budget.withdraw(retry.budget_pct)
 
     def _tries_left(self, outcome: str) -> int:
-        """Return how many instances may still be tried if each has this outcome."""
+        """Return how many tries are left, with this one, if all end in ``outcome``."""
         if outcome not in self._retried:
             return 1
         instances = self._count_left(self._tried) + self.call.is_trial

@@ -34,8 +34,8 @@ class Details(TypedDict, total=False):
     version: str
     # With ``starting``, the instance is not listed until its check has passed once.
     initial_status: Literal["healthy", "starting"]
-    # If True, the instance has its own status, even if the service is already
-    # registered at this address.
+    # Registrations of a service at one host and port normally form one instance. If
+    # True, this registration is an instance of its own, with its own status and checks.
     separate: bool
     # If False, the registration neither replaces other services at its address, nor is
     # replaced by them.

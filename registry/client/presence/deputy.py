@@ -31,15 +31,15 @@ from registry.client.locking.contender import TTL_S
 from registry.client.presence.keeper import LEAVE_S, Keeper, RegistrationStatus
 
 LOOK_EVERY_S = 0.25
-# A margin that is added to each timeout of the deputy.
+# A margin that is added to each timeout when waiting for the child process.
 EXTRA_S = 2.0
 # After a reload, the time for the new application to register.
 HANDOVER_S = 30.0
 _MAX_ANSWER_BYTES = 1 << 20
 # The layout of the shared memory: the time of the last write, the status, the host.
 _STATE = struct.Struct("d16p256p")
-# These signals are meant for the server, but `killall uwsgi` sends them to the deputy,
-# too.
+# The child process ignores these signals. They are meant for the uWSGI server, but
+# `killall uwsgi` sends them to the child process, too.
 _IGNORED = ("SIGHUP", "SIGINT", "SIGQUIT", "SIGUSR1", "SIGUSR2")
 
 Block = Callable[[], AbstractContextManager[Keeper]]
@@ -52,7 +52,10 @@ class NoDeputy(Exception):
 
 
 class Deputy:
-    """A ``Registered`` that a child process keeps alive. Forks may use it, too."""
+    """A registration whose heartbeats a child process sends; see ``Registered``.
+
+    Processes that the program forks later, such as uWSGI's workers, may use it, too.
+    """
 
     # Deregisters, and waits for ``drain_s``.
     close: Callable[[], Any]
@@ -103,7 +106,8 @@ class Deputy:
             return RegistrationStatus.LEFT
         at_s, text, _ = _STATE.unpack(self._state[:])
         if text != b"left" and time.monotonic() > at_s + LEAVE_S + EXTRA_S:
-            return RegistrationStatus.UNREACHABLE  # The deputy was killed.
+            # The shared state is no longer updated, so the child process was killed.
+            return RegistrationStatus.UNREACHABLE
         return RegistrationStatus(text.decode())
 
     def report(self, status: str, note: str = "") -> None:
@@ -117,7 +121,11 @@ class Deputy:
     def leading(
         self, *, ttl_s: float = TTL_S, wait_s: float | None = None
     ) -> LockBlock:
-        """Raise Refused: the deputy could not stop the work of a leader in time."""
+        """Raise Refused, because this kind of registration cannot lead its service.
+
+        If the lock were lost, the child process could not stop the program's work in
+        time.
+        """
         raise Refused(
             "a child process keeps this registration, so it cannot lead. Set uWSGI's"
             " options enable-threads and lazy-apps"
@@ -144,7 +152,7 @@ class Deputy:
             _log.warning("The process that keeps %r does not answer: %s", self, error)
 
     def _wait(self, within_s: float) -> None:
-        """Wait until the deputy has ended. The server may have reaped it already."""
+        """Wait until the child process has ended. uWSGI may have reaped it already."""
         with self._link, suppress(OSError):
             self._link.settimeout(within_s)
             if not self._link.recv(1):
@@ -169,7 +177,7 @@ def _is_main_interpreter() -> bool:
 def _serve(
     block: Block, link: socket.socket, state: mmap.mmap, parent: int
 ) -> NoReturn:
-    """Run the deputy. It must never return into the program that it was forked from."""
+    """Run the child process. It always exits, and never returns into the program."""
     try:
         os.setsid()
         signal.signal(signal.SIGTERM, signal.SIG_DFL)
@@ -192,7 +200,10 @@ def _serve(
 
 
 def _follow(keeper: Keeper, link: socket.socket, state: mmap.mmap) -> bool:
-    """Carry out orders until one says to leave; False if no more can come."""
+    """Carry out the program's commands, which arrive over ``link``.
+
+    Return True on the command to leave, and False if the socket was closed.
+    """
     unread = b""
     link.settimeout(LOOK_EVERY_S)
     while True:
@@ -215,13 +226,19 @@ def _follow(keeper: Keeper, link: socket.socket, state: mmap.mmap) -> bool:
 
 
 def _hand_over(keeper: Keeper, parent: int) -> None:
-    """Stay listed while uWSGI reloads, which keeps its process id and its port."""
+    """Keep the instance listed while uWSGI reloads the application.
+
+    A reload keeps uWSGI's process id and its port. So wait while the parent process
+    exists, for at most HANDOVER_S.
+    """
     keeper.drain_s = 0.0
     until_s = time.monotonic() + HANDOVER_S
     while os.getppid() == parent and time.monotonic() < until_s:
         time.sleep(LOOK_EVERY_S)
     if os.getppid() == parent and keeper.is_id_given:
-        os._exit(0)  # The id belongs to the new application now.
+        # By now the reloaded application should have registered under the same id, so
+        # exit without deregistering.
+        os._exit(0)
 
 
 def _show(keeper: Keeper, state: mmap.mmap) -> None:

@@ -39,10 +39,10 @@ _log = logging.getLogger("registry.client")
 
 
 def main(parent_pid: int, locks_fd: int = 0) -> None:
-    """Follow the parent's orders until it ends.
+    """Carry out the commands of the parent process, gunicorn's master, until it ends.
 
-    A master that still runs an older release passes no ``locks_fd``, and shares no
-    locks.
+    A master that still runs an older release of this library passes no ``locks_fd``.
+    Its helper then does not share the locks on service ids with other helpers.
     """
     asyncio.run(_follow(parent_pid, locks_fd))
 
@@ -60,7 +60,8 @@ async def _follow(parent_pid: int, locks_fd: int) -> None:
         _log.critical("%s", error)
         return
     kept: list[Kept[Any]] = []
-    # Callers may know the instance as soon as its registration is sent.
+    # Set just before the first registration is sent. From then on callers may know the
+    # instance, so it must be drained before gunicorn stops.
     sent = asyncio.Event()
     async with registry:
         while "crash" not in order:

@@ -22,8 +22,8 @@ from registry.client.errors import Refused, Unavailable
 from registry.names.addresses import canonical_host, is_loopback, is_wildcard
 
 LOOKUP_S = 2.0
-# Names that could not be resolved are looked up again after this time, if other
-# machines cannot reach the current address.
+# While this machine's chosen address is a loopback or link-local one, replica host
+# names that could not be resolved are looked up again after this time.
 LOOK_AGAIN_S = 60.0
 # After this many unanswered requests for the member list, the address is chosen without
 # the members: a proxy may block only this request.
@@ -86,20 +86,21 @@ class NetworkRoute:
 
     # The source address on this machine.
     own: str
-    # True if the replica advertises the target; False if the client was given it.
+    # True if the replica's address comes from the cluster's member list; False if it is
+    # one of the client's configured URLs.
     is_advertised: bool = False
 
 
 def best_host(routes: Iterable[NetworkRoute]) -> str:
     """Return this machine's address that most others can reach; empty if none.
 
-    The first difference counts:
+    The first of these rules that tells two addresses apart decides:
 
-    1. ordinary addresses, then those of one network segment, then loopback
-    2. the IP version (4 or 6) that more replicas advertise
-    3. the address from which more replica addresses are reached, counting the client's
-       own URLs first
-    4. IPv4
+    1. Prefer a routable address to a link-local one, and that to a loopback address.
+    2. Prefer the IP version (4 or 6) that more replicas advertise.
+    3. Prefer the source address of more routes to the client's configured URLs, and
+       then that of more routes to any replica address.
+    4. Prefer IPv4.
 
     >>> best_host([*map(NetworkRoute, ("::1", "10.0.0.7", "10.0.0.7"))])
     '10.0.0.7'
@@ -203,10 +204,10 @@ class OwnHost:
         self._warned: set[str] = set()
 
     async def find(self, *, timeout_s: float) -> str:
-        """Return the address. It stays the same while it is valid.
+        """Return this machine's address. It stays the same while it is valid.
 
-        Raises Unavailable if no replica can be reached, but only until there is an
-        address: heartbeats must not depend on this.
+        Raises Unavailable if no replica can be reached and no address was chosen yet.
+        Later it returns the previous address instead, so that heartbeats can go on.
         """
         async with self._choosing:
             if not self._is_valid():
@@ -282,10 +283,11 @@ class OwnHost:
         return [place for place in places if place is not None]
 
     async def _look_up(self, places: list[_Place], until_s: float) -> None:
-        """Look up all places at the same time.
+        """Resolve the host names of all replicas concurrently.
 
-        This ends early if an ordinary address is found, as a name service can be slow.
-        A lookup that takes longer goes on for the next call.
+        DNS can be slow, so stop waiting after LOOKUP_S if the results so far give this
+        machine a routable address. Unfinished lookups keep running, and the next call
+        of this method uses their results.
         """
         lookups = {
             place: self._lookups.get(place)
@@ -316,7 +318,8 @@ class OwnHost:
                 f"which only this machine can reach, but the replica {away[0]} is on"
                 f" another machine: {_HINT}"
             )
-        # If a replica sees us at a replica's address, a proxy there forwards requests.
+        # If the request seems to come from a replica's own address, a proxy on that
+        # machine has forwarded it. That says nothing about our address, so do not warn.
         seen_as = canonical_host(self._seen_as)
         if not seen_as or seen_as in remotes or self._network.has(seen_as):
             return ""
@@ -337,7 +340,8 @@ def _place(url: str, *, is_advertised: bool) -> _Place | None:
     except ValueError:
         return None
     if is_wildcard(host):
-        # A wildcard names no machine, but connections to it reach this one.
+        # A wildcard such as 0.0.0.0 is useless as a member's advertised address. As a
+        # configured URL it works, and connects to this machine.
         host = "" if is_advertised else "localhost"
     if not host:
         return None

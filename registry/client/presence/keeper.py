@@ -69,8 +69,8 @@ MAX_PAUSE_S = 1.0
 # The heartbeat interval of a permanent registration. It has no lease to renew, but must
 # notice if the cluster has lost its data.
 PERMANENT_S = 60.0
-# ``Rivals`` checks for a duplicate id once in this many heartbeats: once a minute with
-# the default TTL.
+# Once in this many heartbeats, the client checks whether another process has registered
+# under the same id. With the default TTL, that is once a minute.
 LOOK_EVERY = 12
 LOOK_S = 1.0
 
@@ -218,7 +218,7 @@ class Keeper:
         self._own_host = own_host
         self.is_id_given = is_id_given
         self._rivals = Rivals(asker) if is_id_given else None
-        # The addresses at which the service was last seen to take connections.
+        # The local addresses on which the service's port was last seen listening.
         self._listening: set[str] = set()
         self.drain_s = drain_s
         self._drain = drain
@@ -241,8 +241,10 @@ class Keeper:
         self._crash = ""
         # True if another Keeper has taken over the id, so leaving must not deregister.
         self.is_replaced = False
-        # The exception that was already being handled at the start, and so is no crash.
-        # A loop that was started in an ``except`` block sees that exception all along.
+        # The exception that was already being handled when the registration began. It
+        # does not count as a crash. If the event loop was started in an ``except``
+        # block, ``sys.exception()`` returns that exception for as long as the loop
+        # runs.
         self._earlier_error: BaseException | None = None
         self._loop = asyncio.get_running_loop()
         self._pid = os.getpid()
@@ -303,13 +305,14 @@ class Keeper:
         if self._leaving is None:
             self._keeper = asyncio.create_task(self._keep(), name=name)
         else:
-            # Wait here, because what the program does next might block the loop.
+            # ``leave`` was called meanwhile. Wait for it to finish before returning,
+            # because the program might block the event loop afterwards.
             await self.leave()
 
     def stay_off(self) -> None:
         """Use this instead of ``start`` to send nothing, not even a deregistration."""
         self._status = RegistrationStatus.OFF
-        # Programs build URLs from the host.
+        # Provide a host although nothing is registered: programs build URLs from it.
         self.claim = msgspec.structs.replace(self.claim, host=self.host or "127.0.0.1")
 
     def report(self, status: str, note: str = "") -> None:
@@ -379,7 +382,7 @@ class Keeper:
             self._crash = self._crash or cause
 
     async def leave(self) -> None:
-        """Hand over the lead, leave the list, then wait for ``drain_s``. Never raises.
+        """Give up any leadership, deregister, then wait for ``drain_s``. Never raises.
 
         In a forked child it does nothing: the registration is its parent's.
         """
@@ -450,11 +453,12 @@ class Keeper:
         return True
 
     async def _find_host(self, own_host: OwnHost, timeout_s: float) -> str:
-        """Return the best address of this machine, if the service listens there.
+        """Return the address of this machine under which to register the service.
 
-        Many servers listen only at 127.0.0.1. If the client reaches a replica from an
-        address at which the service listens, that address is used instead: then at
-        least this machine can call the service.
+        Normally that is the address that most other machines can reach. But many
+        servers listen only on 127.0.0.1. In that case, prefer an address on which the
+        service does listen, provided that the client also reaches a replica from that
+        address. Then at least this machine can call the service.
         """
         best = await own_host.find(timeout_s=timeout_s)
         before = self._listening
@@ -531,8 +535,8 @@ class Keeper:
         self._status = RegistrationStatus.LEFT
         if was_listed:
             await self._drain(self.drain_s)
-        # Wait for the leader's work to stop. That takes at most STOP_S, which is
-        # within LEAVE_S.
+        # If the instance was its service's leader, wait until its work as the leader
+        # has stopped. That takes at most STOP_S, which is within LEAVE_S.
         if stopping:
             await asyncio.wait(stopping)
 
@@ -549,7 +553,7 @@ class Keeper:
         return first.cancelled() or first.exception() is None
 
     async def _deregister(self, until_s: float) -> bool:
-        """Return True if callers may still have the instance in their lists."""
+        """Deregister; return True if callers may still have the instance listed."""
         was_listed = self._status is not RegistrationStatus.REGISTERING
         path = f"/deregister/{quote(self.service_id, safe='')}"
         if self._crash:

@@ -16,7 +16,8 @@ _SOCK_DIAG = 4
 _BY_FAMILY, _DUMP_REQUEST = 20, 0x301
 # Sets of TCP states: LISTEN; ESTABLISHED and CLOSE_WAIT.
 _LISTENS, _CONNECTED = 1 << 10, 1 << 1 | 1 << 8
-# Type and length of a message; then the family and the first address of a socket.
+# The layouts of a netlink message header, of a sock_diag request, and of the start of a
+# socket's description in the response (its family and its local address).
 _HEAD = struct.Struct("=IHHII")
 _REQUEST = struct.Struct("=BBxxI2s46x")
 _SOCKET = struct.Struct("=Bxxx4x16s")

@@ -32,7 +32,9 @@ class Registrations:
     ) -> None:
         self._locks = locks
         self.caller = caller
-        # Waits for at most ``drain_s`` after an instance has left the list.
+        # Called with ``drain_s`` after an instance has deregistered, to wait for
+        # callers with an old list. `registry run` sets a function that may return
+        # sooner.
         self.drain: Callable[[float], Awaitable[None]] = asyncio.sleep
         self._asker = asker
         self._timeout_s = timeout_s
@@ -81,7 +83,8 @@ class Registrations:
 
         ``is_ending``: the process is about to end, so nothing is registered.
         """
-        # Add the keeper first, so that closing the client waits for it.
+        # Add the registration to the set before it is sent, so that a concurrent
+        # ``close`` of the client ends this registration, too.
         self._kept.add(keeper)
         try:
             if is_ending or self._is_closed:
@@ -96,7 +99,8 @@ class Registrations:
             if self._is_closed:
                 raise ClientClosed("this client is closed")
         except (Exception, asyncio.CancelledError):
-            await self.end(keeper)  # A cancelled request may still take effect.
+            # Deregister, because a cancelled request to register may still take effect.
+            await self.end(keeper)
             raise
 
     async def kept_elsewhere(self, name: str, index: int) -> None:

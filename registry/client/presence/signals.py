@@ -27,7 +27,7 @@ from dataclasses import dataclass
 from types import FrameType
 
 Leave = Callable[[], Awaitable[None]]
-# A margin that is added to the timeouts of the departures.
+# A margin that is added to the time that registrations and locks get to end.
 EXTRA_S = 1.0
 _LOOPS = ("asyncio", "uvloop")
 
@@ -51,8 +51,8 @@ class Departures:
     def __init__(self) -> None:
         self._waiting: dict[Leave, _Departure] = {}
         self._leaving: set[Leave] | None = None
-        # The locks in ``_leaving`` that are stopped only after the registrations have
-        # left.
+        # The locks that have yet to be released. They are also in ``_leaving``, but
+        # their release begins only after all registrations have ended.
         self._later: dict[Leave, _Departure] = {}
         self._until_s = 0.0
         self._tasks: set[asyncio.Future[None]] = set()
@@ -177,7 +177,7 @@ class Departures:
                 self._has_left(leave)
 
     def _begin(self, leave: Leave) -> None:
-        """Start one departure, on its loop."""
+        """Start to end one registration or lock. This runs on that one's event loop."""
         task = asyncio.ensure_future(leave())
         self._tasks.add(task)
 
@@ -199,7 +199,7 @@ class Departures:
                 self._begin_all(last)
 
     def _give_up(self, leaving: set[Leave]) -> None:
-        """Raise SIGTERM again, without waiting for departures whose loop hangs."""
+        """Raise SIGTERM again if registrations or locks have not ended in time."""
         with self._lock:
             if leaving is self._leaving and leaving:
                 _terminate()
@@ -230,6 +230,9 @@ def _terminate() -> None:
 
 
 def _is_of_a_loop(handler: object) -> bool:
-    """Tell if an event loop handles the signal. Its callback cannot be read."""
+    """Tell if this signal handler was installed by an event loop.
+
+    The program's own callback is then hidden inside the loop, so we cannot call it.
+    """
     module = getattr(handler, "__module__", None) or ""
     return module.partition(".")[0] in _LOOPS

@@ -20,7 +20,8 @@ from registry.client import uwsgi
 P = ParamSpec("P")
 T = TypeVar("T")
 
-# Long, as a program may do its start-up work between the call and the block.
+# A warning is logged if the ``with`` block is not entered within this time. It is long,
+# as a program may do its start-up work between the call and the block.
 ENTER_WITHIN_S = 30.0
 
 _log = logging.getLogger("registry.client")
@@ -42,7 +43,10 @@ class Reminder:
     """Logs ``text`` unless ``entered`` is called. It belongs to one block."""
 
     def __init__(self, text: str, *, depth: int) -> None:
-        """``depth`` is the number of frames from our caller up to the user's code."""
+        """``depth`` is the number of stack frames from our caller to the user's code.
+
+        The warning names the file and the line of that code.
+        """
         user = sys._getframe(depth + 1)
         place = f"{user.f_code.co_filename}:{user.f_lineno}"
         self._warn = weakref.finalize(self, _warn, place, text, os.getpid())
