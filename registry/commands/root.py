@@ -209,9 +209,7 @@ class _Commands(click.Group):
         return click.UsageError(message, error.ctx)
 
 
-def _show_version(
-    context: click.Context, parameter: click.Parameter, value: bool
-) -> None:
+def _show_version(context: click.Context, _: click.Parameter, value: bool) -> None:
     if value and not context.resilient_parsing:
         # Imported here, as to look it up takes long.
         from registry.version import VERSION

@@ -11,7 +11,7 @@ from http import HTTPStatus
 from typing import TypeVar
 from urllib.parse import urlencode
 
-import click
+from click import Context, Parameter
 from click.core import ParameterSource
 
 from registry.client.asking.addresses import DEFAULT_URL, URL_SETTING, path_of
@@ -49,58 +49,48 @@ LAST = "\U0010ffff"
 T = TypeVar("T")
 
 
-def service_names(
-    context: click.Context, parameter: click.Parameter, incomplete: str
-) -> list[str]:
+def service_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
     """Suggest services, also those that are down and have no instance left."""
     found = _registered(context, incomplete)
     return sorted({*found, *_some(_outages(context).names, incomplete)})
 
 
-def down_names(
-    context: click.Context, parameter: click.Parameter, incomplete: str
-) -> list[str]:
+def down_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
     """Suggest services that are down, and unknown names that callers ask for."""
     found = _outages(context)
     unknown = (one.service_name for one in found.unknown_names)
     return _some((*found.names, *unknown), incomplete)
 
 
-def dismissable_names(
-    context: click.Context, parameter: click.Parameter, incomplete: str
-) -> list[str]:
+def dismissable_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
     """Suggest ``down_names``, and services that have lost instances."""
     found = _if_known(context, path_of("states", limit=MAX_OUTAGES), HealthList)
     states = found.services if found else ()
-    names = {*down_names(context, parameter, incomplete)}
+    names = {*down_names(context, param, incomplete)}
     names.update(one.service_name for one in states if one.can_dismiss)
     names.difference_update(one.service_name for one in states if not one.can_dismiss)
     return _some(names, incomplete)
 
 
-def expected_names(
-    context: click.Context, parameter: click.Parameter, incomplete: str
-) -> list[str]:
+def expected_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
     """Suggest services, also those that have nothing but an expectation."""
     found = _if_known(context, "/expectations", Expectations) or Expectations([])
     names = _some((one.service_name for one in found.expectations), incomplete)
-    return sorted({*names, *service_names(context, parameter, incomplete)})
+    return sorted({*names, *service_names(context, param, incomplete)})
 
 
-def called_names(
-    context: click.Context, parameter: click.Parameter, incomplete: str
-) -> list[str]:
+def called_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
     """Suggest all names that may have callers."""
     found = _registered(context, incomplete)
-    return sorted({*found, *down_names(context, parameter, incomplete)})
+    return sorted({*found, *down_names(context, param, incomplete)})
 
 
-def _outages(context: click.Context) -> OutageList:
+def _outages(context: Context) -> OutageList:
     path = path_of("outages", limit=MAX_OUTAGES)
     return _if_known(context, path, OutageList) or NO_OUTAGES
 
 
-def _if_known(context: click.Context, path: str, wanted: type[T]) -> T | None:
+def _if_known(context: Context, path: str, wanted: type[T]) -> T | None:
     """Ignore a path that an older replica lacks, so that other suggestions remain."""
     try:
         return _ask(context, path, wanted)
@@ -108,7 +98,7 @@ def _if_known(context: click.Context, path: str, wanted: type[T]) -> T | None:
         return None
 
 
-def _registered(context: click.Context, incomplete: str) -> list[str]:
+def _registered(context: Context, incomplete: str) -> list[str]:
     found = _names_after(context, _just_before(incomplete), incomplete, limit=MAX_SHOWN)
     if len(found) < MAX_SHOWN:
         return found
@@ -122,77 +112,59 @@ def _registered(context: click.Context, incomplete: str) -> list[str]:
     return found
 
 
-def instance_names(
-    context: click.Context, parameter: click.Parameter, incomplete: str
-) -> list[str]:
+def instance_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
     """Suggest ids and addresses, of the service on the line if there is one."""
     return _instances(context, incomplete, status="all")
 
 
-def drained_names(
-    context: click.Context, parameter: click.Parameter, incomplete: str
-) -> list[str]:
+def drained_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
     """Suggest ids and addresses of what is drained."""
     return _instances(context, incomplete, status="draining")
 
 
-def anything_known(
-    context: click.Context, parameter: click.Parameter, incomplete: str
-) -> list[str]:
+def anything_known(context: Context, param: Parameter, incomplete: str) -> list[str]:
     """Suggest services and instances."""
-    services = called_names(context, parameter, incomplete)
-    return services + instance_names(context, parameter, incomplete)
+    services = called_names(context, param, incomplete)
+    return services + instance_names(context, param, incomplete)
 
 
-def version_names(
-    context: click.Context, parameter: click.Parameter, incomplete: str
-) -> list[str]:
+def version_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
     """Suggest the versions of the service on the line."""
     path = path_of("services", context.params["name"], "traffic", instances=0)
     versions = _ask(context, path, ServiceTraffic).versions
     return _some((one.version for one in versions if one.version), incomplete)
 
 
-def machine_names(
-    context: click.Context, parameter: click.Parameter, incomplete: str
-) -> list[str]:
+def machine_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
     """Suggest machines."""
     path = path_of("machines", after=_just_before(incomplete.lower()))
     machines = _ask(context, path, Machines).machines
     return _some((one.name for one in machines), incomplete)
 
 
-def lock_names(
-    context: click.Context, parameter: click.Parameter, incomplete: str
-) -> list[str]:
+def lock_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
     """Suggest locks and elections that are held or delayed."""
     # The route takes only a name as ``after``. A shorter prefix sorts before them all.
     path = path_of("locks", after=incomplete[:-1] or None)
     return _some((one.name for one in _ask(context, path, LockList).locks), incomplete)
 
 
-def plain_lock_names(
-    context: click.Context, parameter: click.Parameter, incomplete: str
-) -> list[str]:
+def plain_lock_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
     """Suggest ``lock_names`` without the elections."""
-    names = lock_names(context, parameter, incomplete)
+    names = lock_names(context, param, incomplete)
     return [name for name in names if not elected_service(name)]
 
 
-def key_names(
-    context: click.Context, parameter: click.Parameter, incomplete: str
-) -> list[str]:
+def key_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
     """Suggest the keys and folders of one level."""
     page = _ask(context, path_of("keys", prefix=incomplete or None, limit=PAGE), Keys)
     names = [one.name for one in page.folders] + [one.name for one in page.keys]
     if len(names) == 1 and page.folders:  # A shell ends the word after a single name.
-        names += key_names(context, parameter, names[0])
+        names += key_names(context, param, names[0])
     return [] if page.next else _some(names, incomplete)
 
 
-def member_names(
-    context: click.Context, parameter: click.Parameter, incomplete: str
-) -> list[str]:
+def member_names(context: Context, param: Parameter, incomplete: str) -> list[str]:
     """Suggest replicas."""
     members = _ask(context, "/cluster", Cluster).members
     return _some((one.node_id for one in members), incomplete)
@@ -203,7 +175,7 @@ def _just_before(name: str) -> str:
     return name and f"{name[:-1]}{chr(ord(name[-1]) - 1)}{LAST}"
 
 
-def _instances(context: click.Context, incomplete: str, *, status: str) -> list[str]:
+def _instances(context: Context, incomplete: str, *, status: str) -> list[str]:
     services = [context.params.get("service")]
     if not services[0]:
         page = _ask(context, f"/services?permitted&limit={MAX_SERVICES}", Services)
@@ -220,7 +192,7 @@ def _instances(context: click.Context, incomplete: str, *, status: str) -> list[
 
 
 def _names_after(
-    context: click.Context, after: str, incomplete: str, *, limit: int
+    context: Context, after: str, incomplete: str, *, limit: int
 ) -> list[str]:
     path = path_of("services", limit=limit, after=after, permitted="true")
     page = _ask(context, path, Services)
@@ -234,7 +206,7 @@ def _some(names: Iterable[str], incomplete: str) -> list[str]:
     return found if len(found) <= MAX_SHOWN else [*found[: MAX_SHOWN - 1], found[-1]]
 
 
-def _ask(context: click.Context, path: str, wanted: type[T]) -> T:
+def _ask(context: Context, path: str, wanted: type[T]) -> T:
     """Ask all replicas at once, as time is short, and return the first answer."""
     typed = _typed(context)
     # A group, such as `policy NAME`, has no --url of its own.
@@ -243,7 +215,7 @@ def _ask(context: click.Context, path: str, wanted: type[T]) -> T:
         return _first_answer(parse_urls(str(given)), path, wanted)
 
 
-def _typed(context: click.Context) -> dict[str, object]:
+def _typed(context: Context) -> dict[str, object]:
     """Return the parameters on the line, also those of a group such as `breakers`."""
     elsewhere = (ParameterSource.DEFAULT, ParameterSource.ENVIRONMENT)
     own = {

@@ -5,6 +5,7 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 import click
+from click import Context, Parameter
 
 from registry.catalog.limits import MAX_PORT
 from registry.commands.failures import WrongSetting
@@ -23,7 +24,7 @@ class _InWords:
     max: Any
     metavar = "NUMBER"
 
-    def get_metavar(self, param: click.Parameter, *_: object, **__: object) -> Any:
+    def get_metavar(self, param: Parameter, *_: object, **__: object) -> Any:
         return self.metavar if isinstance(param, click.Option) else None
 
     def _shown(self, number: float) -> str:
@@ -49,9 +50,7 @@ class _InSeconds(_InWords):
                 return f"{number / each_s:g}{unit}"
         return f"{number:g}s"
 
-    def convert(
-        self, value: Any, param: click.Parameter | None, ctx: click.Context | None
-    ) -> Any:
+    def convert(self, value: Any, param: Parameter | None, ctx: Context | None) -> Any:
         """Return the number of seconds; click reports a value that is no number."""
         number = scalars.seconds(value) if isinstance(value, str) else None
         text = value if number is None else f"{number:.15g}"
@@ -61,9 +60,7 @@ class _InSeconds(_InWords):
 class Seconds(_InSeconds, click.FloatRange):
     """A range of seconds."""
 
-    def convert(
-        self, value: Any, param: click.Parameter | None, ctx: click.Context | None
-    ) -> Any:
+    def convert(self, value: Any, param: Parameter | None, ctx: Context | None) -> Any:
         """Click's own words for a wrong unit are "not a valid float range"."""
         try:
             return super().convert(value, param, ctx)
@@ -76,9 +73,7 @@ class Seconds(_InSeconds, click.FloatRange):
 class LockTtl(Seconds):
     """The TTL of a lock. People often think that it must cover the work."""
 
-    def convert(
-        self, value: Any, param: click.Parameter | None, ctx: click.Context | None
-    ) -> Any:
+    def convert(self, value: Any, param: Parameter | None, ctx: Context | None) -> Any:
         if self.max and (scalars.seconds(str(value)) or 0) > self.max:
             self.fail(
                 f"it may be {self.max:g} s at most. It need not cover the work, as the"

@@ -241,11 +241,8 @@ def peers_with_data() -> dict[str, str]:
     urls = _peers_of_own([DEFAULT_URL])
     ask_one = partial(replica_at, token=authorization_for(urls))
     found = _at_once(ask_one, {url: Place(url) for url in urls}).values()
-    return {
-        r.node_id: r.status.cluster_id
-        for r in found
-        if r.status and r.status.cluster_id
-    }
+    statuses = (r.status for r in found if r.status)
+    return {one.node_id: one.cluster_id for one in statuses if one.cluster_id}
 
 
 def _members_of(replicas: Iterable[Replica]) -> list[Member]:

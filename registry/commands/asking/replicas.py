@@ -377,7 +377,8 @@ def ask(
 
 def ask_upgraded(
     urls: list[str], method: str, path: str, body: object = None,
-    *, has: str, timeout_s: float, subject: str = "outages and callers",
+    *, has: str, timeout_s: float = ANSWER_TIMEOUT_S,
+    subject: str = "outages and callers",
 ) -> JsonAnswer:  # fmt: skip
     """Like `ask`, for a path that older replicas lack. Raises CommandFailed."""
     missing = HTTPStatus.NOT_FOUND

@@ -7,7 +7,6 @@ import click
 
 from registry.catalog.limits import MAX_EXPECTED
 from registry.client.asking.addresses import path_of
-from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
 from registry.commands.arguments.known_names import expected_names
 from registry.commands.arguments.login_files import to_copy
 from registry.commands.asking.replicas import ask_upgraded, parse_urls, target_options
@@ -27,7 +26,7 @@ COLUMNS = ("service", "expected")
 RULE = f"NUMBER must be a whole number from 0 to {MAX_EXPECTED}"
 SOURCES = {"operator": "an operator", "metadata": "its metadata registry-expect"}
 
-_ask = partial(ask_upgraded, timeout_s=ANSWER_TIMEOUT_S, subject="expectations")
+_ask = partial(ask_upgraded, subject="expectations")
 
 
 class _Command(click.Command):

@@ -82,11 +82,8 @@ class _PolicyGroup(click.Group):
     def parse_args(self, context: click.Context, args: list[str]) -> list[str]:
         """Allow `NAME --url URL` without `show`, and `edit NAME` for `NAME edit`."""
         verbs = [word in self.commands for word in args[:2]]
-        if (
-            verbs == [True, True]
-            and args[0] not in ALSO_NAMES
-            and args[1] in ALSO_NAMES
-        ):
+        are_both_verbs = verbs == [True, True]
+        if are_both_verbs and args[0] not in ALSO_NAMES and args[1] in ALSO_NAMES:
             verbs[1] = False
         if verbs == [True, False] and not args[1].startswith("-"):
             args = [args[1], args[0], *args[2:]]
@@ -411,9 +408,8 @@ def _rows(document: Document, usual: Document, path: str) -> list[tuple[object, 
     for name, value in document.items():
         other = usual.get(name)
         if isinstance(value, dict):
-            made += _rows(
-                value, other if isinstance(other, dict) else {}, f"{path}{name}."
-            )
+            defaults = other if isinstance(other, dict) else {}
+            made += _rows(value, defaults, f"{path}{name}.")
             continue
         shown: object = value
         if value in (None, ""):

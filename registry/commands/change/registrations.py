@@ -27,9 +27,7 @@ from registry.wire.instances import HostWritten, Written
 HOST_HELP = "Act on every instance on this host, instead of on one SERVICE_ID."
 
 
-def _refuse_option(
-    context: click.Context, parameter: click.Parameter, value: str | None
-) -> None:
+def _refuse_option(_ctx: click.Context, _: click.Parameter, value: str | None) -> None:
     if value is not None:
         example = "registry register shop 10.0.0.7 9000"
         raise click.UsageError(f"name, host and port need no option: {example}")
@@ -194,12 +192,9 @@ def _order(
         path = path_of("instances", service_id, verb)
         return ask(urls, "POST", path, body, absent=404, has="status")
 
-    find = partial(
-        targets.instances_at if verb == "drain" else targets.drained_at, urls
-    )
-    done = act(
-        instance or "", order, find, every=every, hint="; for a host, use --host"
-    )
+    find = targets.instances_at if verb == "drain" else targets.drained_at
+    hint = "; for a host, use --host"
+    done = act(instance or "", order, partial(find, urls), every=every, hint=hint)
     left = left_of(urls, (target for target, _ in done))
     left = left.with_callers(urls) if verb == "drain" else left
     _show_done(done, f"{verb}ed", left, as_list=every, output=output)

@@ -6,7 +6,6 @@ from functools import partial
 import click
 
 from registry.client.asking.addresses import path_of
-from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
 from registry.commands.arguments.known_names import lock_names
 from registry.commands.arguments.options import Count
 from registry.commands.asking.replicas import (
@@ -42,7 +41,7 @@ DELAYS = {
     LockEnd.NOT_LISTED.value: "its instance is no longer listed",
 }
 
-_ask = partial(ask_upgraded, timeout_s=ANSWER_TIMEOUT_S, subject="locks")
+_ask = partial(ask_upgraded, subject="locks")
 
 
 @click.command()

@@ -61,7 +61,7 @@ from registry.commands.connect.supervising.program import (
 )
 from registry.commands.connect.supervising.role_file import ROLE_FILE_SETTING, role_file
 from registry.commands.failures import CommandFailed, WrongSetting
-from registry.commands.printing.output import say, show_warnings
+from registry.commands.printing.output import note, show_warnings
 from registry.commands.printing.waiting import waiting_for
 from registry.locks.state.limits import DEFAULT_TTL_S, MAX_TTL_S
 from registry.names.addresses import is_wildcard
@@ -175,9 +175,9 @@ def run(command: tuple[str, ...], url: str, output: str, **given: Any) -> None:
         authorization_for(urls)
         named_authorities(urls)
     if not is_registered:
-        say(f"registry: {off_notice(fields['name'])}", err=True)
+        note(f"registry: {off_notice(fields['name'])}")
     if elects and LEADER in fields["tags"]:
-        say("registry: --tag leader has no effect: the election gives it", err=True)
+        note("registry: --tag leader has no effect: the election gives it")
         fields["tags"] = tuple(tag for tag in fields["tags"] if tag != LEADER)
     caller = os.environ.get(CALLER_SETTING) or fields["name"]
     environ = os.environ | {CALLER_SETTING: caller}
@@ -276,10 +276,9 @@ async def _serve(
         is_open = await _opens_port(hosts, port, ended)
     if not is_open:
         if _is_crash(code := await ended, received):
-            say(
+            note(
                 f"registry: {name} was never registered: it exited ({_cause(code)})"
-                f" before port {port} took connections",
-                err=True,
+                f" before port {port} took connections"
             )
         return code
     try:
@@ -372,10 +371,9 @@ async def _opens_port(
                 return True
         if loop.time() > warn_at_s:
             warn_at_s = math.inf
-            say(
+            note(
                 f"registry: port {port} takes no connections at {' or '.join(hosts)};"
-                " registering when it does",
-                err=True,
+                " registering when it does"
             )
         await asyncio.wait([ended], timeout=LOOK_EVERY_S)
     return False

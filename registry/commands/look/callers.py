@@ -5,7 +5,6 @@ from collections.abc import Iterator
 import click
 
 from registry.client.asking.addresses import path_of
-from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
 from registry.commands.arguments.known_names import called_names, dismissable_names
 from registry.commands.asking.replicas import ask_upgraded, parse_urls, target_options
 from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
@@ -57,7 +56,7 @@ def callers(name: str, url: str, output: str, *, wide: bool) -> None:
       registry callers shop
     """
     urls, path = parse_urls(url), path_of("services", name, "callers")
-    answer = ask_upgraded(urls, "GET", path, has="callers", timeout_s=ANSWER_TIMEOUT_S)
+    answer = ask_upgraded(urls, "GET", path, has="callers")
     if output == "json":
         print_json(answer.body)
         return
@@ -237,7 +236,7 @@ def _dismiss(urls: list[str], name: str) -> CommandFailed | None:
     """Return the refusal, if there is one. Raises Unavailable."""
     path = path_of("services", name, "dismiss")
     try:
-        ask_upgraded(urls, "POST", path, has="state", timeout_s=ANSWER_TIMEOUT_S)
+        ask_upgraded(urls, "POST", path, has="state")
     except Unavailable:
         raise
     except CommandFailed as error:

@@ -3,7 +3,6 @@
 import click
 
 from registry.client.asking.addresses import path_of
-from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
 from registry.commands.arguments.options import WholeSeconds
 from registry.commands.asking.replicas import ask_upgraded, parse_urls, target_options
 from registry.commands.printing.output import (
@@ -45,10 +44,8 @@ def audit(url: str, output: str, **wanted: object) -> None:
       registry audit --who shop --since 2h
       registry audit --kind admin
     """
-    answer = ask_upgraded(
-        parse_urls(url), "GET", path_of("audit", **wanted),
-        has="records", timeout_s=ANSWER_TIMEOUT_S, subject="`registry audit`",
-    )  # fmt: skip
+    urls, path = parse_urls(url), path_of("audit", **wanted)
+    answer = ask_upgraded(urls, "GET", path, has="records", subject="`registry audit`")
     found = answer.read(AuditList)
     rows = [
         (one.at, one.node_id, one.who, one.remote, one.result, one.request, one.details)

@@ -4,7 +4,6 @@ from contextlib import suppress
 from http import HTTPStatus
 
 from registry.client.asking.addresses import path_of
-from registry.client.asking.plain_http import ANSWER_TIMEOUT_S
 from registry.commands.asking.answer import JsonAnswer
 from registry.commands.asking.replicas import ask, ask_upgraded
 from registry.commands.failures import CommandFailed, Unavailable
@@ -77,9 +76,7 @@ class CanaryClient:
 
 
 def _read(urls: list[str], path: str) -> JsonAnswer:
-    return ask_upgraded(
-        urls, "GET", path, has=FIELD, timeout_s=ANSWER_TIMEOUT_S, subject="canaries"
-    )
+    return ask_upgraded(urls, "GET", path, has=FIELD, subject="canaries")
 
 
 def _calls(answer: JsonAnswer) -> int:

@@ -115,10 +115,9 @@ def canary(
     elif version is None:
         _show(service, urls, output, instances=instances)
     elif pct is not None:
-        goal = Canary(
-            version, ReleasePhase.RUNNING, _pct(name, version, pct), None, None
-        )
-        _change(service, partial(service.share, version, goal.pct), goal, output)
+        share = _pct(name, version, pct)
+        goal = Canary(version, ReleasePhase.RUNNING, share, None, None)
+        _change(service, partial(service.share, version, share), goal, output)
     else:
         raise _incomplete(name, version)
 

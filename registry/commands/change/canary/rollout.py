@@ -164,11 +164,9 @@ class Rollout:
             if now_s > self._rollback_until_s:
                 return Decision(End.NOT_ROLLED_BACK, self._rollback.reason)
             return self._rollback
-        return (
-            Decision(RolloutAction.WAIT)
-            if traffic is None
-            else self._judge(traffic, now_s)
-        )
+        if traffic is None:
+            return Decision(RolloutAction.WAIT)
+        return self._judge(traffic, now_s)
 
     def _own(self, traffic: ServiceTraffic) -> Canary | None:
         canary = traffic.canary
@@ -192,11 +190,7 @@ class Rollout:
             # The leader removes the split some time after a promotion.
             own = traffic.of(self._schedule.version)
             others = (one for one in traffic.versions if one is not own)
-            if (
-                own.listed
-                and own.share_pct
-                and not any(one.instances for one in others)
-            ):
+            if own.listed and own.share_pct and not any(v.instances for v in others):
                 return Decision(End.PROMOTED, "no other version has an instance")
             return None
         if canary.phase == ReleasePhase.PROMOTED:

@@ -13,7 +13,7 @@ from registry.commands.operate.token.rights import (
     require_a_right,
 )
 from registry.commands.operate.token.secret import print_secret, require_stdout
-from registry.commands.printing.output import print_table, say
+from registry.commands.printing.output import note, print_table
 from registry.http.access import token_file
 from registry.http.access.grants import (
     EVERY,
@@ -75,13 +75,12 @@ def create(
     )
     is_first_backup = backup and not former.has_backup_entry
     if is_first_backup and (readers := _snapshot_readers(former)):
-        say(
+        note(
             f"With this file, these get no snapshots any more: {readers}. If a"
-            " backup job uses one of them, it fails until it has the new token",
-            err=True,
+            " backup job uses one of them, it fails until it has the new token"
         )
     if of_keys[Right.WRITE_KEYS] and not (backup or former.has_backup_entry):
-        say(NO_BACKUP, err=True)
+        note(NO_BACKUP)
     note_single_keys(rights)
 
 
@@ -126,10 +125,9 @@ def _add(tokens_file: Path, name: str, entry: str) -> Tokens:
         return token_file.read("")
     texts, known = token_file.read_files(tokens_file)
     if name in {grant.name for grant in known.grants}:
-        say(
+        note(
             f"{name} has several tokens now; `remove` removes all of them, and"
-            " `remove --keep-newest` the others",
-            err=True,
+            " `remove --keep-newest` the others"
         )
     if file in texts and b"\0" in file.read_bytes():  # UTF-16, from shells of Windows.
         _replace(file, texts[file] + entry)
@@ -191,13 +189,12 @@ def remove(tokens_file: Path, name: str, *, keep_newest: bool) -> None:
         raise CommandFailed(f"{tokens_file}: {error.strerror}") from None
     is_opened = former.has_backup_entry and not left.has_backup_entry
     if is_opened and (readers := _snapshot_readers(left)):
-        say(
+        note(
             "No entry has `backup` now, so these get snapshots again, with the secrets"
-            f" of all checks: {readers}",
-            err=True,
+            f" of all checks: {readers}"
         )
     if is_opened and _is_given(left, Right.WRITE_KEYS):
-        say(NO_BACKUP, err=True)
+        note(NO_BACKUP)
 
 
 def _replace(file: Path, text: str) -> None:

@@ -21,12 +21,7 @@ from typing import NoReturn
 
 import msgspec
 
-from registry.commands.get_started.dev.demo import programs
-from registry.commands.get_started.dev.demo.layout import (
-    Customers,
-    DemoInstance,
-    Program,
-)
+from registry.commands.get_started.dev.demo import layout, programs
 from registry.commands.get_started.dev.demo.processes import Order, Running
 from registry.commands.operate.serve import watch_parent
 from registry.commands.root import root
@@ -69,7 +64,7 @@ class Launcher:
     def kill_all(self) -> None:
         self.kill(*self._pids)
 
-    def _become(self, program: Program) -> NoReturn:
+    def _become(self, program: layout.Program) -> NoReturn:
         try:
             os.close(self._lifeline)
             os.dup2(os.open(os.devnull, os.O_RDONLY), _STDIN)
@@ -82,10 +77,10 @@ class Launcher:
         finally:
             os._exit(0)  # A fork must never return into the launcher's loop.
 
-    def _run(self, program: Program) -> None:
-        if isinstance(program, DemoInstance):
+    def _run(self, program: layout.Program) -> None:
+        if isinstance(program, layout.DemoInstance):
             asyncio.run(programs.serve(program, lambda: bool(self._hangs[0])))
-        elif isinstance(program, Customers):
+        elif isinstance(program, layout.Customers):
             asyncio.run(programs.shop(self._count))
         else:
             with open(program.output, "wb") as output:
