@@ -1,9 +1,10 @@
 """Finds out what kind the source of `registry import` is, and builds the run for it."""
 
 import ssl
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
+from functools import partial
 from typing import Any
 
 from registry.client import RegistryError
@@ -24,13 +25,7 @@ from registry.copying.importing.exports import Exports
 from registry.copying.importing.following import Run
 from registry.copying.importing.mirror import MarkedMirror
 from registry.copying.importing.moving import EarlierMirror
-from registry.copying.importing.sides import (
-    DENIED,
-    ApiAdapter,
-    ApiTransport,
-    Side,
-    SourceResponse,
-)
+from registry.copying.importing.sides import DENIED, ApiAdapter, ApiTransport, Side
 from registry.copying.importing.source import (
     CONSUL,
     EARLIER,
@@ -72,14 +67,7 @@ async def recognise(source: Source, tls: ssl.SSLContext | None, silent: str) -> 
     """
     async with ApiTransport(AGENT, tls=tls) as transport:
         side = Side([source.url], transport)
-
-        async def get(
-            path: str, headers: Mapping[str, str] | None = None
-        ) -> SourceResponse:
-            return await side.ask(
-                "GET", path, headers=headers, also=_ANY_REFUSAL, within_s=FIRST_ANSWER_S
-            )
-
+        get = partial(side.ask, "GET", also=_ANY_REFUSAL, within_s=FIRST_ANSWER_S)
         try:
             reply = await get("/services")
         except RegistryError:
@@ -92,8 +80,9 @@ async def recognise(source: Source, tls: ssl.SSLContext | None, silent: str) -> 
             reply = await get("/v1/status/leader")
             if reply.status == 200 and reply.body.startswith(b'"'):
                 return CONSUL
+            login = Login(source.login)
             for path in ("/eureka", "/eureka/v2"):
-                reply = await get(f"{path}/apps/delta", Login(source.login).header())
+                reply = await get(f"{path}/apps/delta", headers=login.header())
                 if b"applications" in reply.body[:100] and reply.status == 200:
                     return EUREKA
             challenge = reply.headers.get("WWW-Authenticate", "").lower()

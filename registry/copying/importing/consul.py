@@ -153,6 +153,9 @@ class ConsulDetails:
     datacenter: str = field(default="", compare=False)
 
 
+ConsulRecord = Registrant[ConsulDetails]
+
+
 class Consul(ApiAdapter[ConsulDetails]):
     """Consul as a source. Call ``read_here`` before any write."""
 
@@ -192,12 +195,10 @@ class Consul(ApiAdapter[ConsulDetails]):
                 listing.records[record.key] = replace(record, is_elected=True)
         return listing
 
-    def has_leader_tag(self, record: Registrant[ConsulDetails]) -> bool:
+    def has_leader_tag(self, record: ConsulRecord) -> bool:
         return LEADER in record.details.service["Tags"]
 
-    def as_follower(
-        self, record: Registrant[ConsulDetails]
-    ) -> Registrant[ConsulDetails]:
+    def as_follower(self, record: ConsulRecord) -> ConsulRecord:
         service = record.details.service
         tags = [tag for tag in service["Tags"] if tag != LEADER]
         details = replace(record.details, service=service | {"Tags": tags})
@@ -210,25 +211,23 @@ class Consul(ApiAdapter[ConsulDetails]):
         self._origins = {e.key: e.details.origin for e in records if e.copy_mark}
         return listing
 
-    def _our_ids(self, record: Registrant[ConsulDetails]) -> Iterable[str]:
+    def _our_ids(self, record: ConsulRecord) -> Iterable[str]:
         client = Client(self._origins.get(record.key, record.details.origin))
         return private_id(record.service_id, client), plain_id(record.service_id)
 
-    def _datacenter_of(self, record: Registrant[ConsulDetails]) -> str:
+    def _datacenter_of(self, record: ConsulRecord) -> str:
         there = record.details.datacenter
         return there if record.service_id.endswith(f".{there}") else ""
 
-    def sharing(self, record: Registrant[ConsulDetails]) -> Registrant[ConsulDetails]:
+    def sharing(self, record: ConsulRecord) -> ConsulRecord:
         service = record.details.service
         service = service | {"Meta": service["Meta"] | _SHARES_ADDRESS}
         return replace(record, details=replace(record.details, service=service))
 
-    def is_from_source(self, copy: Registrant[ConsulDetails]) -> bool:
+    def is_from_source(self, copy: ConsulRecord) -> bool:
         return copy.copy_mark.partition(" ")[0] == self.source.name
 
-    async def find(
-        self, record: Registrant[ConsulDetails]
-    ) -> Registrant[ConsulDetails] | None:
+    async def find(self, record: ConsulRecord) -> ConsulRecord | None:
         """A service that was restarted here may have another port."""
         found = await self._with_id(record)
         if found is None or found.key == record.key:
@@ -239,9 +238,7 @@ class Consul(ApiAdapter[ConsulDetails]):
             raise Refused(f"the id belongs to {found.name} on that host here")
         return found
 
-    async def _with_id(
-        self, record: Registrant[ConsulDetails]
-    ) -> Registrant[ConsulDetails] | None:
+    async def _with_id(self, record: ConsulRecord) -> ConsulRecord | None:
         """Look up the id as the record's node would. The result may be another's."""
         path = f"/v1/agent/health/service/id/{_quoted(record.service_id)}"
         headers = _as(self._origins.get(record.key, record.details.origin))
@@ -250,9 +247,7 @@ class Consul(ApiAdapter[ConsulDetails]):
             return None
         return _record(reply.decoded(_Health, API), is_source=False)
 
-    async def write(
-        self, record: Registrant[ConsulDetails], copy: Registrant[ConsulDetails] | None
-    ) -> int:
+    async def write(self, record: ConsulRecord, copy: ConsulRecord | None) -> int:
         if copy is None:
             await self._refuse_to_replace(record)
         details, origin = record.details, (copy or record).details.origin
@@ -275,7 +270,7 @@ class Consul(ApiAdapter[ConsulDetails]):
         checks = [_definition(check) | more for check in details.checks]
         await self._register(details.service | {"Meta": meta, "Checks": checks}, origin)
 
-    async def _refuse_to_replace(self, record: Registrant[ConsulDetails]) -> None:
+    async def _refuse_to_replace(self, record: ConsulRecord) -> None:
         """A registration without checks gives way to any other with its id."""
         if record.service_id not in self._own_ids:
             return
@@ -289,15 +284,13 @@ class Consul(ApiAdapter[ConsulDetails]):
                 " id here and no check"
             )
 
-    async def renew(
-        self, record: Registrant[ConsulDetails], copy: Registrant[ConsulDetails]
-    ) -> int:
+    async def renew(self, record: ConsulRecord, copy: ConsulRecord) -> int:
         if _is_failing(record):
             return await self.write(record, copy)
         await self._report(record.details.checks, copy.details.origin)
         return 0
 
-    async def remove(self, copy: Registrant[ConsulDetails]) -> None:
+    async def remove(self, copy: ConsulRecord) -> None:
         """Look first: if the copy is gone, its id may mean another node's service."""
         found = await self.find(copy)
         if found is None or not found.copy_mark:
@@ -306,9 +299,7 @@ class Consul(ApiAdapter[ConsulDetails]):
         headers = _as(found.details.origin)
         await self.here.ask("PUT", path, headers=headers, also=(NOT_FOUND,))
 
-    async def release(
-        self, record: Registrant[ConsulDetails], *, is_listed: bool
-    ) -> str:
+    async def release(self, record: ConsulRecord, *, is_listed: bool) -> str:
         found = await self._with_id(record)
         if found is None or found.name != record.name:
             return ""
@@ -330,11 +321,7 @@ class Consul(ApiAdapter[ConsulDetails]):
         return f"without {', '.join(lost)} until it registers again" if lost else ""
 
     async def _end_maintenance(
-        self,
-        record: Registrant[ConsulDetails],
-        own: Registrant[ConsulDetails],
-        *,
-        is_listed: bool,
+        self, record: ConsulRecord, own: ConsulRecord, *, is_listed: bool
     ) -> str:
         """End a maintenance that came from the copy, if the source has ended it."""
         reason = record.details.maintenance
@@ -351,7 +338,7 @@ class Consul(ApiAdapter[ConsulDetails]):
         await self._put("service/register?replace-existing-checks=true", origin, body)
 
     async def _set_maintenance(
-        self, record: Registrant[ConsulDetails], reason: str | None, origin: str
+        self, record: ConsulRecord, reason: str | None, origin: str
     ) -> None:
         query = "false" if reason is None else f"true&reason={_quoted(reason)}"
         path = f"service/maintenance/{_quoted(record.service_id)}?enable={query}"
@@ -367,12 +354,12 @@ class Consul(ApiAdapter[ConsulDetails]):
         """Write to our agent API in the name of the client at ``origin``."""
         await self.here.ask("PUT", f"/v1/agent/{path}", body, headers=_as(origin))
 
-    def export_key(self, record: Registrant[ConsulDetails]) -> Key:
+    def export_key(self, record: ConsulRecord) -> Key:
         """Use a new node, as an agent removes unknown services from its own node."""
         host = re.sub("[^A-Za-z0-9]", "-", record.host)[:40]
         return (f"registry-{host}-{_digest(record.key).hex()[:12]}",)
 
-    async def export(self, record: Registrant[ConsulDetails], mark: str) -> None:
+    async def export(self, record: ConsulRecord, mark: str) -> None:
         (node,), details = self.export_key(record), record.details
         service = dict(details.service)
         service["Service"] = service.pop("Name")
@@ -437,7 +424,7 @@ async def _read(side: Side, *, is_source: bool) -> InstanceList[ConsulDetails]:
     return listing
 
 
-def _twins(records: list[Registrant[ConsulDetails]]) -> Iterator[str]:
+def _twins(records: list[ConsulRecord]) -> Iterator[str]:
     """Name the instances that only their nodes tell apart."""
     counts = Counter(record.key for record in records)
     for key, record in {record.key: record for record in records}.items():
@@ -449,11 +436,11 @@ def _twins(records: list[Registrant[ConsulDetails]]) -> Iterator[str]:
             )
 
 
-def _is_failing(record: Registrant[ConsulDetails]) -> bool:
+def _is_failing(record: ConsulRecord) -> bool:
     return any(check.status == CRITICAL for check in record.details.checks)
 
 
-def _record(health: _Health, *, is_source: bool) -> Registrant[ConsulDetails]:
+def _record(health: _Health, *, is_source: bool) -> ConsulRecord:
     service, node = health.service, health.node
     has_address = service.address and not is_wildcard(service.address)
     host = canonical_host(service.address if has_address else node.address)

@@ -75,6 +75,9 @@ class EarlierDetails:
     has_named_checks: bool
 
 
+EarlierRecord = Registrant[EarlierDetails]
+
+
 class Earlier(SourceAdapter[EarlierDetails]):
     """The earlier registry as a source."""
 
@@ -108,8 +111,8 @@ class Earlier(SourceAdapter[EarlierDetails]):
         replaced = [one.service_id for one in found.values() if one.key not in records]
         return InstanceList(records, witnesses=replaced)
 
-    async def _read(self) -> dict[str, Registrant[EarlierDetails]]:
-        found: dict[str, Registrant[EarlierDetails]] = {}
+    async def _read(self) -> dict[str, EarlierRecord]:
+        found: dict[str, EarlierRecord] = {}
         to_ask: list[str] = []
         after = ""
         while True:  # A registry like ours answers in pages.
@@ -169,7 +172,7 @@ class Earlier(SourceAdapter[EarlierDetails]):
         await for_each(self._addresses, count, at_once=CONCURRENT_QUESTIONS)
         return sum(unlisted)
 
-    async def still_has(self, record: Registrant[EarlierDetails]) -> bool:
+    async def still_has(self, record: EarlierRecord) -> bool:
         """True if an unlisted id lives on, as another id represents its address."""
         if not self._is_like_ours:
             return False
@@ -244,9 +247,7 @@ def instances_in(document: object) -> list[object] | None:
     return listed if isinstance(listed, list) else None
 
 
-def found_in(
-    name: str, instances: list[object], date: str
-) -> dict[str, Registrant[EarlierDetails]]:
+def found_in(name: str, instances: list[object], date: str) -> dict[str, EarlierRecord]:
     """Return the registrations by id; ``date`` is the answer's `Date` header.
 
     Raises ValueError if an instance has no id or host.
@@ -305,9 +306,7 @@ def _time(text: str) -> datetime:
         raise ValueError("no time") from None
 
 
-def without_replaced(
-    found: Collection[Registrant[EarlierDetails]],
-) -> list[Registrant[EarlierDetails]]:
+def without_replaced(found: Collection[EarlierRecord]) -> list[EarlierRecord]:
     """Leave out registrations whose address another service has taken over.
 
     Such a registration is dead, but stays listed until it expires. Its copy could take

@@ -113,6 +113,9 @@ class EurekaDetails:
     override: str
 
 
+EurekaRecord = Registrant[EurekaDetails]
+
+
 async def api_path(root: Side, source: Source) -> str:
     """Find the API: Spring's server has it at `/eureka`, Netflix's at `/eureka/v2`."""
     named = source.url.removeprefix(source.root).removesuffix("/apps")
@@ -167,33 +170,29 @@ class Eureka(ApiAdapter[EurekaDetails]):
     async def _list_here(self) -> InstanceList[EurekaDetails]:
         return _listing(await self.here.listing(f"{HERE}/apps/", within_s=LIST_S))
 
-    def _our_ids(self, record: Registrant[EurekaDetails]) -> Iterable[str]:
+    def _our_ids(self, record: EurekaRecord) -> Iterable[str]:
         return (service_id_of(record.name, record.service_id),)
 
-    def _datacenter_of(self, record: Registrant[EurekaDetails]) -> str:
+    def _datacenter_of(self, record: EurekaRecord) -> str:
         # Eureka's own ids may contain the mark, so only the last one counts.
         _, mark, there = record.service_id.rpartition(MARK)
         return there if mark else ""
 
-    def sharing(self, record: Registrant[EurekaDetails]) -> Registrant[EurekaDetails]:
+    def sharing(self, record: EurekaRecord) -> EurekaRecord:
         instance = record.details.instance
         instance = instance | {"metadata": instance["metadata"] | _SHARES_ADDRESS}
         return replace(record, details=replace(record.details, instance=instance))
 
-    def is_from_source(self, copy: Registrant[EurekaDetails]) -> bool:
+    def is_from_source(self, copy: EurekaRecord) -> bool:
         return copy.copy_mark == self.source.name
 
-    async def find(
-        self, record: Registrant[EurekaDetails]
-    ) -> Registrant[EurekaDetails] | None:
+    async def find(self, record: EurekaRecord) -> EurekaRecord | None:
         reply = await self.here.ask("GET", HERE + _path(record.key), also=(NOT_FOUND,))
         if reply.status == NOT_FOUND:
             return None
         return _record(reply.decoded(_One, API).instance)
 
-    async def write(
-        self, record: Registrant[EurekaDetails], copy: Registrant[EurekaDetails] | None
-    ) -> int:
+    async def write(self, record: EurekaRecord, copy: EurekaRecord | None) -> int:
         if not self.separates and copy is None and record.key not in self._newest:
             # It may be a former id of the newest one, and its copy would hide that.
             raise Refused(HIDDEN)
@@ -208,22 +207,18 @@ class Eureka(ApiAdapter[EurekaDetails]):
                 await self.here.ask("DELETE", path)
         return await self._heartbeat_of(record)
 
-    async def renew(
-        self, record: Registrant[EurekaDetails], copy: Registrant[EurekaDetails]
-    ) -> int:
+    async def renew(self, record: EurekaRecord, copy: EurekaRecord) -> int:
         await self.here.ask("PUT", HERE + _path(record.key), also=(NOT_FOUND,))
         return await self._heartbeat_of(record)
 
-    async def _heartbeat_of(self, record: Registrant[EurekaDetails]) -> int:
+    async def _heartbeat_of(self, record: EurekaRecord) -> int:
         copy = await self.find(record)
         return 0 if copy is None else copy.heartbeat
 
-    async def remove(self, copy: Registrant[EurekaDetails]) -> None:
+    async def remove(self, copy: EurekaRecord) -> None:
         await self.here.ask("DELETE", HERE + _path(copy.key), also=(NOT_FOUND,))
 
-    async def release(
-        self, record: Registrant[EurekaDetails], *, is_listed: bool
-    ) -> str:
+    async def release(self, record: EurekaRecord, *, is_listed: bool) -> str:
         found = await self.find(record)
         if found is None:
             return ""
@@ -240,7 +235,7 @@ class Eureka(ApiAdapter[EurekaDetails]):
         await self.here.ask("DELETE", path, also=(NOT_FOUND,))
         return ""
 
-    async def _is_at_source(self, record: Registrant[EurekaDetails]) -> bool:
+    async def _is_at_source(self, record: EurekaRecord) -> bool:
         """Bypass the source's cache, which may be older than a restart."""
         try:
             reply = await self.there.ask("GET", _path(record.key), also=(NOT_FOUND,))
@@ -251,18 +246,15 @@ class Eureka(ApiAdapter[EurekaDetails]):
     async def _register(self, key: Key, instance: Document) -> None:
         await self.here.ask("POST", HERE + _path(key[:1]), {"instance": instance})
 
-    def export_key(self, record: Registrant[EurekaDetails]) -> Key:
+    def export_key(self, record: EurekaRecord) -> Key:
         app, instance_id = record.key
         return app, instance_id + EXPORT_SUFFIX
 
-    async def export(self, record: Registrant[EurekaDetails], mark: str) -> None:
+    async def export(self, record: EurekaRecord, mark: str) -> None:
         app, instance_id = self.export_key(record)
         instance = _marked(record.details.instance, EXPORT_MARK, mark) | {
             "instanceId": instance_id,
-            "leaseInfo": {
-                "renewalIntervalInSecs": RENEWAL_S,
-                "durationInSecs": LEASE_S,
-            },
+            "leaseInfo": _lease_info(RENEWAL_S, LEASE_S),
         }
         # Monitors at the source would probe these URLs, and could never log in.
         for field in ("healthCheckUrl", "secureHealthCheckUrl"):
@@ -299,7 +291,7 @@ def _listing(reply: SourceResponse) -> InstanceList[EurekaDetails]:
     return listing
 
 
-def _record(document: Document) -> Registrant[EurekaDetails]:
+def _record(document: Document) -> EurekaRecord:
     """Raises Refused."""
     try:
         read = msgspec.convert(document, _Instance, strict=False)
@@ -318,12 +310,10 @@ def _record(document: Document) -> Registrant[EurekaDetails]:
     instance |= {
         "instanceId": instance_id,
         "metadata": metadata,
-        "leaseInfo": {
-            "renewalIntervalInSecs": lease.renewal_interval_in_secs or RENEWAL_S,
-            "durationInSecs": lease_s,
-        },
+        "leaseInfo": _lease_info(lease.renewal_interval_in_secs or RENEWAL_S, lease_s),
     }
     override = read.overridden_status or read.overriddenstatus
+    details = EurekaDetails(instance, "" if override in _NO_OVERRIDE else str(override))
     port, secure_port = _number(read.port), _number(read.secure_port)
     return Registrant(
         key=(app, instance_id),
@@ -332,15 +322,17 @@ def _record(document: Document) -> Registrant[EurekaDetails]:
         service_id=instance_id,
         host=read.host_name,
         port=port,
-        details=EurekaDetails(
-            instance, "" if override in _NO_OVERRIDE else str(override)
-        ),
+        details=details,
         stamp=str(lease.registration_timestamp),
         copy_mark=str(copy_mark),
         export_mark=str(export_mark),
         lease_s=lease_s,
         heartbeat=lease.last_renewal_timestamp,
     )
+
+
+def _lease_info(renewal_s: int, lease_s: int) -> Document:
+    return {"renewalIntervalInSecs": renewal_s, "durationInSecs": lease_s}
 
 
 def _id_of(read: _Instance) -> str:

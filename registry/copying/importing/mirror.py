@@ -79,9 +79,8 @@ class Sightings:
         self._number += 1
         witness_since = self._number
         for service_id in listed:
-            sighting = self._seen.setdefault(
-                service_id, _Sighting(self._number, self._number)
-            )
+            new = _Sighting(self._number, self._number)
+            sighting = self._seen.setdefault(service_id, new)
             sighting.last = self._number
             witness_since = min(witness_since, sighting.first)
         left = [
@@ -241,9 +240,8 @@ class MarkedMirror(Mirror[D]):
 
     async def look(self, there: InstanceList[D], here: InstanceList[D]) -> None:
         self._take(there, here)
-        if not self._has_looked and not any(
-            t.is_listed for t in self._tracked.values()
-        ):
+        every = self._tracked.values()
+        if not self._has_looked and not any(t.is_listed for t in every):
             self._report([])
         self._has_looked = True
         own: dict[Key, Registrant[D]] = {}

@@ -29,7 +29,6 @@ from registry.copying.importing.adapter import (
     Clock,
     InstanceList,
     Key,
-    Registrant,
     Report,
     T,
     Warn,
@@ -37,7 +36,12 @@ from registry.copying.importing.adapter import (
     reporting,
     shared_places,
 )
-from registry.copying.importing.earlier import FIELDS, Earlier, EarlierDetails
+from registry.copying.importing.earlier import (
+    FIELDS,
+    Earlier,
+    EarlierDetails,
+    EarlierRecord,
+)
 from registry.copying.importing.mirror import (
     RENEWALS_PER_LEASE,
     RETRY_REFUSED_S,
@@ -127,13 +131,11 @@ class EarlierMirror(Mirror[EarlierDetails]):
             self._apply(tracked, Trigger.ENDED_HERE, f"ended here: {cause}")
         else:
             # Registrations of our own API at one address stay one instance.
-            separates = (
-                kind_of(cause) is not CauseKind.REPLACED or await self._separates()
-            )
+            is_replaced = kind_of(cause) is CauseKind.REPLACED
+            separates = not is_replaced or await self._separates()
             tracked.due_s = self._now_s() + RETRY_REFUSED_S
-            self._apply(
-                tracked, Trigger.LOST, losses.explained(cause, separates=separates)
-            )
+            note = losses.explained(cause, separates=separates)
+            self._apply(tracked, Trigger.LOST, note)
 
     async def _copy_if_new(self, tracked: Tracked[EarlierDetails]) -> None:
         if not self._allows(tracked, Trigger.WRITTEN) or self._now_s() < tracked.due_s:
@@ -171,9 +173,7 @@ class EarlierMirror(Mirror[EarlierDetails]):
             await self._explain_end(tracked, state.cause)
         tracked.written, tracked.heartbeat = record if index else None, index
 
-    async def _may_return(
-        self, record: Registrant[EarlierDetails], state: Living | Gone
-    ) -> bool:
+    async def _may_return(self, record: EarlierRecord, state: Living | Gone) -> bool:
         """True if another service has ended a copy, and both can stay now."""
         return (
             state.service_name == record.name
@@ -182,15 +182,14 @@ class EarlierMirror(Mirror[EarlierDetails]):
             and await self._separates()
         )
 
-    async def _successor(self, record: Registrant[EarlierDetails]) -> str:
+    async def _successor(self, record: EarlierRecord) -> str:
         """Return another service at this address here, unless the source has both."""
         if record.place in self._shared or not isinstance(record.port, int):
             return ""
         address = quote(host_port(canonical_host(record.host), record.port), safe="")
         found = (await self._read(f"/why?q={address}", Why)).instances
-        return next(
-            (e.service_name for e in found if e.service_name != record.name), ""
-        )
+        others = (one.service_name for one in found if one.service_name != record.name)
+        return next(others, "")
 
     async def _separates(self) -> bool:
         return losses.can_separate(await self._read("/upgrade", Upgrade))
@@ -210,9 +209,8 @@ class EarlierMirror(Mirror[EarlierDetails]):
         ):
             with suppress(UnknownServiceId):
                 index = await self._send("POST", "heartbeat", record)
-                if kind_of(
-                    state.cause
-                ) is not CauseKind.REVIVED and await self._undo_revival(tracked):
+                was_revived = kind_of(state.cause) is CauseKind.REVIVED
+                if not was_revived and await self._undo_revival(tracked):
                     index = 0
             tracked.due_s = self._now_s() + state.lease.ttl_seconds / RENEWALS_PER_LEASE
         tracked.written, tracked.heartbeat = record if index else None, index
@@ -225,9 +223,8 @@ class EarlierMirror(Mirror[EarlierDetails]):
             return False
         if successor := await self._successor(record):
             await self._send("DELETE", "deregister", record)
-            self._apply(
-                tracked, Trigger.ENDED_HERE, f"ended here: {successor} has its address"
-            )
+            note = f"ended here: {successor} has its address"
+            self._apply(tracked, Trigger.ENDED_HERE, note)
         return bool(successor)
 
     async def _end(self, left: list[str], listed: int) -> None:
@@ -265,7 +262,7 @@ class EarlierMirror(Mirror[EarlierDetails]):
             await self._send("DELETE", "deregister", tracked.record)
         self._apply(tracked, Trigger.ENDED_AT_SOURCE)
 
-    async def _state(self, record: Registrant[EarlierDetails]) -> Living | Gone | None:
+    async def _state(self, record: EarlierRecord) -> Living | Gone | None:
         try:
             body = (await self._asker.read(_path("instances", record))).body
         except UnknownServiceId:
@@ -276,13 +273,11 @@ class EarlierMirror(Mirror[EarlierDetails]):
     async def _read(self, path: str, shape: type[T]) -> T:
         return _decoded((await self._asker.read(path)).body, shape)
 
-    async def _send(
-        self, method: str, route: str, record: Registrant[EarlierDetails]
-    ) -> int:
+    async def _send(self, method: str, route: str, record: EarlierRecord) -> int:
         """Return the log index of the write."""
         return (await self._asker.write(method, _path(route, record))).index
 
-    async def _register(self, record: Registrant[EarlierDetails]) -> tuple[int, str]:
+    async def _register(self, record: EarlierRecord) -> tuple[int, str]:
         """Return the log index of the registration, and a note on what it lacks."""
         details, fields = record.details, dict(record.details.fields)
         notes = [WITHOUT_NAMED_CHECKS] if details.has_named_checks else []
@@ -323,7 +318,7 @@ class EarlierMirror(Mirror[EarlierDetails]):
                 notes.append(f"without {field}: {error.detail}")
         raise Refused("unhealthy there, and without a check it would stay so here")
 
-    async def _can_be_checked(self, record: Registrant[EarlierDetails]) -> bool:
+    async def _can_be_checked(self, record: EarlierRecord) -> bool:
         """Probe the health endpoint; an unhealthy service must have a check there."""
         if not record.details.is_healthy or not isinstance(record.port, int):
             return True
@@ -344,7 +339,7 @@ def _decoded(body: bytes, shape: type[T]) -> T:
         raise Refused(f"no service registry is there: {error}") from None
 
 
-def _path(route: str, record: Registrant[EarlierDetails]) -> str:
+def _path(route: str, record: EarlierRecord) -> str:
     return f"/{route}/{quote(record.service_id, safe='')}"
 
 

@@ -98,9 +98,8 @@ class SourceResponse:
                 return decode(self.body, shape)
             return msgspec.json.decode(self.body, type=shape, strict=False)
         except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
-            raise Refused(
-                f"{self.url} does not answer as {api} does: {error}"
-            ) from None
+            detail = f"{self.url} does not answer as {api} does: {error}"
+            raise Refused(detail) from None
 
 
 class ApiTransport(HttpTransport):
@@ -144,10 +143,8 @@ class ApiTransport(HttpTransport):
             content = await read_body(response)
             if self._notes_all:
                 self._warnings.note(method, path, response.headers)
-            where = url + path.partition("?")[0]
-            return SourceResponse(
-                url, where, response.status, response.headers, content
-            )
+        where = url + path.partition("?")[0]
+        return SourceResponse(url, where, response.status, response.headers, content)
 
 
 @dataclass(slots=True)

@@ -97,9 +97,8 @@ class ConsulToken:
         try:
             text = self._content() if self._file else os.environ.get(setting, "")
         except OSError as error:  # Hide the file's name, which may be the token.
-            raise UnusableSetting(
-                f"{setting} cannot be read: {error.strerror}"
-            ) from None
+            detail = f"{setting} cannot be read: {error.strerror}"
+            raise UnusableSetting(detail) from None
         except ValueError as error:
             raise UnusableSetting(f"{setting}: {error}") from None
         text = text.strip().strip("\"'")

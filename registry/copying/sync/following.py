@@ -162,9 +162,8 @@ class Follower:
         if message + cause != self._logged_role:
             self._logged_role = message + cause
             write = log.error if self._registry_error else log.info
-            write(
-                message, sync=self._source.name, **({"cause": cause} if cause else {})
-            )
+            fields = {"cause": cause} if cause else {}
+            write(message, sync=self._source.name, **fields)
 
     def _log_source(self) -> None:
         error = self._source.error

@@ -191,9 +191,8 @@ class Reconciler:
             await self._put(batch)
         by_crash: dict[str, list[Copy]] = {}
         for known in self._ended(wanted, listing):
-            by_crash.setdefault(stored(listing.crash_of(known.origin)), []).append(
-                known
-            )
+            crashed = stored(listing.crash_of(known.origin))
+            by_crash.setdefault(crashed, []).append(known)
         # Crashes go last, since the last instance decides whether a service is down.
         for crashed, ended in sorted(by_crash.items()):
             for at in range(0, len(ended), limits.MAX_COPIES_AT_ONCE):
@@ -283,9 +282,8 @@ class Reconciler:
             if remark.waiting:
                 result = "self_registered"
             self.known[service_id] = replace(copy, waiting=bool(remark.waiting))
-            self._on_change(
-                Change(result, copy, wanted.health_problem, remark.warnings or ())
-            )
+            warnings = remark.warnings or ()
+            self._on_change(Change(result, copy, wanted.health_problem, warnings))
 
     async def _remove(self, batch: list[Copy], crashed: str) -> None:
         refused: set[str] = set()

@@ -310,7 +310,5 @@ def _as_follower(copy: Copy, written: dict[str, Any]) -> WantedInstance:
     digest = copy.digest[:_MARK_CHARS]
     if HELD_BACK_MARK in copy.digest:
         digest += HELD_BACK_MARK
-    trouble = copy.trouble or ""
-    return WantedInstance(
-        copy.service_id, copy.origin, body, trouble, digest, more=more
-    )
+    origin, trouble = copy.origin, copy.trouble or ""
+    return WantedInstance(copy.service_id, origin, body, trouble, digest, more=more)

@@ -216,9 +216,8 @@ class File:
         wanted: dict[str, WantedInstance] = {}
 
         def add(definition: _Definition, body: Body, *key: str) -> None:
-            new = WantedInstance.of(
-                sync, (*key, canonical_host(body["host"])), origin, body
-            )
+            host = canonical_host(body["host"])
+            new = WantedInstance.of(sync, (*key, host), origin, body)
             # Only our own definitions have `host`. The source adds the machine's names.
             new = new if _has(definition.fields, "host") else new.on()
             if wanted.setdefault(new.service_id, new) != new:
@@ -238,9 +237,7 @@ class File:
         if self._remark:
             warnings.append(f"{origin}: {self._remark}")
         unknown = {self.name} if self._is_skipped else set()
-        return DefinedServices(
-            list(wanted.values()), [], list(bounded(warnings)), unknown
-        )
+        return DefinedServices([*wanted.values()], [], [*bounded(warnings)], unknown)
 
 
 # By the id of their service. Those of the machine have the empty id.
@@ -263,9 +260,8 @@ def _of_consul(
                     more.append(consul.top_level_check(check.fields, host, note))
         except _Broken as broken:
             origin = origin_of(service.file_name)
-            raise _Broken(
-                f"{broken} (it is a check of {request.name} in {origin})"
-            ) from None
+            problem = f"{broken} (it is a check of {request.name} in {origin})"
+            raise _Broken(problem) from None
         return bodies.checked(consul.body_of(request, more), machine, warn)
 
 
@@ -294,9 +290,8 @@ def _of_folder(files: list[File], sync: str, machine: str) -> Iterator[DefinedSe
         if not doubtful and not (owner in ids if owner else ids):
             cause = "this check belongs to none of Consul's services in its folder"
             doubtful.append(check.file_name)
-            yield DefinedServices(
-                problems=[check.problem(cause, "service_id")], unknown={*doubtful}
-            )
+            problem = check.problem(cause, "service_id")
+            yield DefinedServices(problems=[problem], unknown={*doubtful})
     waiting = set()
     for file in files:
         found = file.found(sync, machine, checks if file.consul_services else {})
@@ -306,6 +301,5 @@ def _of_folder(files: list[File], sync: str, machine: str) -> Iterator[DefinedSe
             yield found
     if waiting:
         cause = "may hold checks, so Consul's definitions in its folder wait for it"
-        yield DefinedServices(
-            problems=[f"{origin_of(doubtful[0])}: {cause}"], unknown=waiting
-        )
+        problem = f"{origin_of(doubtful[0])}: {cause}"
+        yield DefinedServices(problems=[problem], unknown=waiting)

@@ -20,11 +20,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from registry.copying.sync.files.definitions import (
-    File,
-    combine,
-    origin_of,
-)
+from registry.copying.sync.files.definitions import File, combine, origin_of
 from registry.copying.sync.files.scan import (
     ENDINGS,
     MAX_ENTRIES,

@@ -141,11 +141,9 @@ class Text:
         elif message.endswith("is not a JSON number"):
             words = re.finditer(rf"{_STRING}|(NaN|Infinity)", self._text)
             position = next((word.start() for word in words if word[1]), None)
-        return (
-            message
-            if position is None
-            else f"line {self._line_at(position)}: {message}"
-        )
+        if position is None:
+            return message
+        return f"line {self._line_at(position)}: {message}"
 
 
 def format_of(name: str, text: str) -> str:
@@ -281,9 +279,8 @@ class _Yaml:
     def _value(self, event: Any, depth: int) -> object:
         if isinstance(event, yaml.AliasEvent):
             if event.anchor not in self._anchors:
-                raise _wrong(
-                    event, "this alias (*) has no complete anchor (&) above it"
-                )
+                cause = "this alias (*) has no complete anchor (&) above it"
+                raise _wrong(event, cause)
             value, size_chars = self._anchors[event.anchor]
             self._size_chars += size_chars
             if self._size_chars > MAX_EXPANDED_CHARS:
@@ -292,9 +289,8 @@ class _Yaml:
         if depth > MAX_DEPTH:
             raise _wrong(event, "this is nested too deeply")
         if event.tag not in (None, "!", "tag:yaml.org,2002:str"):
-            raise _wrong(
-                event, "YAML's tags (!) are not supported: write a plain value"
-            )
+            cause = "YAML's tags (!) are not supported: write a plain value"
+            raise _wrong(event, cause)
         before_chars = self._size_chars
         self._size_chars += _VALUE_CHARS
         if isinstance(event, yaml.ScalarEvent):
@@ -325,9 +321,8 @@ class _Yaml:
         merged: list[Any] = []
         for event in self._items():
             if not isinstance(key := getattr(event, "value", None), str):
-                raise _wrong(
-                    event, "a key must be a text; is this a {{ placeholder }}?"
-                )
+                cause = "a key must be a text; is this a {{ placeholder }}?"
+                raise _wrong(event, cause)
             if key in found:
                 raise _wrong(event, f"the key {key[:64]!r} appears twice")
             self._size_chars += len(key)

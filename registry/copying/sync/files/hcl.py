@@ -114,9 +114,8 @@ def parse(
     try:
         for count, token in enumerate(parser.iter_parse()):
             if count >= MAX_TOKENS:
-                raise _Wrong(
-                    "the file is too long from here on: split it", token.start_pos
-                )
+                cause = "the file is too long from here on: split it"
+                raise _Wrong(cause, token.start_pos)
             if (step := _DEEPER.get(token.type, 0)) > 0:
                 opened.append(token)
             elif step:

@@ -156,9 +156,8 @@ class Api:
             raise ApiError(text) from None
 
     def _why(self, error: Exception) -> str:
-        if isinstance(
-            error, aiohttp.ServerDisconnectedError | aiohttp.ClientPayloadError
-        ):
+        closed = (aiohttp.ServerDisconnectedError, aiohttp.ClientPayloadError)
+        if isinstance(error, closed):
             return "it closed the connection"
         why = reason(error, reads_ca_setting=False)
         if isinstance(error, aiohttp.ClientConnectorCertificateError):

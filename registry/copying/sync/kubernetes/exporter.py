@@ -178,23 +178,18 @@ class Exporter:
         """Run until cancelled. It may be called again then."""
         tasks: dict[_Export, asyncio.Task[None]] = {}
         try:
-            await self._supervise(tasks, target)
+            async with asyncio.TaskGroup() as group:
+                while True:
+                    self._updated.clear()
+                    exports = set(self._exports.values())
+                    for export in tasks.keys() - exports:
+                        tasks.pop(export).cancel()
+                    for export in exports - tasks.keys():
+                        tasks[export] = group.create_task(self._keep(export, target))
+                    await self._updated.wait()
         finally:
             for export in tasks:
                 export.problems = ()
-
-    async def _supervise(
-        self, tasks: dict[_Export, asyncio.Task[None]], target: TargetRegistry
-    ) -> None:
-        async with asyncio.TaskGroup() as group:
-            while True:
-                self._updated.clear()
-                exports = set(self._exports.values())
-                for export in tasks.keys() - exports:
-                    tasks.pop(export).cancel()
-                for export in exports - tasks.keys():
-                    tasks[export] = group.create_task(self._keep(export, target))
-                await self._updated.wait()
 
     async def _keep(self, export: _Export, target: TargetRegistry) -> None:
         while True:
@@ -207,9 +202,8 @@ class Exporter:
             except Exception:
                 # A defect here must not stop the copies of pods.
                 log.exception("Writing EndpointSlices failed unexpectedly")
-                self._report_problems(
-                    export, ["writing its slices failed; see the sync's log"]
-                )
+                problem = "writing its slices failed; see the sync's log"
+                self._report_problems(export, [problem])
             await asyncio.sleep(RETRY_S)
 
     async def _rounds(self, export: _Export, instances: OtherInstances) -> None:

@@ -42,10 +42,9 @@ class Labels(NamedTuple):
         if self.weight is not None:
             fields["weight"] = self.weight
         if self.tags:
+            tags = list(dict.fromkeys((*fields.get("tags", ()), *self.tags)))
             try:
-                fields["tags"] = checked_tags(
-                    list(dict.fromkeys((*fields.get("tags", ()), *self.tags)))
-                )
+                fields["tags"] = checked_tags(tags)
             except ValueError as rule:
                 problem = problem or f"with the Service's tags, {PREFIX}tags {rule}"
         return fields, problem

@@ -162,11 +162,9 @@ class Joined:
         for pod in {pod.uid: pod for pod in living}.values():
             port = next((n for name, n, _ in pod.ports if name == port_name), None)
             if port is not None:
-                by_address[pod.host, port] = (
-                    pod
-                    if pod.is_serving
-                    else pod._replace(problem=self.lives.problem(pod))
-                )
+                if not pod.is_serving:
+                    pod = pod._replace(problem=self.lives.problem(pod))
+                by_address[pod.host, port] = pod
             elif pod.is_serving:
                 made.kept.add(self._origin(pod))
                 without_port.append(pod.name)

@@ -59,11 +59,9 @@ class KubernetesSource(Source):
         # False in a dry run, which cannot wait for the end of a gap.
         self._is_following = False
         self._watches = {one: self._watches_of(one) for one in namespaces or (ALL,)}
-        self._pods = (
-            PodWatch(api, self._watches, self._on_labels, self._on_state)
-            if reads_pods
-            else None
-        )
+        self._pods: PodWatch | None = None
+        if reads_pods:
+            self._pods = PodWatch(api, self._watches, self._on_labels, self._on_state)
         self._exporter = Exporter(api, name, self._is_readable, self._announce)
 
     def _watches_of(
@@ -71,11 +69,10 @@ class KubernetesSource(Source):
     ) -> tuple[Watch[KubernetesService], Watch[Slice]]:
         services = path_of("services", namespace)
         slices = path_of("endpointslices", namespace)
+        api, on_state = self._api, self._on_state
         return (
-            Watch(
-                self._api, services, KubernetesService, self._on_service, self._on_state
-            ),
-            Watch(self._api, slices, Slice, self._on_slice, self._on_state),
+            Watch(api, services, KubernetesService, self._on_service, on_state),
+            Watch(api, slices, Slice, self._on_slice, on_state),
         )
 
     async def follow(self) -> None:

@@ -10,13 +10,7 @@ from typing import Generic, TypeVar
 import msgspec
 
 from registry.backoff import Backoff
-from registry.copying.sync.kubernetes.api import (
-    Api,
-    ApiError,
-    Status,
-    extend,
-    whole,
-)
+from registry.copying.sync.kubernetes.api import Api, ApiError, Status, extend, whole
 from registry.copying.sync.kubernetes.objects import Key, KubernetesService, Slice
 from registry.copying.sync.kubernetes.pod_labels import LabelledPod
 from registry.copying.sync.source import NOT_READ
@@ -88,9 +82,8 @@ class Watch(Generic[T]):
             has_lasted = time.monotonic() - began_s > MAX_PAUSE_S
             if has_lasted:
                 backoff.reset()
-            await asyncio.sleep(
-                max(retry_after_s, 0 if has_lasted else backoff.next_s())
-            )
+            pause_s = 0 if has_lasted else backoff.next_s()
+            await asyncio.sleep(max(retry_after_s, pause_s))
 
     def _set_error(self, error: str) -> None:
         if error != self.error:
