@@ -178,10 +178,8 @@ def _node_of(registration: Registration) -> Node | str:
         if name == address == host:
             return host
         return Node(Rank.INSTANCE, name, (address,))
-    name, annotations = (
-        dns_name(registration.machine[0]),
-        dict(registration.annotations),
-    )
+    name = dns_name(registration.machine[0])
+    annotations = dict(registration.annotations)
     if not host or _NODE not in annotations:
         return Node(Rank.OTHER_RECORD, name, (host or name,))
     rank = Rank.RECORD_FOR_ALL if EVERY in registration.tags else Rank.RECORD_FOR_SOME

@@ -178,9 +178,8 @@ class Endpoints:
         """
         takes_canary = may_retry_at_canary(service.policy, self._strategy)
         if len(group.instances) <= (2 if group.risk else 1):
-            async for share in self._lane.paced(
-                sorted(at.split.in_use, key=at.split.risk)
-            ):
+            safest_first = sorted(at.split.in_use, key=at.split.risk)
+            async for share in self._lane.paced(safest_first):
                 other = at.group(share)
                 if other and other is not group and (takes_canary or not other.risk):
                     return _by_zone(at, {other: 100})

@@ -158,10 +158,8 @@ class RestDiscovery:
         services = {EVERYTHING}
         if not (asked.is_wildcard or has_our_cluster):
             services = set(self._cache.called(kind, asked.names))
-        way, name = (
-            WATCH if _held_s(request) else READ,
-            asked.node_cluster or asked.node_id,
-        )
+        way = WATCH if _held_s(request) else READ
+        name = asked.node_cluster or asked.node_id
         note(self._context.lookups, request, way, lambda _: services, name)
 
     def _routes_due_s(self, asked: DiscoveryRequest, held_s: float) -> float:

@@ -202,11 +202,9 @@ def _envoy_retries(
 ) -> list[tuple[list[Document], Document]]:
     """Return pairs of conditions on a request and its retries; the first fit counts."""
     retry = policy.retry
-    attempts, errors, methods = (
-        retry.attempts,
-        list(retry.on),
-        "|".join(IDEMPOTENT_METHODS),
-    )
+    attempts = retry.attempts
+    errors = list(retry.on)
+    methods = "|".join(IDEMPOTENT_METHODS)
     if has_opted_in and not retry_rules(policy):
         attempts = _HASHED_ATTEMPTS if is_hashed else _ATTEMPTS
         errors, methods = sorted(retried(None, "GET")), "|".join(SAFE_METHODS)

@@ -226,13 +226,11 @@ class AgentPaths:
         consul_id = request.match_info["id"]
         client = client_of(request, self._context.config)
         own = self._scope(request, Right.DISCOVER, Right.REGISTER)
+        seen = self._scope(request, Right.DISCOVER)
         found = find_service(own, consul_id, client)
         if found == IdLookup() and not has_ended(own, consul_id, client):
-            found = find_service(
-                self._scope(request, Right.DISCOVER), consul_id, client
-            )
+            found = find_service(seen, consul_id, client)
         if found == IdLookup():
-            seen = self._scope(request, Right.DISCOVER)
             meant = await self._context.short_ids.meant(consul_id, seen.covers)
             if meant and meant != consul_id:
                 found = find_service(seen, meant, client)

@@ -134,10 +134,8 @@ class CatalogPaths:
             self._require_link(request)
         with self._cache.using(query, user_of(request)) as live:
             answer = await self._cache.answer(live)
-            way, is_miss = (
-                WATCH if blocking.index else READ,
-                self._is_miss(live, answer),
-            )
+            way = WATCH if blocking.index else READ
+            is_miss = self._is_miss(live, answer)
             self._callers.note(request, way, live.query, is_miss=is_miss)
             if answer.index <= known <= answer.ceiling:
                 if HAS_WAITED not in request:
@@ -264,13 +262,12 @@ class CatalogPaths:
 
     async def _confirmed(self, request: Request, index: int) -> int:
         """Catch up with a client's index. Return it, or 0 if the log never had it."""
+        context = self._context
         if index > FIRST_INDEX:
             try:
-                await self._context.watch.confirm(
-                    index, deadline_s=self._context.deadline_s()
-                )
+                await context.watch.confirm(index, deadline_s=context.deadline_s())
             except IndexUnknownHistory:
-                self._context.new_cluster.note_watcher(request.remote)
+                context.new_cluster.note_watcher(request.remote)
                 return 0
         return index
 

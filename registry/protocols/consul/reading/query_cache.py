@@ -22,11 +22,7 @@ from registry.names.remote_names import datacenter_of, is_remote, link_name
 from registry.ports import Clock
 from registry.protocols.consul import annotations
 from registry.protocols.consul.reading.entries import entry_at
-from registry.protocols.consul.reading.live_query import (
-    Change,
-    LiveQuery,
-    QueryResult,
-)
+from registry.protocols.consul.reading.live_query import Change, LiveQuery, QueryResult
 from registry.protocols.consul.reading.queries import Query
 from registry.protocols.spellings import Spellings
 

@@ -109,9 +109,8 @@ async def deregister(writer: Writer) -> None:
         found |= {r.service_id: r for r in older if writer.scope.covers(r.name)}
     await for_each(list(found.values()), writer.end_if_there, "deregistered")
     machines = writer.machines()
-    await machines.remove(
-        machines.named(writer.client.node), deadline_s=writer.deadline_s
-    )
+    named = machines.named(writer.client.node)
+    await machines.remove(named, deadline_s=writer.deadline_s)
     if nodes.describing(writer.client.node, look_ups.records_of_others(writer)):
         writer.warn("the Node stays, as a token with more rights has registered it")
 

@@ -32,6 +32,8 @@ class DeltaAction(StrEnum):
     DELETED = "DELETED"
 
 
+ADDED, MODIFIED, DELETED = DeltaAction.ADDED, DeltaAction.MODIFIED, DeltaAction.DELETED
+
 # Instances of one application, with one action.
 Run = tuple[DeltaAction, list[Mirrored]]
 Application = tuple[str, list[Run]]
@@ -76,7 +78,7 @@ def whole(state: State, may_read: MayRead) -> Steps[ApplicationList]:
     shown, _ = yield from _shown(state.entries, may_read)
     hashcode = yield from _hashcode(shown)
     by_app = yield from _by_app(shown)
-    return ApplicationList(state.version, hashcode, _sorted(DeltaAction.ADDED, by_app))
+    return ApplicationList(state.version, hashcode, _sorted(ADDED, by_app))
 
 
 def delta(state: State, may_read: MayRead) -> Steps[ApplicationList]:
@@ -118,12 +120,7 @@ def delta(state: State, may_read: MayRead) -> Steps[ApplicationList]:
             else:
                 (added if is_new else modified).append(entry)
         yield
-    actions = (
-        DeltaAction.ADDED,
-        DeltaAction.MODIFIED,
-        DeltaAction.DELETED,
-        DeltaAction.MODIFIED,
-    )
+    actions = (ADDED, MODIFIED, DELETED, MODIFIED)
     applications = ((app, list(zip(actions, runs[app], strict=True))) for app in runs)
     return ApplicationList(state.version, hashcode, applications)
 
@@ -162,9 +159,7 @@ def replacing_delta(state: State, may_read: MayRead) -> Steps[ApplicationList]:
         if neighbours := [e for e in present[app] if e.names.address in vacated]:
             added[app] = neighbours
         yield
-    applications = chain(
-        _sorted(DeltaAction.DELETED, former), _sorted(DeltaAction.ADDED, added)
-    )
+    applications = chain(_sorted(DELETED, former), _sorted(ADDED, added))
     return ApplicationList(state.version, hashcode, applications)
 
 

@@ -185,10 +185,9 @@ def _probes(
         return ()
     field, url = "healthCheckUrl", original.health_check_url
     # With TLS, Spring still sends an http:// URL, with the same port.
-    if original.secure_health_check_url and (
-        original.is_secure_port_enabled or not url
-    ):
-        field, url = "secureHealthCheckUrl", original.secure_health_check_url
+    secure_url = original.secure_health_check_url
+    if secure_url and (original.is_secure_port_enabled or not url):
+        field, url = "secureHealthCheckUrl", secure_url
     if not url:
         raise invalid(field, f"is missing, but the metadata has {PROBE_KEY}")
     if has_hidden(url):  # The probe could never log in.

@@ -125,9 +125,8 @@ class Writer(BaseWriter):
         former = self.scope.exact(stored.service_id_of(said.app, said.alias))
         if former is None or not (its := springs_id(said.host_name, former.metadata)):
             return None
-        return (
-            former if its == said.instance_id or former.port == request.port else None
-        )
+        is_same = its == said.instance_id or former.port == request.port
+        return former if is_same else None
 
     async def _try_to_register(
         self, sent: SentInstance, request: RegistrationRequest

@@ -71,10 +71,8 @@ class AccessApi(Endpoints):
         found: list[str] = []
         lane = self._context.pacer.lane("exposed secrets")
         async for name in lane.paced(self._context.discovery.names()):
-            instances = self._context.discovery.candidates(
-                name, discovery.EVERY
-            ).instances
-            if any(map(_has_secrets, instances)):
+            candidates = self._context.discovery.candidates(name, discovery.EVERY)
+            if any(map(_has_secrets, candidates.instances)):
                 found.append(name)
                 if len(found) == MAX_EXPOSED:
                     break

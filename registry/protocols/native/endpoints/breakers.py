@@ -13,11 +13,7 @@ from msgspec import UNSET
 from registry.catalog.causes.cause_kinds import kind_of
 from registry.catalog.causes.cause_texts import BreakerCause
 from registry.discovery.reads import CONSISTENT
-from registry.http.answers import (
-    INDEX_HEADER,
-    read_headers,
-    struct_response,
-)
+from registry.http.answers import INDEX_HEADER, read_headers, struct_response
 from registry.http.warnings import warn
 from registry.model import Breaker, BreakerState, Instance, ServiceName
 from registry.names.addresses import canonical_host, split_host_port

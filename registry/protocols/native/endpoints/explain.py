@@ -40,10 +40,7 @@ from registry.protocols.native.messages.explained import (
     registered_as,
 )
 from registry.protocols.native.messages.permitted import part_headers, part_of
-from registry.protocols.native.messages.render import (
-    cause_fields,
-    without_secrets,
-)
+from registry.protocols.native.messages.render import cause_fields, without_secrets
 from registry.protocols.registrations.checks import lenient_fields
 from registry.protocols.schemes import app_protocol_of, scheme_of
 from registry.replication.readiness import degraded

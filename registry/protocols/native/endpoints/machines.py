@@ -15,11 +15,7 @@ from registry.catalog.indexes import host_value
 from registry.discovery.hidden_names import Sees
 from registry.discovery.reads import CONSISTENT
 from registry.errors import InvalidField, NotPermitted, UnknownMachine
-from registry.http.answers import (
-    INDEX_HEADER,
-    read_headers,
-    struct_response,
-)
+from registry.http.answers import INDEX_HEADER, read_headers, struct_response
 from registry.http.guard import seen_by
 from registry.http.reading.hosts import is_host
 from registry.http.warnings import warn
@@ -177,10 +173,8 @@ class MachinesApi(Endpoints):
         context, deadline_s = self._context, self._context.deadline_s()
         await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
         if not context.catalog.rules.machines:
-            raise feature_is_off(
-                context.catalog.rules.schema,
-                "machines need `registry upgrade finalize` first",
-            )
+            advice = "machines need `registry upgrade finalize` first"
+            raise feature_is_off(context.catalog.rules.schema, advice)
         writer = MachineWriter(context.catalog, context.registrar, rights.services())
         return (
             await self._find(word, rights.covers, is_bounded=is_bounded),

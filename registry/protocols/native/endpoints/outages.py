@@ -105,13 +105,10 @@ class OutagesApi(Endpoints):
         await self._reach(CONSISTENT)
         catalog, at_ms = context.catalog, context.clock.wall_ms()
         verdict = verdict_of(catalog, context.versions, name, at_ms)
-        is_typo = (
-            verdict.health is HealthState.UNKNOWN and name in catalog.callers.of_service
-        )
-        if not (
-            can_dismiss(verdict) or is_typo or verdict.health is HealthState.DISMISSED
-        ):
-            raise NotDown(f"{name} {_NOTHING_TO_DISMISS[verdict.health]}")
+        health = verdict.health
+        is_typo = health is HealthState.UNKNOWN and name in catalog.callers.of_service
+        if not (can_dismiss(verdict) or is_typo or health is HealthState.DISMISSED):
+            raise NotDown(f"{name} {_NOTHING_TO_DISMISS[health]}")
         outage = catalog.outages.get(name)
         expected = outage.position if outage else catalog.setbacks.last_failure(name)
         if ends_elections(verdict):
@@ -128,10 +125,8 @@ class OutagesApi(Endpoints):
     async def _reach(self, wanted: Consistency) -> dict[str, str]:
         provenance, catalog = await self._context.reach(wanted), self._context.catalog
         if not catalog.rules.outages:
-            raise feature_is_off(
-                catalog.rules.schema,
-                "outages and callers are known after `registry upgrade finalize`",
-            )
+            advice = "outages and callers are known after `registry upgrade finalize`"
+            raise feature_is_off(catalog.rules.schema, advice)
         return read_headers(catalog.index, provenance)
 
     def _of(self, request: web.Request) -> Dependencies:

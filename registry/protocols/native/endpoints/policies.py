@@ -20,12 +20,7 @@ from registry.catalog.policies.policy import DEFAULT, Policy, Route
 from registry.catalog.policies.policy_history import default_route
 from registry.catalog.records import PolicyRecord
 from registry.discovery.reads import CONSISTENT
-from registry.errors import (
-    InvalidField,
-    InvalidPolicy,
-    NotPermitted,
-    PolicyChanged,
-)
+from registry.errors import InvalidField, InvalidPolicy, NotPermitted, PolicyChanged
 from registry.http.access.grants import Right, home_of
 from registry.http.access.judged import judge_again
 from registry.http.answers import (
@@ -77,10 +72,8 @@ class PolicyApi(Endpoints):
         provenance = await context.reach(options.consistency(request.rel_url))
         if not context.catalog.rules.guarded_expectations:
             # `registry apply` asks this first, and so never writes without a guard.
-            raise feature_is_off(
-                context.catalog.rules.schema,
-                "this works after `registry upgrade finalize`",
-            )
+            advice = "this works after `registry upgrade finalize`"
+            raise feature_is_off(context.catalog.rules.schema, advice)
         headers = read_headers(context.catalog.index, provenance)
         names = [only] if only else sorted(context.catalog.policies.names())
         page = OwnPolicies([], records_applied=context.catalog.rules.applied_routes)
@@ -165,9 +158,8 @@ class PolicyApi(Endpoints):
     async def note_applied(self, request: web.Request) -> web.Response:
         """Leaves the policy and its ETag as they are, so it is safe to retry."""
         context, name = self._context, own_name(request)
-        route = default_route(
-            parsed(json_object(await context.read_body(request)), name)
-        )
+        body = await context.read_body(request)
+        route = default_route(parsed(json_object(body), name))
         deadline_s = context.deadline_s()
         expected = await expected_of(context, request, name, deadline_s)
         index = await context.policies.note_applied(name, route, expected, deadline_s)
@@ -207,10 +199,8 @@ class PolicyApi(Endpoints):
         expected = await expected_of(context, request, name, deadline_s)
         await context.discovery.reach(CONSISTENT, deadline_s=deadline_s)
         if not context.catalog.rules.policy_history:
-            raise feature_is_off(
-                context.catalog.rules.schema,
-                "undo works after `registry upgrade finalize`",
-            )
+            advice = "undo works after `registry upgrade finalize`"
+            raise feature_is_off(context.catalog.rules.schema, advice)
         try:
             wanted = context.policies.former(name, to, latest)
             if wanted.policy is not None:

@@ -194,10 +194,8 @@ class PurgeApi(Endpoints):
         elif kind == "keys":
             for pair in context.keys.store.all_pairs():
                 delete = Operation(Verb.DELETE_IF, pair.key, position=pair.modified_at)
-                removal, is_locked = (
-                    Transact(operations=(delete,)),
-                    bool(pair.session_id),
-                )
+                removal = Transact(operations=(delete,))
+                is_locked = bool(pair.session_id)
                 yield _Thing(pair.key, pair.key, pair.created_at, is_locked, removal)
         elif kind == "sessions":
             yield from self._sessions(request)

@@ -229,15 +229,10 @@ class ServicesApi(Endpoints):
         catalog = self._context.catalog
         if (wanted.labels or wanted.metadata) and name in catalog.failovers.entries:
             # A caller that only prefers its zone asks again without it.
-            needs_zone = (
-                catalog.policies.in_force(name).balancing.zone is ZoneUse.REQUIRE
-            )
-            labels = tuple(
-                one for one in wanted.labels if needs_zone or one[0] != "zone"
-            )
-            needed = InstanceFilter(
-                HEALTHY.status, wanted.tags, labels, wanted.metadata
-            )
+            labels, metadata = wanted.labels, wanted.metadata
+            if catalog.policies.in_force(name).balancing.zone is not ZoneUse.REQUIRE:
+                labels = tuple(one for one in labels if one[0] != "zone")
+            needed = InstanceFilter(HEALTHY.status, wanted.tags, labels, metadata)
             if await self._bodies.is_empty(name, needed):
                 return UNMATCHED
         return with_tags("", wanted.tags)

@@ -8,11 +8,7 @@ from msgspec.structs import replace
 from registry.catalog.commands import Expect
 from registry.catalog.outcomes import Code
 from registry.errors import ExpectationChanged
-from registry.http.answers import (
-    INDEX_HEADER,
-    fast_struct_response,
-    read_headers,
-)
+from registry.http.answers import INDEX_HEADER, fast_struct_response, read_headers
 from registry.http.guard import seen_by, user_of
 from registry.http.warnings import warn
 from registry.model import ServiceName

@@ -253,10 +253,8 @@ class SyncsApi(Endpoints):
         if not context.catalog.rules.links:
             await context.reach(CONSISTENT)
         if not context.catalog.rules.links:
-            raise feature_is_off(
-                context.catalog.rules.schema,
-                "links work after `registry upgrade finalize`",
-            )
+            advice = "links work after `registry upgrade finalize`"
+            raise feature_is_off(context.catalog.rules.schema, advice)
         is_new = name not in context.catalog.syncs.records
         if is_new and len(context.catalog.failovers.datacenters()) >= limits.MAX_LINKS:
             raise TooManySyncs(

@@ -49,10 +49,7 @@ SEARCH = Option(
     "Only locks whose name, holder or token contains this text, in any letter case",
 )
 FENCE = Option(
-    "fence",
-    whole(1, 2**63 - 1),
-    "The fence of the grant to break",
-    is_required=True,
+    "fence", whole(1, 2**63 - 1), "The fence of the grant to break", is_required=True
 )
 # It is not in the body, where replicas of 0.4.0 refuse an unknown field.
 ADDRESS = Option(

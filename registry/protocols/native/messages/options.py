@@ -247,9 +247,7 @@ KEY_PREFIX = Option(
 )
 AFTER_KEY = Option("after", any_text(MAX_KEY_BYTES), _NEXT)
 FOLDER_SIZES = Option(
-    "sizes",
-    _FLAG,
-    "Add the size of each folder, which reads all of its keys",
+    "sizes", _FLAG, "Add the size of each folder, which reads all of its keys"
 )
 AFTER_SESSION = Option(
     "after",

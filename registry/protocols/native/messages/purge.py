@@ -40,9 +40,8 @@ def wanted(request: Request) -> PurgeRequest:
     kind, query = parameters.PURGE_KIND.read(request), request.query
     if (match := MATCH.read(query) or "") in ("", "*"):
         raise invalid(MATCH.name, "must be a name, or a prefix that is not empty and *")
-    return PurgeRequest(
-        kind, match, bool(FORCE.read(query)), bool(NUMBERED.read(query))
-    )
+    force, numbered = bool(FORCE.read(query)), bool(NUMBERED.read(query))
+    return PurgeRequest(kind, match, force, numbered)
 
 
 def index(request: Request) -> int:

@@ -36,11 +36,7 @@ from registry.fields import (
     reordered,
     text,
 )
-from registry.http.reading.json_body import (
-    Fields,
-    decoded,
-    parse_json,
-)
+from registry.http.reading.json_body import Fields, decoded, parse_json
 from registry.http.reading.known_fields import KnownFields
 from registry.http.warnings import MAX_WARNINGS, Warn, ignore
 from registry.names.addresses import MAX_REMEMBERED, canonical_host

@@ -235,12 +235,8 @@ def changes(
     """Parse a write: its fence, the copies to write, the ids to end, and how."""
     found = _values(body, _CHANGES, warn)
     fence = (found["term"], found["step"])
-    return (
-        fence,
-        found.get("put", ()),
-        found.get("remove", ()),
-        found.get("crashed", ""),
-    )
+    put, remove = found.get("put", ()), found.get("remove", ())
+    return fence, put, remove, found.get("crashed", "")
 
 
 def names(body: bytes, warn: Warn = ignore) -> tuple[Fence, dict[ServiceName, str]]:

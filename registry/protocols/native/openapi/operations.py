@@ -197,12 +197,7 @@ _CANARY: Problems = (
 )
 _OF_HOLDER: Problems = (*problems.WRITE, InvalidField, LockNotHeld)
 _PICK: Problems = (*problems.READ, UnknownService, NoAvailableInstance)
-_MEMBERS: Problems = (
-    *problems.WRITE,
-    InvalidField,
-    ChangeRefused,
-    AskAnotherMember,
-)
+_MEMBERS: Problems = (*problems.WRITE, InvalidField, ChangeRefused, AskAnotherMember)
 _READ = options.CONSISTENCY
 _OF_ALL = (options.DATACENTERS, options.PERMITTED)
 _LINK_AGE = ("X-Registry-Link-Age-Ms",)
@@ -469,9 +464,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             example={"reason": "new kernel"},
         ),
         "POST /hosts/{host}/undrain": Operation(
-            "End the drains on a host",
-            HostWritten,
-            (*problems.WRITE, InvalidField),
+            "End the drains on a host", HostWritten, (*problems.WRITE, InvalidField)
         ),
     },
     "Locks": {
@@ -672,10 +665,7 @@ OPERATIONS: dict[str, dict[str, Operation]] = {
             (options.FORCE,),
         ),
         "GET /syncs/{sync}/copies": Operation(
-            "The copies of a sync",
-            Copies,
-            problems.READ,
-            (*options.PAGE, *_READ),
+            "The copies of a sync", Copies, problems.READ, (*options.PAGE, *_READ)
         ),
         "POST /syncs/{sync}/copies": Operation(
             "Write and remove copies, as the holder of the sync",

@@ -52,10 +52,8 @@ class LogSums:
     async def add(self, envoy: Envoy, service: str, calls: list[LoggedCall]) -> None:
         """Take calls to one service, in the order of their ends."""
         context = self._context
-        policy, now_s = (
-            context.catalog.policies.in_force(service),
-            context.clock.now_s(),
-        )
+        policy = context.catalog.policies.in_force(service)
+        now_s = context.clock.now_s()
         settings, blame = policy.breaker, self._blames.get(service) or Blame()
         self._blames.put(service, blame, blame.memory_bytes)
         strategy = policy.balancing.policy or context.config.load_balancing.strategy

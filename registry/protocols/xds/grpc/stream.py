@@ -304,9 +304,8 @@ class Stream:
             subscription.touch({name for name, its in others if its in services})
             if EVERY in services:
                 subscription.needs_listing = subscription.is_wildcard
-                if (
-                    kind is ResourceType.LISTENER
-                ):  # Its name may now mean another service.
+                # A listener's name may now mean another service.
+                if kind is ResourceType.LISTENER:
                     subscription.touch_all()
             if subscription.is_stale:
                 self._wake.set()
