@@ -17,10 +17,7 @@ from msgspec.structs import replace
 
 from registry.catalog.causes.cause_kinds import is_unlisted
 from registry.catalog.policies.policy import DEFAULT, Policy, Route, Share, Subset
-from registry.catalog.policies.policy_history import (
-    Release,
-    ReleasePhase,
-)
+from registry.catalog.policies.policy_history import Release, ReleasePhase
 from registry.catalog.policies.subsets import is_in
 from registry.catalog.records import ServiceView
 from registry.errors import CanaryRefused, UnknownVersion
@@ -105,10 +102,8 @@ class Planner:
             began_ms, old = release.began_ms, release.old_instances
         else:
             every = self._view.listed if self._view and counts_old else ()
-            began_ms, old = (
-                step_ms,
-                sum(i.registration.version in others for i in every),
-            )
+            began_ms = step_ms
+            old = sum(i.registration.version in others for i in every)
         release = Release(
             version, ReleasePhase.RUNNING, began_ms, step_ms, keeps, old_instances=old
         )

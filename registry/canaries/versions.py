@@ -228,10 +228,8 @@ class Versions:
         return sorted(nlargest(limit, versions, rank), key=lambda one: one.version)
 
     def _canary(self, name: str) -> Canary | None:
-        policy, release = (
-            self._catalog.policies.in_force(name),
-            self._catalog.policies.release(name),
-        )
+        policy = self._catalog.policies.in_force(name)
+        release = self._catalog.policies.release(name)
         version, split = canary_of(policy, release), split_of(policy)
         if version is None or split is None:
             return None

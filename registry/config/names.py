@@ -49,10 +49,8 @@ OTHER_ENV: frozenset[str] = frozenset(
     }
 )
 KNOWN: frozenset[str] = OTHER_ENV | set(BY_ENV)
-_CLIENTS_FILE, _REPLICAS_FILE = (
-    "SERVICE_REGISTRY_TOKEN_FILE",
-    "SERVICE_REGISTRY_TOKENS_FILE",
-)
+_CLIENTS_FILE = "SERVICE_REGISTRY_TOKEN_FILE"
+_REPLICAS_FILE = "SERVICE_REGISTRY_TOKENS_FILE"
 # What other software calls them, behind our prefix.
 _OTHER_WORDS = {
     "ADDR": "SERVICE_REGISTRY_BIND",

@@ -339,10 +339,8 @@ class Leadership:
             self.scheduler.drop(checked)
         if slot is None:
             return
-        formers, now_s = (
-            {c.plan.check_id: c.judgement for c in checks},
-            self._clock.now_s(),
-        )
+        formers = {c.plan.check_id: c.judgement for c in checks}
+        now_s = self._clock.now_s()
 
         def judge(plan: Plan, status: Status) -> Judgement:
             former = formers.get(plan.check_id)

@@ -451,10 +451,9 @@ class OpinionGiver(Listener):
             return []
         if self._clock.now_s() - asked.at_s > WORTH_S:
             return []
-        registration = self._context.catalog.registration(asked.suspicion.service_id)
-        if registration is None:
-            return []
-        if registration.generation != asked.suspicion.generation:
+        suspicion = asked.suspicion
+        registration = self._context.catalog.registration(suspicion.service_id)
+        if registration is None or registration.generation != suspicion.generation:
             return []
         if needs_port_probe(registration):
             plan = port_plan(registration.host, registration.port)

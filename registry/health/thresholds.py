@@ -127,17 +127,12 @@ class Judgement:
     )
 
     def __init__(
-        self,
-        plan: Plan,
-        status: Status,
-        *,
-        is_expired: bool = False,
-        begun_s: float = math.inf,
+        self, plan: Plan, status: Status, *, begun_s: float = math.inf
     ) -> None:
         """Take over from another leader at ``begun_s``, at the slow pace."""
         self._plan = plan
         self.status = status
-        self.is_expired = is_expired
+        self.is_expired = False
         # Until then, failed probes leave a starting instance as it is.
         self.starts_until_s = 0.0
         self.failures = 0
@@ -266,9 +261,8 @@ class Judgement:
             or changes < FLAPPING_CHANGES
             or passing_s >= interval_s
         ):
-            return Step(
-                ProbeAction.PASS, cause_texts.CHECK_PASSED, interval_s, is_first
-            )
+            cause = cause_texts.CHECK_PASSED
+            return Step(ProbeAction.PASS, cause, interval_s, is_first)
         cause = cause_texts.flapping(
             changes, FLAPPING_INTERVALS * interval_s, interval_s
         )
@@ -296,9 +290,8 @@ class Judgement:
             if now_s < self._asked_s + ASKED_AGAIN_S:
                 return Step(ProbeAction.NOTHING, "", delay_s)
             self._asked_s = now_s
-            return Step(
-                ProbeAction.SUSPECT, cause_texts.check_failed(result.cause), delay_s
-            )
+            cause = cause_texts.check_failed(result.cause)
+            return Step(ProbeAction.SUSPECT, cause, delay_s)
         is_enough = self.failures >= plan.failures
         is_quick = is_warm or (result.is_unreachable and not is_enough)
         if self.may_still_start(now_s):

@@ -301,9 +301,8 @@ class LeaseExpiry(Listener):
     def _drain_ends_s(self, drain: Drain) -> float | None:
         if not drain.limit_seconds:
             return None
-        return (
-            self._apply_times.at(drain.position >> POSITION_BITS) + drain.limit_seconds
-        )
+        began_s = self._apply_times.at(drain.position >> POSITION_BITS)
+        return began_s + drain.limit_seconds
 
     def _sleep_s(self) -> float:
         nexts_s = (self._leases.next_s(), self._drains.next_s())

@@ -97,9 +97,7 @@ class HeartbeatBatcher(Listener):
     """
 
     def __init__(
-        self,
-        context: ReplicaContext,
-        spare_s: Callable[[Lease], float] = lambda _: 0.0,
+        self, context: ReplicaContext, spare_s: Callable[[Lease], float] = lambda _: 0.0
     ) -> None:
         """``spare_s`` tells how long the renewal of a running lease can safely wait."""
         # The loop is looked up once: in Python 3.11 each look-up is a system call.

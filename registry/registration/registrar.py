@@ -191,9 +191,6 @@ _LIMITS: dict[Code | None, Limit] = {
     Code.TOO_MANY_BYTES: Limit.REGISTRATION_BYTES,
 }
 _REFUSALS: dict[Code, type[RegistryError]] = {
-    Code.INTERNAL_REFUSAL: InternalRefusal,
-    Code.UNKNOWN_SERVICE_ID: UnknownServiceId,
-    Code.SERVICE_ID_TAKEN: ServiceIdTaken,
     Code.TOO_MANY_REGISTRATIONS: TooManyRegistrations,
     Code.TOO_MANY_SERVICES: TooManyServices,
     Code.TOO_MANY_BYTES: TooManyBytes,
@@ -744,13 +741,11 @@ class Registrar:
     ) -> int:
         """Propose the reported status. Returns the index, or 0 if nothing changes."""
         registration = self._catalog.registration(service_id)
-        slot = None
-        if registration is not None and name in ("", registration.name):
-            # The slot has the instance's own status, which a drain only hides.
-            slot = self._catalog.instances.slot_of(registration)
-        if registration is None or slot is None:
+        if registration is None or name not in ("", registration.name):
             # The registration ended after its renewal.
             raise _unknown_id(service_id)
+        # The slot has the instance's own status, which a drain only hides.
+        slot = self._catalog.instances.slot_of(registration)
         if not self._is_news(report, slot):
             return 0
         command = SetStatus(

@@ -136,9 +136,8 @@ class Dependencies:
     async def edges(self, limit: int) -> Edges:
         """Return who calls whom, without the clients that fetch everything."""
         found: list[Dependency] = []
-        async for part in self._lane.slices(
-            list(self._catalog.callers.entries.values())
-        ):
+        stored = list(self._catalog.callers.entries.values())
+        async for part in self._lane.slices(stored):
             found += [
                 one
                 for one in part

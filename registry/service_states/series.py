@@ -67,10 +67,7 @@ class ServiceSeries:
     """
 
     def __init__(
-        self,
-        context: ReplicaContext,
-        versions: Versions,
-        max_others: int,
+        self, context: ReplicaContext, versions: Versions, max_others: int
     ) -> None:
         self._context = context
         self._catalog = context.catalog
@@ -136,9 +133,8 @@ class ServiceSeries:
         async for name in self._lane.paced(called):
             versions = self._versions.versions(name)
             if len(versions) > 1:
-                several.append(
-                    (name, self._versions.foremost(name, versions, MAX_VERSIONS))
-                )
+                foremost = self._versions.foremost(name, versions, MAX_VERSIONS)
+                several.append((name, foremost))
                 count += len(versions)
             elif versions and versions[0].version:
                 single.append((name, versions))

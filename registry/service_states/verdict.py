@@ -352,13 +352,8 @@ class _Judge:
         found = self._catalog.setbacks.crashes.get(self._name)
         if found is None or found.count < CRASHES:
             return None
-        return Problem(
-            ProblemCode.CRASHING,
-            found.since_ms,
-            found.cause,
-            found.address,
-            found.count,
-        )
+        code = ProblemCode.CRASHING
+        return Problem(code, found.since_ms, found.cause, found.address, found.count)
 
     def _lists_since(self, at_ms: int) -> bool:
         """True if a listed instance has been there since that time."""
@@ -370,9 +365,8 @@ class _Judge:
     def _failing_address(self) -> Problem | None:
         for one in reversed(self._catalog.setbacks.flaps.of(self._name)):
             if one.count >= CRASHES:
-                return Problem(
-                    ProblemCode.CRASHING, 0, one.cause, one.address, one.count
-                )
+                code = ProblemCode.CRASHING
+                return Problem(code, 0, one.cause, one.address, one.count)
         # Before schema 13, or if ``flaps`` is full, only the last failures are known.
         if (failures := self._catalog.setbacks.failures.get(self._name)) is None:
             return None
@@ -393,22 +387,12 @@ class _Judge:
                 yield _of_breakers(self._cut_off)
             return
         if losses is not None and losses.count:
-            yield Problem(
-                ProblemCode.LOST,
-                losses.at_ms,
-                losses.cause,
-                losses.address,
-                losses.count,
-            )
+            code, since_ms = ProblemCode.LOST, losses.at_ms
+            yield Problem(code, since_ms, losses.cause, losses.address, losses.count)
         if self._unhealthy:
             first = min(self._unhealthy, key=lambda one: one.since_ms)
-            yield Problem(
-                ProblemCode.UNHEALTHY,
-                first.since_ms,
-                first.cause,
-                _address(first),
-                len(self._unhealthy),
-            )
+            code, count = ProblemCode.UNHEALTHY, len(self._unhealthy)
+            yield Problem(code, first.since_ms, first.cause, _address(first), count)
         if self._cut_off:
             yield _of_breakers(self._cut_off)
 
@@ -471,10 +455,8 @@ class _Judge:
         election = self._catalog.elections.get(self._name)
         if gap.is_for_leader and election is not None:
             earliest_ms = max(earliest_ms, election.since_ms)
-        record, lines = (
-            self._catalog.policies.get(self._name),
-            self._catalog.history.of(self._name),
-        )
+        record = self._catalog.policies.get(self._name)
+        lines = self._catalog.history.of(self._name)
         times = [line.at_ms for line in lines if line.before == Status.HEALTHY]
         since_ms = max([earliest_ms, record.at_ms if record else 0, *times[-1:]])
         return Problem(ProblemCode.UNROUTED, since_ms, route=gap.route)

@@ -32,12 +32,7 @@ from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.syncs.syncs import GONE_S, TAKE_OVER_S, SyncRecord, checksum_of
 from registry.catalog.views import Catalog
 from registry.discovery.reads import CONSISTENT, Discovery
-from registry.errors import (
-    NotPermitted,
-    SyncHeld,
-    SyncNameTaken,
-    UnknownSync,
-)
+from registry.errors import NotPermitted, SyncHeld, SyncNameTaken, UnknownSync
 from registry.model import ServiceId, ServiceName, Status
 from registry.names.prefix_patterns import matches
 from registry.names.remote_names import (

@@ -24,6 +24,7 @@ from registry.diagnosis.refused_tokens import TOKEN_REFUSED, FormerToken
 from registry.diagnosis.why import why_links
 from registry.diagnosis.why.findings import Explanation, findings_of, gone_text, is_well
 from registry.diagnosis.why.why_match import (
+    KnownIds,
     Match,
     Matcher,
     instances_at,
@@ -120,7 +121,7 @@ class Why:
         refusals: Refusals,
         settings: CheckSettings,
         look_up_failure: Callable[[str], str] = lambda _host: "",
-        known_ids: Callable[[Registration], tuple[str, ...]] = lambda _: (),
+        known_ids: KnownIds = lambda _: (),
     ) -> None:
         """``look_up_failure`` says why DNS and xDS have no address for a host.
 
@@ -549,11 +550,9 @@ class Why:
         places = dict.fromkeys(
             (i.registration.host, i.registration.port) for i in instances
         )
+        services_at = self.catalog.instances.addresses.services_at
         used = (
-            (
-                host_port(h, p),
-                tuple(filter(sees, self.catalog.instances.addresses.services_at(h, p))),
-            )
+            (host_port(h, p), tuple(filter(sees, services_at(h, p))))
             for h, p in places
             if p  # Services without a port share only their host.
         )

@@ -275,10 +275,8 @@ def _advice_on_replaced(r: Registration) -> str:
 
 
 def _where(one: Registration | Transition, known: Explanation) -> str:
-    address, name = (
-        host_port(one.host, one.port),
-        known.service_names.get(one.service_id),
-    )
+    address = host_port(one.host, one.port)
+    name = known.service_names.get(one.service_id)
     return f"{name} at {address}" if name else address
 
 

@@ -20,6 +20,9 @@ MAX_NEAREST = 5
 # The search for a client's id ends when it has found so many registrations.
 MAX_NAMESAKES = 10_000
 
+# Returns a registration's ids besides ours, its client's first.
+KnownIds = Callable[[Registration], tuple[str, ...]]
+
 
 class Match(NamedTuple):
     """What a query names."""
@@ -35,11 +38,7 @@ class Match(NamedTuple):
 
 
 class Matcher:
-    def __init__(
-        self,
-        context: ReplicaContext,
-        known_ids: Callable[[Registration], tuple[str, ...]],
-    ) -> None:
+    def __init__(self, context: ReplicaContext, known_ids: KnownIds) -> None:
         self._catalog = context.catalog
         self._lane = context.pacer.lane("why")
         self._known_ids = known_ids

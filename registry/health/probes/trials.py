@@ -32,6 +32,8 @@ BUSY_S = TRIAL_S / 5
 MAX_SPOILT = 3
 
 Port = tuple[str, int]
+# Makes the second request of a trial; True if it was answered.
+Ask = Callable[[], Awaitable[bool]]
 
 
 @dataclass(slots=True)
@@ -69,9 +71,7 @@ class Trials:
             return False
         return tried[peer].may_repeat if peer in tried else len(tried) < MAX_TRIED
 
-    def begin(
-        self, peer: Peer, first: Connection, ask: Callable[[], Awaitable[bool]]
-    ) -> None:
+    def begin(self, peer: Peer, first: Connection, ask: Ask) -> None:
         """Keep ``first`` if ``ask`` returns True in time, or else close it."""
         if self.is_due(peer) and self._probes.get(port := peer[:2], 0) <= 1:
             new = _Tried(time.monotonic() + TRIAL_EACH_S)
@@ -90,11 +90,7 @@ class Trials:
             task.cancel()
 
     async def _run(
-        self,
-        port: Port,
-        tried: _Tried,
-        first: Connection,
-        ask: Callable[[], Awaitable[bool]],
+        self, port: Port, tried: _Tried, first: Connection, ask: Ask
     ) -> None:
         tried.trials, tried.may_repeat = tried.trials + 1, False
         began_cpu_s = time.thread_time()

@@ -9,9 +9,7 @@ from msgspec.structs import replace
 from registry.catalog.limits import NAME_PATTERN
 from registry.catalog.tokens.entries import TokenEntry
 from registry.http.access import accounts, key_patterns
-from registry.http.access.accounts import (
-    Account,
-)
+from registry.http.access.accounts import Account
 from registry.http.access.grants import (
     EVERY,
     PER_KEY,

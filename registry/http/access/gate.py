@@ -179,11 +179,7 @@ class Gate:
         return self._with_accounts[1]
 
     def _refuse(
-        self,
-        caller: ConnectionPeer,
-        authorization: str | None,
-        token: str,
-        file: Tokens,
+        self, caller: ConnectionPeer, header: str | None, token: str, file: Tokens
     ) -> NoReturn:
         # A former account is not named, because its JWT has not been verified.
         for one in _identities(caller, token):
@@ -212,7 +208,7 @@ class Gate:
             raise UnknownToken(
                 "the registry does not know this token; it may have been removed"
             )
-        if authorization:
+        if header:
             raise UnknownToken(f"the header Authorization has no token: {SEND_ONE}")
         if caller.names:
             names = ", ".join(islice(caller.names, MAX_ADVISED))

@@ -58,12 +58,7 @@ from registry.http.access.entries import (
     normalized,
 )
 from registry.http.access.entries import mistakes as mistakes_of
-from registry.http.access.grants import (
-    PER_KEY,
-    PER_NAME,
-    Grant,
-    Right,
-)
+from registry.http.access.grants import PER_KEY, PER_NAME, Grant, Right
 from registry.parsing.spelling import Names
 from registry.parsing.streams import read_at_most
 from registry.parsing.text_files import decode, parse_toml, toml_texts

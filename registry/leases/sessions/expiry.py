@@ -37,6 +37,9 @@ ENOUGH_KEYS = 1_000
 
 log = structlog.get_logger()
 
+# The ids of sessions, each with the last renewal that the leader saw.
+LastRenewals = tuple[tuple[str, int], ...]
+
 
 def is_intact(catalog: Catalog, tie: Tie) -> bool:
     """False if the registration of a tie is gone, or what the tie names has failed."""
@@ -84,10 +87,7 @@ class SessionExpiry(Listener, KeysListener):
         return self._context.keys
 
     def _command(
-        self,
-        silent: tuple[tuple[str, int], ...],
-        failed: tuple[str, ...],
-        delays: tuple[str, ...],
+        self, silent: LastRenewals, failed: tuple[str, ...], delays: tuple[str, ...]
     ) -> ExpireSessions:
         return ExpireSessions(silent=silent, failed=failed, delays=delays)
 

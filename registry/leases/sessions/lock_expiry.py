@@ -3,7 +3,7 @@
 from registry.keys.state.commands import ExpireSessions
 from registry.keys.state.machine import KeysMachine
 from registry.keys.state.records import Session
-from registry.leases.sessions.expiry import SessionExpiry
+from registry.leases.sessions.expiry import LastRenewals, SessionExpiry
 from registry.locks.state.commands import ExpireLocks
 
 
@@ -14,10 +14,7 @@ class LockExpiry(SessionExpiry):
         return self._context.locks
 
     def _command(
-        self,
-        silent: tuple[tuple[str, int], ...],
-        failed: tuple[str, ...],
-        delays: tuple[str, ...],
+        self, silent: LastRenewals, failed: tuple[str, ...], delays: tuple[str, ...]
     ) -> ExpireSessions:
         context = self._context
         return ExpireLocks(

@@ -140,7 +140,8 @@ def test_starting_instance_passes_or_becomes_suspect() -> None:
 
 
 def test_expired_instance_passes_whatever_its_status() -> None:
-    judgement = Judgement(_plan(), HEALTHY, is_expired=True)
+    judgement = Judgement(_plan(), HEALTHY)
+    judgement.is_expired = True
 
     assert judgement.observe(PASSED, 0.0).action is ProbeAction.PASS
 
