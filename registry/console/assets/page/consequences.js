@@ -8,7 +8,7 @@ import { plural } from "./words.js";
 const CUT_OFF = ["open", "half_open", "forced_open"];
 
 // The instances that callers get once `removed` are gone. This is the registry's rule: the healthy ones whose breaker lets calls
-// through; if there are none, also those that are cut off, unless an operator cut them off.
+// through; if there are none, also those that are ejected, unless an operator has ejected them.
 function left(instances, removed) {
   const healthy = [...instances.values()].filter((one) => one.status === "healthy" && !removed.has(address(one)));
   const open = healthy.filter((one) => !CUT_OFF.includes(one.breaker));

@@ -1,4 +1,4 @@
-// How calls to a service are balanced, and when instances are cut off: described in sentences, with an editor.
+// How calls to a service are balanced, and when instances are ejected: described in sentences, with an editor.
 
 import { OBSTACLES } from "./actions.js";
 import { useAnswer } from "./answer.js";

@@ -7,13 +7,13 @@ export const LEVELS = ["bad", "warn", "calm", "ok"];
 const PROTOCOLS = { consul: "Consul", eureka: "Eureka" };
 const ORDER = Object.fromEntries(LEVELS.map((level, place) => [level, place]));
 
-// A breaker that is disabled or only monitors does not cut the instance off.
+// A breaker that is disabled or only monitors does not eject the instance.
 const isCut = (instance) => instance.breaker && instance.breaker !== "disabled" && instance.breaker !== "monitor";
 
 // The words for an instance with their levels, the worst first.
-export const WORDS = { unhealthy: "bad", "listed, breaker open": "bad", "cut off": "warn", starting: "calm", drained: "calm", listed: "ok", "stand-in": "ok" };
+export const WORDS = { unhealthy: "bad", "listed, breaker open": "bad", ejected: "warn", starting: "calm", drained: "calm", listed: "ok", "stand-in": "ok" };
 // Other values of `status` that shared links may have.
-export const ALIASES = new Map([["healthy", "listed"], ["draining", "drained"], ["failing, in use", "listed, breaker open"]]);
+export const ALIASES = new Map([["healthy", "listed"], ["draining", "drained"], ["cut off", "ejected"], ["failing, in use", "listed, breaker open"]]);
 // A sync copies an instance that is starting or ending at its source as unhealthy.
 const AT_SOURCE = { starting_at_source: "starting", ending_at_source: "drained" };
 
@@ -21,7 +21,7 @@ function wordOf(instance) {
   if (isStandIn(instance)) return "stand-in";
   if (instance.status === "draining") return "drained";
   if (instance.status !== "healthy") return AT_SOURCE[instance.cause_kind] ?? instance.status;
-  if (isCut(instance)) return instance.listed ? "listed, breaker open" : "cut off";
+  if (isCut(instance)) return instance.listed ? "listed, breaker open" : "ejected";
   return "listed";
 }
 

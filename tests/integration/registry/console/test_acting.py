@@ -171,6 +171,22 @@ async def test_breaker_is_forced_open_with_a_limit_and_reset() -> None:
         assert (await harness.get("/breakers")).json["breakers"] == []
 
 
+async def test_link_with_the_former_word_finds_ejected_instances() -> None:
+    async with running() as harness, browsing() as page:
+        harness.consensus.elect_all()
+        for number in (1, 2):
+            await harness.add("shop", number)
+        await _open(harness, page)
+        await page.click("button", "Force open …")
+        await page.write("bad build", into="dialog input[name=reason]")
+        await page.click("dialog button.main")
+        await page.until_has(".instance", "ejected")
+
+        await page.tell("location.hash = '#/services?status=cut%20off'")
+
+        await page.until_has(".row", "shop", "1/2")
+
+
 async def test_draining_a_host_names_the_services_that_lose_their_last_one() -> None:
     async with running() as harness, browsing() as page:
         harness.consensus.elect_all()
