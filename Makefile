@@ -132,7 +132,7 @@ test-lowest: install-lowest
 	$(VENV)/lowest-client/bin/python -m pytest -q tests/unit/registry/client \
 	  --ignore tests/unit/registry/client/test_cost.py --ignore $(NEEDS_SERVER) $(ARGS)
 	$(VENV)/lowest-server/bin/python -m pytest -q $(NEEDS_SERVER) \
-	  tests/unit/registry/http/connections/test_aiohttp_private.py \
+	  tests/unit/registry/private_apis/test_required_names.py \
 	  tests/integration/registry/http/fast/test_fast_path.py \
 	  tests/integration/registry/health/probes/test_resolver.py \
 	  tests/e2e/client/test_client_examples.py \

@@ -7,7 +7,14 @@ import pytest
 
 from registry.protocols.native.openapi.operations import OPERATIONS
 from registry.wire.locks import Lock
-from tests.support import cause_rules, import_rules, name_rules, suite_rules, wire_rules
+from tests.support import (
+    cause_rules,
+    import_rules,
+    name_rules,
+    private_api_rules,
+    suite_rules,
+    wire_rules,
+)
 from tests.support.import_rules import OWN, Module, Rule, circles
 
 # In one worker, which parses the project once.
@@ -17,6 +24,7 @@ RULES = (
     *import_rules.RULES,
     *cause_rules.RULES,
     *name_rules.RULES,
+    *private_api_rules.RULES,
     *suite_rules.RULES,
     *wire_rules.RULES,
 )
@@ -141,6 +149,24 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
         ("registry/node/node.py", "import prometheus_client"),
         ("registry/node/node.py", "from tests.support import fake_clock"),
         ("registry/commands/x.py", "from docs.generators import settings_page"),
+    ],
+    "private_apis_have_two_homes": [
+        ("registry/proxy/x.py", "from aiohttp.client_proto import ResponseHandler"),
+        ("registry/http/x.py", "from asyncio import _enter_task"),
+        ("registry/client/x.py", "asyncio._set_running_loop(None)"),
+        ("registry/node/x.py", "uvloop.loop.SSLProtocol"),
+        ("registry/proxy/x.py", "request._message.path"),
+        ("registry/client/x.py", "session._retry_connection = False"),
+        (
+            "registry/proxy/x.py",
+            "from registry.private_apis.request_handler import RequestHandler\n"
+            "class A(RequestHandler):\n def f(self): self._waiter = None",
+        ),
+        (
+            "registry/proxy/x.py",
+            "import aiohttp\n"
+            "class A(aiohttp.TCPConnector):\n def _wrap_create_connection(self): pass",
+        ),
     ],
     "tls_contexts_are_made_in_one_place": [
         ("registry/node/x.py", "ssl.create_default_context(cafile=file)"),

@@ -12,7 +12,7 @@ from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, TypeVar
 
-from registry.client.greenlets import are_threads_green
+from registry.client.private_apis.greenlets import are_threads_green
 
 T = TypeVar("T")
 

@@ -22,8 +22,8 @@ from registry.client import uwsgi
 from registry.client.aio import AsyncRegistry
 from registry.client.errors import ClientClosed
 from registry.client.forks import PerProcess
-from registry.client.greenlets import are_threads_green, new_event_loop
 from registry.client.lookups import Lookups
+from registry.client.private_apis.greenlets import are_threads_green, new_event_loop
 
 T = TypeVar("T")
 

@@ -10,7 +10,7 @@ import msgspec
 import orjson
 from aiohttp import web
 from aiohttp.abc import AbstractStreamWriter
-from aiohttp.http_writer import StreamWriter
+from aiohttp.http import StreamWriter
 from aiohttp.payload import Payload
 
 from registry.discovery.reads import Provenance
@@ -120,16 +120,20 @@ class Stream(msgspec.Struct, frozen=True):
 
     def response(self) -> web.Response:
         """Convert it for aiohttp."""
-        body = _StreamPayload(self, content_type="application/json")
+        body = _StreamPayload(self)
         return web.Response(status=self.status, headers=self.headers, body=body)
 
 
 class _StreamPayload(Payload):
+    def __init__(self, stream: Stream) -> None:
+        super().__init__(stream, content_type="application/json")
+        self._stream = stream
+
     def decode(self, encoding: str = "utf-8", errors: str = "strict") -> str:
         raise TypeError("a stream has no whole text")
 
     async def write(self, writer: AbstractStreamWriter) -> None:
-        await self._value.send(writer.write)
+        await self._stream.send(writer.write)
 
 
 class Held(msgspec.Struct, frozen=True):
@@ -203,11 +207,15 @@ class PiecesPayload(Payload):
 
     def __init__(self, pieces: Sequence[bytes]) -> None:
         super().__init__(pieces, content_type="application/json")
-        self.pieces, self._size = pieces, sum(map(len, pieces))
+        self.pieces = pieces
+
+    @property
+    def size(self) -> int:
+        return sum(map(len, self.pieces))
 
     def decode(self, encoding: str = "utf-8", errors: str = "strict") -> str:
         """Return the whole text. aiohttp requires this method."""
-        return b"".join(self._value).decode(encoding, errors)
+        return b"".join(self.pieces).decode(encoding, errors)
 
     async def write(self, writer: AbstractStreamWriter) -> None:
         """Hand over all pieces without a copy, and wait only at the end.
@@ -216,7 +224,7 @@ class PiecesPayload(Payload):
         that number the connection judges whether its client still reads.
         """
         stream = cast(StreamWriter, writer)
-        *pieces, last = self._value
+        *pieces, last = self.pieces
         for piece in pieces:
             await stream.write(piece, drain=False)
         await stream.write(last)

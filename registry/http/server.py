@@ -13,7 +13,6 @@ import structlog
 from aiohttp import web
 
 from registry.http.app import create_app, refusing_as_problems
-from registry.http.connections.aiohttp_private import tls_protocol
 from registry.http.connections.connection import (
     ConnectionSettings,
 )
@@ -29,7 +28,6 @@ from registry.http.connections.open_files import (
     read_limit,
 )
 from registry.http.connections.sockets import detect_dead_peers
-from registry.http.connections.tls_ends import ending_in_turn
 from registry.http.connections.tls_queue import QueuedHandshake
 from registry.http.connections.turn_queue import Share, TurnQueue
 from registry.http.context import ServerContext
@@ -39,6 +37,7 @@ from registry.http.fillers import use_of
 from registry.http.guard import Guard
 from registry.http.mounts import Mount, Mounts
 from registry.http.watchers import WATCHERS_SHARE
+from registry.private_apis.tls import ending_in_turn, tls_protocol
 from registry.wire.limits import LimitUse
 
 BACKLOG = 1024

@@ -41,7 +41,6 @@ from registry.health.probes.prober import available
 from registry.health.workers.count import WorkerCount
 from registry.health.workers.pool import WorkerPool
 from registry.http.access.last_use import UseReporter
-from registry.http.connections.aiohttp_private import check_aiohttp
 from registry.http.connections.open_files import connections_allowed, read_limit
 from registry.http.server import ApiServer
 from registry.kubernetes.pod import Pod
@@ -70,6 +69,7 @@ from registry.node.routing import Routing
 from registry.node.signals import Signals
 from registry.node.tls_and_tokens import CHECK_CA_INVALID, Protection
 from registry.ports import ClusterView
+from registry.private_apis.required_names import check_aiohttp
 from registry.protocols import PROTOCOLS, known_ids
 from registry.protocols.frontend import CannotListen, Context, MemoryPool
 from registry.protocols.host_addresses import HostAddresses

@@ -22,6 +22,7 @@ from registry.http.access.pages import (
     may_be_browser,
 )
 from registry.names.addresses import canonical_host, is_loopback, split_host_port
+from registry.private_apis.request_handler import target_as_sent
 from registry.proxy.errors import ProxyError, TokenRefused
 
 # The proxy's own routes. No service's name begins with a dash.
@@ -64,7 +65,7 @@ def target_of(
     if request.method == "CONNECT":
         detail = "the proxy opens no tunnels: call http://PROXY/SERVICE/PATH"
         raise ProxyError("method_not_allowed", detail)
-    path = request._message.path  # `raw_path` may lack the host of an absolute URL.
+    path = target_as_sent(request)
     if path.startswith("/"):
         host = _host_in(request.headers.get("Host") or "localhost")
         is_own = host.is_address or not by_host

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Any, cast
+from typing import cast
 
 import structlog
 from aiohttp import web
@@ -10,12 +10,12 @@ from aiohttp.http_exceptions import LineTooLong
 
 from registry.http.connections.sockets import hang_up, has_unread
 from registry.http.problems import PROBLEM_JSON
+from registry.private_apis.request_handler import RequestHandler
 from registry.proxy import http2
 from registry.proxy.buffers import BUFFER_BYTES, ReadBudget
 from registry.proxy.counters import ProxyCounters
 from registry.proxy.errors import ERROR_HEADER, ProxyError
 from registry.proxy.exchange import MAX_HEADERS, MAX_LINE_BYTES
-from registry.proxy.parser import LenientParser
 from registry.proxy.plain import plain_request
 from registry.proxy.short_calls import ShortCall, ShortCalls
 
@@ -106,7 +106,7 @@ def take_short_call(request: web.BaseRequest) -> ShortCall | None:
     return call
 
 
-class _CallerProtocol(web.RequestHandler):
+class _CallerProtocol(RequestHandler):
     def __init__(
         self,
         server: web.Server,
@@ -127,7 +127,7 @@ class _CallerProtocol(web.RequestHandler):
             auto_decompress=False,
         )
         self._connections = connections
-        self._parser = cast(Any, LenientParser(self._parser, self._messages))
+        self.parse_leniently()
         # What a caller that speaks HTTP/2 has sent.
         self._http2 = b""
         self._is_refused = False
@@ -142,7 +142,7 @@ class _CallerProtocol(web.RequestHandler):
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         # aiohttp forgets its transport when it begins to close it.
         self.wire = own = cast(asyncio.Transport, transport)
-        self._timer = self._loop.call_later(FIRST_REQUEST_S, self._close_if_silent)
+        self._timer = self.loop.call_later(FIRST_REQUEST_S, self._close_if_silent)
         try:
             self._connections.admit(own, self._is_busy)
         except ProxyError as error:
@@ -151,7 +151,7 @@ class _CallerProtocol(web.RequestHandler):
             super().connection_made(transport)
 
     def _is_busy(self) -> bool:
-        return self._request_in_progress or self.short is not None
+        return self.is_handling or self.short is not None
 
     def data_received(self, data: bytes) -> None:
         if self._is_refused:
@@ -164,9 +164,9 @@ class _CallerProtocol(web.RequestHandler):
             self._missing_bytes = -1
         else:
             self._missing_bytes = request.body_bytes - len(request.body)
-            is_idle = self.handled == self._request_count and not self._is_busy()
+            is_idle = self.handled == self.request_count and not self._is_busy()
             if is_idle and not (self._missing_bytes or self.writing_paused):
-                self._next_keepalive_close_time = self._loop.time() + IDLE_S
+                self.keep_open(IDLE_S)
                 self._timer.cancel()
                 if self._short_calls.begin(self, request, data):
                     return
@@ -174,7 +174,7 @@ class _CallerProtocol(web.RequestHandler):
 
     def parse(self, data: bytes) -> None:
         """Give bytes to aiohttp."""
-        if self._http2 or (not self._request_count and data.startswith(http2.PREFACE)):
+        if self._http2 or (not self.request_count and data.startswith(http2.PREFACE)):
             if not self._http2:
                 self.wire.write(http2.GREETING)
             self._http2 += data
@@ -182,10 +182,10 @@ class _CallerProtocol(web.RequestHandler):
                 self._refuse(ProxyError("bad_request", http2.ADVICE), refusal)
             return
         super().data_received(data)
-        request = self._current_request
+        request = self.request
         # aiohttp queues the error behind the request, which would wait for its body.
-        if request is not None and self._messages and not request.content.is_eof():
-            self._messages.clear()
+        if request is not None and self.has_queued and not request.content.is_eof():
+            self.drop_queued()
             if not request.writer.output_size:
                 self._refuse(ProxyError("bad_request", "the body has an invalid chunk"))
             self.force_close()
@@ -193,13 +193,13 @@ class _CallerProtocol(web.RequestHandler):
     def _refuse(self, error: ProxyError, answer: bytes = b"") -> None:
         connections, own = self._connections, self.wire
         connections.counters.failed(error)
-        if self._current_request is None:
+        if self.request is None:
             connections.on_refusal(error)
         self._is_refused = True
         own.write(answer or _unasked_answer(error))
         if len(connections.refused) < connections.most:
             connections.refused.add(own)
-            hang_up(own, self._loop)
+            hang_up(own, self.loop)
         else:  # The admitted calls need the remaining descriptors.
             own.close()
 
@@ -213,7 +213,7 @@ class _CallerProtocol(web.RequestHandler):
         super().connection_lost(exc)
 
     def _close_if_silent(self) -> None:
-        if not self._request_count:
+        if not self.request_count:
             self.force_close()
 
     def handle_error(

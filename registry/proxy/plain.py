@@ -4,23 +4,19 @@ aiohttp's parsers read the headers, as for any other call. Programs repeat their
 headers, so the results are cached.
 """
 
-import asyncio
 import re
 from functools import lru_cache
 from http import HTTPStatus
-from typing import Any
 
 import msgspec
-from aiohttp.base_protocol import BaseProtocol
-from aiohttp.http import HttpProcessingError, HttpRequestParser, HttpResponseParser
+from aiohttp.http import HttpRequestParser, HttpResponseParser
 from multidict import CIMultiDictProxy
 
 from registry.client.calling.bodies import EVENT_STREAM
 from registry.http.access.pages import may_be_browser
+from registry.private_apis.parsers import END_OF_HEADERS, SUFFIX, parse_headers
 from registry.proxy.heads import request_lines, response_lines
-from registry.proxy.parser import SUFFIX
 
-END_OF_HEADERS = b"\r\n\r\n"
 _MAX_HEADER_BYTES, _MAX_CACHED = 4_096, 64
 _LINE = re.compile(
     rb"(GET|POST|PUT|PATCH|DELETE) (/[\w.~!$&'()*+,;=:@/?%\[\]-]*+) HTTP/1\.1\r\n"
@@ -63,7 +59,7 @@ def plain_response(data: bytes) -> tuple[int, bytes] | None:
 
 @lru_cache(_MAX_CACHED)
 def _request_headers(lines: bytes) -> tuple[CIMultiDictProxy[str], bytes, int] | None:
-    message = _parsed(HttpRequestParser, b"POST / HTTP/1.1\r\n" + lines)
+    message = parse_headers(HttpRequestParser, b"POST / HTTP/1.1\r\n" + lines)
     if message is None or SUFFIX in lines or may_be_browser(message.headers):
         return None
     headers = message.headers
@@ -74,7 +70,7 @@ def _request_headers(lines: bytes) -> tuple[CIMultiDictProxy[str], bytes, int] |
 
 @lru_cache(_MAX_CACHED)
 def _response_headers(top: bytes) -> tuple[int, bytes, int] | None:
-    message = _parsed(HttpResponseParser, top)
+    message = parse_headers(HttpResponseParser, top)
     if message is None or message.code < HTTPStatus.OK:
         return None
     headers, has_body = message.headers, message.code not in _WITHOUT_BODY
@@ -86,17 +82,3 @@ def _response_headers(top: bytes) -> tuple[int, bytes, int] | None:
     ):
         return None
     return message.code, response_lines(message) + b"\r\n", int(length)
-
-
-def _parsed(parser_class: Any, top: bytes) -> Any:
-    """Return the message if its connection stays open, and it ends where we think."""
-    loop = asyncio.get_running_loop()
-    parser = parser_class(BaseProtocol(loop), loop, 1, auto_decompress=False)
-    try:
-        # A lenient parser takes a bare line feed for the end of a line.
-        early, *_ = parser.feed_data(top + END_OF_HEADERS[:-1])
-        messages = () if early else parser.feed_data(END_OF_HEADERS[-1:])[0]
-    except HttpProcessingError:
-        return None
-    message = messages[0][0] if messages else None
-    return message if message and not message.should_close else None

@@ -1,8 +1,5 @@
 """Connections to instances.
 
-aiohttp and uvloop can lose the last bytes of a connection that closes, such as the
-refusal of an upload. The classes here keep them.
-
 Some servers, such as uWSGI, close each connection after one response without saying so.
 A request that is sent just before that close is lost. So the pool stops reusing the
 connections of such a *closer*, until one that it keeps idle as a probe stays open.
@@ -15,23 +12,22 @@ import ssl
 import time
 from collections import deque
 from collections.abc import Callable
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, Protocol, cast
 
 import aiohttp
-from aiohttp.client_proto import ResponseHandler
 from aiohttp.connector import Connection
 from yarl import URL
 
 from registry.client.calling.outcomes import NOT_CONNECTED
 from registry.client.instance import Instance
 from registry.client.integrations.target import host_header
-from registry.http.connections.aiohttp_private import tls_protocol
 from registry.http.connections.sockets import (
     detect_dead_peers,
     kernel_unsent_bytes,
 )
 from registry.outbound import client_tls
+from registry.private_apis.response_handler import Connector, RepairedResponseHandler
 from registry.proxy.buffers import ReadBudget
 from registry.proxy.errors import ProxyError
 
@@ -54,8 +50,8 @@ class Waiting(Protocol):
         """Let aiohttp read the response."""
 
 
-class InstanceProtocol(ResponseHandler):
-    """aiohttp's protocol, except that each body ends as the instance has ended it."""
+class InstanceProtocol(RepairedResponseHandler):
+    """One connection to an instance. It knows whether it may be reused."""
 
     idle_since_s = 0.0
     awaits_head = False
@@ -64,7 +60,6 @@ class InstanceProtocol(ResponseHandler):
     responses = 0
     # As in `https://HOST:PORT`.
     origin = ""
-    below_tls: asyncio.Transport | None = None
     short: Waiting | None = None
 
     def __init__(self, closers: dict[str, float], keep: Keep) -> None:
@@ -91,7 +86,7 @@ class InstanceProtocol(ResponseHandler):
             connection.close()
         else:
             self._closers[self.origin] = now_s + PROBE_EVERY_S
-            self._loop.call_later(PROBE_S, self._end_probe, connection)
+            asyncio.get_running_loop().call_later(PROBE_S, self._end_probe, connection)
 
     def _end_probe(self, connection: Connection) -> None:
         if self.is_connected():
@@ -126,77 +121,12 @@ class InstanceProtocol(ResponseHandler):
             super().data_received(head + end)
         super().data_received(data)
 
-    def pause_reading(self) -> None:
-        # A paused parser would lose its unparsed bytes when TLS closes.
-        self._reading_paused = True
-        if self.below_tls is None:
-            self._pause_transport_reading()
-        elif not self.below_tls.is_closing():
-            # When the socket ends, paused TLS would drop what it has not decrypted.
-            self.below_tls.pause_reading()
-
-    def resume_reading(self, resume_parser: bool = True) -> None:
-        if self._reading_paused:
-            if self.below_tls is not None and not self.below_tls.is_closing():
-                self.below_tls.resume_reading()
-            super().resume_reading(resume_parser=False)
-
-    def close(self) -> None:
-        self.resume_reading()  # TLS waits for the other side's close.
-        super().close()
-
     def connection_lost(self, exc: BaseException | None) -> None:
         if self.short is not None:
             self.short.hand_over()
         if isinstance(exc, ConnectionError):
             self._note_close(is_unread=True)
-        if exc is not None and not isinstance(exc, BrokenPipeError):
-            self._parser = None  # It would take a reset for the end of an unsized body.
-        body = self._payload
         super().connection_lost(exc)
-        # After an invalid chunk, aiohttp would let the reader wait for ever.
-        if body is not None and not body.is_eof():
-            body.set_exception(aiohttp.ClientPayloadError())
-
-
-class _Connector(aiohttp.TCPConnector):
-    """It only opens connections, as its own pool costs much more for each call."""
-
-    def __init__(self, tls: ssl.SSLContext | None, keep: Keep) -> None:
-        super().__init__(limit=0, resolver=aiohttp.ThreadedResolver())
-        self._tls, self._keep = tls, keep
-        # For each closer's origin, the time of its next probe.
-        self.closers: dict[str, float] = {}
-        self._reads = ReadBudget()
-
-    async def _wrap_create_connection(self, *_: Any, **options: Any) -> Any:
-        loop, connect = asyncio.get_running_loop(), super()._wrap_create_connection
-        protocol = InstanceProtocol(self.closers, self._keep)
-        context, name = options.pop("ssl"), options.pop("server_hostname")
-        if context is None:
-            plain = (await connect(lambda: protocol, **options))[0]
-            self._reads.limit(plain, reads_rest=True)
-            return plain, protocol
-        # The system's authorities take 1 MB, which most proxies never need.
-        context = self._tls or client_tls.system_https()
-        # As `start_tls` does it. A cancelled `connect` would not tell the protocol.
-        protocol.below_tls = plain = (await connect(asyncio.Protocol, **options))[0]
-        handshake = loop.create_future()
-        try:
-            if plain.is_closing():
-                raise ConnectionResetError
-            tls_class = tls_protocol(loop)
-            tls = tls_class(loop, protocol, context, handshake, server_hostname=name)
-            plain.pause_reading()
-            plain.set_protocol(tls)
-            self._reads.limit(plain, reads_rest=True)
-            plain.resume_reading()
-            tls.connection_made(plain)
-            await handshake
-        except BaseException:
-            plain.abort()
-            raise
-        return protocol.transport, protocol
 
 
 class InstancePool:
@@ -204,7 +134,14 @@ class InstancePool:
 
     def __init__(self, tls: ssl.SSLContext | None) -> None:
         self._loop = asyncio.get_running_loop()
-        self._connector = _Connector(tls, self._keep)
+        # For each closer's origin, the time of its next probe.
+        self._closers: dict[str, float] = {}
+        self._connector = Connector(
+            partial(InstanceProtocol, self._closers, self._keep),
+            # The system's authorities take 1 MB, which most proxies never need.
+            lambda: tls or client_tls.system_https(),
+            partial(ReadBudget().limit, reads_rest=True),
+        )
         self._request_for = lru_cache(_MAX_CACHED)(self._new_request)
         # By origin, the oldest first. The timer runs while there are any.
         self._idle: dict[str, deque[Connection]] = {}
@@ -231,7 +168,7 @@ class InstancePool:
             if (
                 protocol.idle_since_s >= oldest_s
                 and protocol.is_connected()
-                and (protocol.responses > 1 or origin not in self._connector.closers)
+                and (protocol.responses > 1 or origin not in self._closers)
             ):
                 return connection
             connection.close()

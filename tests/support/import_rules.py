@@ -43,7 +43,7 @@ ROOMS = (
     ("catalog",),
     ("certificates", "kubernetes", "names", "ports"),
     ("balancing", "errors", "model", "outbound", "parsing", "wording"),
-    ("backoff", "bounded_map", "version"),
+    ("backoff", "bounded_map", "private_apis", "version"),
 )
 LINE = {room: number for number, rooms in enumerate(ROOMS) for room in rooms}
 

@@ -12,7 +12,7 @@ from weakref import WeakKeyDictionary
 import aiohttp
 from aiohttp.connector import Connection
 
-from registry.client.asking import uvloop_repair
+from registry.client.private_apis import uvloop_repair
 
 
 class Connector(aiohttp.TCPConnector):

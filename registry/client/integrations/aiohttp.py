@@ -11,7 +11,6 @@ import errno
 import time
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager
-from copy import copy
 from dataclasses import dataclass
 from http import HTTPStatus
 from typing import Any, Self, TypeVar, Unpack
@@ -22,7 +21,6 @@ from multidict import CIMultiDict
 from yarl import URL
 
 from registry.client.aio import AsyncRegistry
-from registry.client.asking import uvloop_repair
 from registry.client.blocking import Registry
 from registry.client.calling.calls import Call
 from registry.client.calling.names import UrlName, url_name
@@ -30,7 +28,6 @@ from registry.client.calling.outcomes import CANCELLED, outcome_of
 from registry.client.instance import Instance
 from registry.client.integrations.aiohttp_bodies import Body
 from registry.client.integrations.aiohttp_hops import HOP, TRACE, Hop
-from registry.client.integrations.aiohttp_progress import watch_body, watched_requests
 from registry.client.integrations.target import (
     SERVICE_URL,
     Attempts,
@@ -40,6 +37,8 @@ from registry.client.integrations.target import (
     lookup_limit_s,
     refuse,
 )
+from registry.client.private_apis import uvloop_repair
+from registry.client.private_apis.aiohttp_calls import session_for_calls, watch_body
 
 _T = TypeVar("_T", aiohttp.ClientResponse, aiohttp.ClientWebSocketResponse)
 
@@ -80,12 +79,7 @@ class ServiceSession:
             session.trace_configs.append(TRACE)
         # The session for URLs that name no service.
         self._others = session
-        # A copy of the session with aiohttp's own retry turned off, because aiohttp
-        # would also resend PUT and DELETE if the connection breaks.
-        self._session = copy(session)
-        self._session._retry_connection = False
-        base: Any = session._request_class
-        self._session._request_class = watched_requests(base)
+        self._session = session_for_calls(session)
         finalize(self, self._session.detach)
         self._base_url = base_url.rstrip("/")
 

@@ -30,9 +30,8 @@ class _KeptOpen(aiohttp.Payload):
     """A body that only ``end`` closes."""
 
     def __init__(self, payload: aiohttp.Payload) -> None:
-        super().__init__(payload)
+        super().__init__(payload, headers=payload.headers)
         self._payload = payload
-        self._headers = payload.headers
 
     @property
     def size(self) -> int | None:

@@ -200,8 +200,8 @@ def proxy(
     # Imported here, as they bring aiohttp, which other commands do not need.
     from registry.client import AsyncRegistry
     from registry.client.watching.list_files import default_folder
-    from registry.http.connections.aiohttp_private import check_aiohttp
     from registry.node.event_loop import new_event_loop
+    from registry.private_apis.required_names import check_aiohttp
     from registry.proxy.server import ProxySettings
     from registry.telemetry import logs
 

@@ -1,4 +1,4 @@
-"""aiohttp's part of a connection (`fast/protocol.py`), and the private names it needs.
+"""aiohttp's part of a connection; `fast/protocol.py` has the other part.
 
 Bytes that are no valid HTTP are answered with a problem document, too.
 
@@ -25,6 +25,7 @@ from registry.http.connections.limits import Connection
 from registry.http.connections.sockets import LINGER_S, close, hang_up, has_unread
 from registry.http.problems import from_status, problem_response, unexpected
 from registry.leases.batch_delay import Pace
+from registry.private_apis.request_handler import RequestHandler
 from registry.telemetry.counters import Counters
 
 MAX_LINE_BYTES = 8 * 1024
@@ -115,7 +116,7 @@ class NoAccessLog(AbstractAccessLogger):
         """Do nothing."""
 
 
-class ApiProtocol(web.RequestHandler):
+class ApiProtocol(RequestHandler):
     """aiohttp's protocol, with an orderly end."""
 
     __slots__ = (
@@ -217,8 +218,8 @@ class ApiProtocol(web.RequestHandler):
 
     def cut_off(self) -> None:
         """End the connection and its request at once. Unsent answers are lost."""
-        if self._task_handler is not None:
-            self._task_handler.cancel()
+        if self.task is not None:
+            self.task.cancel()
         if self._open_transport is not None:
             self._open_transport.abort()
         self.force_close()
@@ -226,30 +227,10 @@ class ApiProtocol(web.RequestHandler):
     # -- what the fast path asks
 
     @property
-    def has_had_request(self) -> bool:
-        """True once a whole head has arrived."""
-        return self._request_count > 0
-
-    @property
-    def is_full(self) -> bool:
-        """True if aiohttp has paused reading."""
-        return self._buffer_paused or self._reading_paused
-
-    @property
     def is_idle(self) -> bool:
         """True if aiohttp waits for a request and does nothing else."""
-        is_waiting = self._waiter is not None and not self._waiter.done()
-        return is_waiting and not (self._paused or self.is_full or self.has_input_ended)
-
-    @property
-    def is_finishing(self) -> bool:
-        """True if aiohttp has just answered, and will soon be idle."""
-        return not (self._waiter or self._messages or self._request_in_progress)
-
-    @property
-    def answered_s(self) -> float:
-        """The time of the last answer."""
-        return self._next_keepalive_close_time - self.keepalive_timeout
+        is_blocked = self.writing_paused or self.is_full or self.has_input_ended
+        return self.is_waiting and not is_blocked
 
     def leave(self) -> float:
         """End without closing the connection. Return the time of the last answer."""
@@ -262,7 +243,7 @@ class ApiProtocol(web.RequestHandler):
 
         Return False, and keep it, if a request remains to be carried out.
         """
-        if self._messages or self._has_work():
+        if self.has_queued or self._has_work():
             return False
         self.transport = self._open_transport = None
         return True
@@ -285,7 +266,7 @@ class ApiProtocol(web.RequestHandler):
     def _close_when_done(self, pause_s: float) -> None:
         if self._has_work():
             next_s = min(2 * pause_s, LOOK_EVERY_S)
-            self._loop.call_later(pause_s, self._close_when_done, next_s)
+            self.loop.call_later(pause_s, self._close_when_done, next_s)
             return
         # After the last answer aiohttp no longer has the transport.
         if self.transport is None and self._open_transport is not None:
@@ -294,18 +275,16 @@ class ApiProtocol(web.RequestHandler):
 
     def _has_work(self) -> bool:
         """True while a request that can end without more input is not answered."""
-        task = self._task_handler
-        if self.transport is None or task is None or task.done() or self._is_watching:
+        if self.transport is None or self.task is None or self._is_watching:
             return False
-        if self._current_request is not None:
-            return self._current_request.content.is_eof()
-        return self._waiter is None or self._waiter.done()
+        if self.request is not None:
+            return self.request.content.is_eof()
+        return not self.is_waiting
 
     def _is_answering(self) -> bool:
         """True if only a read is left, or the client has stopped reading answers."""
-        request = self._current_request
-        is_read = request is not None and request.method in READS
-        return self._paused or (is_read and not self._messages)
+        is_read = self.request is not None and self.request.method in READS
+        return self.writing_paused or (is_read and not self.has_queued)
 
     # -- the last answer
 
@@ -346,7 +325,7 @@ class ApiProtocol(web.RequestHandler):
 
         ``has_whole_body``: if not, unread bytes belong to the present request.
         """
-        if self._messages or self._message_tail:
+        if self.has_more_input:
             return True
         transport = self._open_transport if has_whole_body else None
         return transport is not None and has_unread(transport)
@@ -355,7 +334,7 @@ class ApiProtocol(web.RequestHandler):
         if (transport := self.transport) is not None:
             self.close()  # From now on, aiohttp ignores what it reads.
             self.transport = None  # Else it would close the socket at once.
-            hang_up(transport, self._loop)
+            hang_up(transport, self.loop)
 
     def handle_error(
         self,

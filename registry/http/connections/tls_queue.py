@@ -15,8 +15,8 @@ from typing import cast
 
 from registry.budgets.holdings import Holdings
 from registry.http.connections.limits import Closable
-from registry.http.connections.tls_buffer import release_pages
 from registry.http.connections.turn_queue import TurnQueue
+from registry.private_apis.tls import release_pages
 
 # After so many bytes reading pauses: a ClientHello is much smaller.
 MAX_HELLO_BYTES = 64 * 1024

@@ -30,7 +30,6 @@ from registry.http.context import ServerContext
 from registry.http.fast import encoding
 from registry.http.fast.cached_answers import CachedAnswers
 from registry.http.fast.encoding import Encoder
-from registry.http.fast.jobs import Job, Jobs
 from registry.http.fast.parser import Parser
 from registry.http.fast.routes import FastRoute, Router
 from registry.http.guard import TOKEN_HEADER, Guard, judged_grant
@@ -46,6 +45,7 @@ from registry.http.request import (
     url_of,
 )
 from registry.http.warnings import NOTED
+from registry.private_apis.jobs import Job, Jobs
 
 # Cached answers in a turn: about 10 ms. The following costs are counted in those.
 SHARE = Share(512, 1, inf)

@@ -413,7 +413,7 @@ class FastProtocol(Connection):
 
     def close_when_idle(self) -> None:
         keep_alive_s, now_s = self._settings.keep_alive_s, self._loop.time()
-        is_aiohttps = self._aiohttp is not None and self._aiohttp.has_had_request
+        is_aiohttps = self._aiohttp is not None and self._aiohttp.request_count > 0
         left_s = max(self._opened_s, self._answered_s) + keep_alive_s - now_s
         if is_aiohttps or self._is_busy or self._is_paused or self._begun:
             left_s = keep_alive_s

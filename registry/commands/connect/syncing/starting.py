@@ -80,7 +80,7 @@ def start(
     from registry.commands.connect.syncing.once import apply_once
     from registry.copying.sync.following import follow
     from registry.copying.sync.target_registry import TargetRegistry
-    from registry.node.event_loop import RepairedUvloop
+    from registry.private_apis.uvloop_repair import RepairedUvloop
     from registry.telemetry import logs
 
     given = click.get_current_context().get_parameter_source("ttl_s")

@@ -40,7 +40,6 @@ def _expires(default: str) -> Callable[[F], F]:
         "--expires",
         "expires_seconds",
         type=_Lifetime(min=1),
-        metavar="TIME",
         help=f"Its lifetime from now on, such as 90d, or never. Default: {default}.",
     )
 
@@ -259,7 +258,6 @@ def change(
     "--overlap",
     "overlap_seconds",
     type=_Period(min=0),
-    metavar="TIME",
     help="How long the old secret still works; 0 after a leak. Default: 7d.",
 )
 @_expires("as long as the old one's")

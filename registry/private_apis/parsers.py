@@ -1,17 +1,16 @@
-"""Hides harmless headers from aiohttp's request parser, which has no lenient mode.
+"""Uses aiohttp's HTTP parsers in two ways that aiohttp does not offer."""
 
-That parser refuses a second ``Content-Type``, and drops the bytes behind an offer to
-upgrade that it does not know. So it gets these names with a suffix, which ``heads``
-removes again. It alone still decides on framing and ``Host``.
-"""
-
+import asyncio
 import re
 from collections.abc import Sized
 from typing import Any
 
+from aiohttp.base_protocol import BaseProtocol
+from aiohttp.http import HttpProcessingError
 from aiohttp.streams import EMPTY_PAYLOAD
 from aiohttp.web_protocol import MAX_MSG_QUEUE_SIZE
 
+END_OF_HEADERS = b"\r\n\r\n"
 SUFFIX = b"~hidden"
 _SINGLE = rb"content-(?:type|range|location)|etag|max-forwards|server|user-agent"
 _NAME = re.compile(rb"(?i)\n(?:(%b)(?=:)|upgrade(?=:[ \t]*[^w\s]))" % _SINGLE)
@@ -25,7 +24,14 @@ def unhidden(lines: bytes) -> bytes:
 
 
 class LenientParser:
-    """Wraps a connection's parser. ``queue`` has the requests that wait."""
+    """Hides harmless headers from aiohttp's request parser, which has no lenient mode.
+
+    That parser refuses a second ``Content-Type``, and drops the bytes behind an offer
+    to upgrade that it does not know. So it gets these names with a suffix, which the
+    proxy removes again. It alone still decides on framing and ``Host``.
+
+    ``queue`` has the requests that wait for the handler.
+    """
 
     def __init__(self, parser: Any, queue: Sized) -> None:
         self._feed, self._queue = parser.feed_data, queue
@@ -64,3 +70,17 @@ class LenientParser:
             self._body = new[-1][1]
             self._seen.clear()
         return is_upgraded, tail
+
+
+def parse_headers(parser_class: Any, top: bytes) -> Any:
+    """Return the message if its connection stays open, and it ends where we think."""
+    loop = asyncio.get_running_loop()
+    parser = parser_class(BaseProtocol(loop), loop, 1, auto_decompress=False)
+    try:
+        # A lenient parser takes a bare line feed for the end of a line.
+        early, *_ = parser.feed_data(top + END_OF_HEADERS[:-1])
+        messages = () if early else parser.feed_data(END_OF_HEADERS[-1:])[0]
+    except HttpProcessingError:
+        return None
+    message = messages[0][0] if messages else None
+    return message if message and not message.should_close else None

@@ -1,7 +1,5 @@
 """The private names of aiohttp that a replica needs."""
 
-import ast
-import inspect
 import re
 import tomllib
 
@@ -11,15 +9,16 @@ from aiohttp import web
 from bench.launchers.replica import TOP
 from cluster.errors import StartRefused
 from registry.config.settings import ClusterSettings, Config
-from registry.http.connections import aiohttp_private
-from registry.http.connections.aiohttp_private import NEEDED, TESTED_VERSION
-from registry.http.connections.connection import ApiProtocol
 from registry.node.node import RegistryNode
+from registry.private_apis import required_names
+from registry.private_apis.required_names import NEEDED, TESTED_VERSION
 from tests.support.command_line import run, unused_url
+from tests.support.import_rules import Module
+from tests.support.private_api_rules import inherited_names
 
 
 def test_the_installed_aiohttp_has_all_names() -> None:
-    aiohttp_private.check_aiohttp()
+    required_names.check_aiohttp()
 
 
 @pytest.mark.parametrize("owner", NEEDED)
@@ -43,33 +42,16 @@ def test_only_the_server_is_bound_to_the_locked_minor_release() -> None:
     assert "aiohttp>=3.11,<4" in project["dependencies"]
 
 
-def test_the_list_has_every_name_in_use() -> None:
-    tree = ast.parse(inspect.getsource(ApiProtocol))
+def test_the_list_has_every_inherited_name_in_use() -> None:
+    files = (TOP / "registry/private_apis").glob("*.py")
     used = {
-        node.attr
-        for node in ast.walk(tree)
-        if isinstance(node, ast.Attribute)
-        and isinstance(node.value, ast.Name)
-        and node.value.id == "self"
+        owner: names
+        for file in files
+        for owner, names in inherited_names(Module(file.name, file.read_text()))
+        if names
     }
-    inherited = {
-        name
-        for owner in web.RequestHandler.__mro__
-        for name in getattr(owner, "__slots__", ())
-        if name.startswith("_")
-    }
-    own = set(ApiProtocol.__slots__)
 
-    assert used & inherited - own == set(aiohttp_private.OF_HANDLER)
-
-
-def test_the_list_has_every_name_that_the_proxy_uses() -> None:
-    source = "".join(p.read_text() for p in (TOP / "registry/proxy").glob("*.py"))
-    used = set(re.findall(r"\.(_[a-z]\w*)", source))
-    foreign = {n for n in used for owner in NEEDED if aiohttp_private._has(owner, n)}
-    own = {"_timer"}
-
-    assert foreign - own <= {name for names in NEEDED.values() for name in names}
+    assert used == {o: set(n) for o, n in NEEDED.items() if o is not web.BaseRequest}
 
 
 def test_without_a_name_no_proxy_starts(monkeypatch) -> None:

@@ -3,8 +3,9 @@
 aiohttp's traces show neither the end of a write, nor a wait for more of a body.
 """
 
+from copy import copy
 from functools import lru_cache, partial
-from typing import Any
+from typing import Any, cast
 
 import aiohttp
 
@@ -13,8 +14,19 @@ from registry.client.integrations.aiohttp_hops import HOP
 from registry.client.integrations.progress import HeadersTimer, pieces
 
 
+def session_for_calls(original: aiohttp.ClientSession) -> aiohttp.ClientSession:
+    """Return a copy of a session that tracks its requests, and never repeats one.
+
+    aiohttp itself would resend even a PUT or DELETE if the connection breaks.
+    """
+    session: Any = copy(original)
+    session._retry_connection = False
+    session._request_class = _watched_requests(session._request_class)
+    return cast(aiohttp.ClientSession, session)
+
+
 @lru_cache
-def watched_requests(base: Any) -> Any:
+def _watched_requests(base: Any) -> Any:
     """Subclass a request class to apply the policy's timeout and to track uploads."""
 
     class Request(base):  # type: ignore[misc]

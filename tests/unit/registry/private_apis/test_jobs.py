@@ -5,7 +5,7 @@ import asyncio
 import pytest
 import uvloop
 
-from registry.http.fast.jobs import MAX_RUN_S, Job, Jobs
+from registry.private_apis.jobs import MAX_RUN_S, Job, Jobs
 
 
 @pytest.mark.parametrize("run", [asyncio.run, uvloop.run])

@@ -1,0 +1,69 @@
+"""The event loop's own class for TLS, and two changes to how it behaves."""
+
+import asyncio
+import ctypes
+import mmap
+from asyncio.sslproto import SSLProtocol
+from collections.abc import Callable
+from functools import cache
+from typing import Any, cast
+
+import uvloop
+
+# Calls its argument at once, or in a later turn of the loop.
+InTurn = Callable[[Callable[[], None]], None]
+
+_madvise = ctypes.CDLL(None).madvise
+_madvise.argtypes = ctypes.c_void_p, ctypes.c_size_t, ctypes.c_int
+
+
+def tls_protocol(
+    loop: asyncio.AbstractEventLoop,
+) -> Callable[..., asyncio.BufferedProtocol]:
+    """Return the loop's class for TLS. uvloop has its own, but can use asyncio's."""
+    if isinstance(loop, uvloop.Loop):
+        return cast(type, getattr(uvloop.loop, "SSLProtocol", SSLProtocol))
+    return SSLProtocol
+
+
+@cache
+def ending_in_turn(tls_class: Any) -> Callable[..., Any]:
+    """Extend a loop's class for TLS, so that broken connections close a few at a time.
+
+    All connections of a killed process end without ``close_notify``. The loop's own TLS
+    would close them in one turn, which can take long enough for followers to miss their
+    leader. Each object needs its ``in_turn`` to be set.
+    """
+
+    class Tls(tls_class):  # type: ignore[misc]
+        __slots__ = ("_tcp", "in_turn")
+        in_turn: InTurn
+
+        def connection_made(self, transport: asyncio.Transport) -> None:
+            self._tcp = transport
+            super().connection_made(transport)
+
+        def eof_received(self) -> bool:
+            self.in_turn(self._end)
+            return True
+
+        def _end(self) -> None:
+            if not self._tcp.is_closing() and not super().eof_received():
+                self._tcp.close()
+
+    return Tls
+
+
+def release_pages(tls: asyncio.BufferedProtocol) -> None:
+    """Give the whole pages of an empty read buffer back to the kernel.
+
+    The event loop gives each TLS connection a buffer of 256 KiB, of which a request
+    uses only the first page. But malloc takes it from memory that earlier handshakes
+    have used and freed, so about 25 kB of it would be resident from the start.
+    """
+    buffer = memoryview(tls.get_buffer(0))
+    address = ctypes.addressof(ctypes.c_char.from_buffer(buffer))
+    start = address + -address % mmap.PAGESIZE
+    end = (address + len(buffer)) // mmap.PAGESIZE * mmap.PAGESIZE
+    if start < end:
+        _madvise(start, end - start, mmap.MADV_DONTNEED)
