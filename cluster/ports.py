@@ -168,7 +168,7 @@ class Links(Protocol):
         """
 
     def drop(self, peer: str) -> None:
-        """End the links with ``peer``; they are dialled again with back-off."""
+        """End the connections with ``peer``; they are dialled again with back-off."""
 
     def reach(self, peer: str, address: str) -> None:
         """Keep a connection to ``peer``, and add ``address`` to the addresses to dial.

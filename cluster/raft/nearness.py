@@ -126,9 +126,9 @@ class Nearness:
     def _hears_leader_late(self) -> bool:
         """True if appends have been arriving for a while, and the lag is still large.
 
-        The wait avoids a false alarm. When the leader is heard again after a long
-        silence, the measured lag is large until we have applied up to the index in the
-        leader's first answer.
+        We measure the lag by asking the leader for its index. After a long silence,
+        the old lag stands until the leader has answered again, and we have applied up
+        to that index. Reporting it at the first append would be a false alarm.
         """
         timing, heard_s = self._timing, self._transport.last_append_s
         if heard_s is None or self._complete_s is None:

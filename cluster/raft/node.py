@@ -370,8 +370,8 @@ class RaftNode:
         self.rollback.check()
         self._events.ticked()
         now = library.now_s()
-        # The election deadline may have moved earlier, for example because a link
-        # broke.
+        # The election deadline may have moved earlier, for example because the
+        # connection to a peer broke.
         self._timer.advance(self._next_due_s(now), now_s=now)
 
     def _tick(self) -> None:

@@ -238,5 +238,8 @@ LIMITS = Limits()
 
 @lru_cache(maxsize=8)
 def with_reserves(limits: Limits) -> Limits:
-    """Return the limits with their reserves, for a client that uses little of them."""
+    """Return the limits for a light user: each shared one is ``RESERVE_PCT`` higher.
+
+    So a client with few entries can still write when another has filled a limit.
+    """
     return replace(limits, **{n: with_reserve(getattr(limits, n)) for n in _SHARED})

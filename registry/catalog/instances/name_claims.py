@@ -119,8 +119,8 @@ class NameClaims(Store):
         self._capitalized: Groups[str, ServiceName] = Groups()
         # For each service with blocked registrations, how many it has.
         self.barred: Counter[str] = Counter()
-        # Remote copies can have names besides their service's name: Eureka names, and
-        # the service's name without its port. For each such name, this counts the
+        # Copies from other datacenters can have further names: a Eureka name, or `shop`
+        # if their service is named `shop:80`. For each such name, this counts the
         # copies that have it, by service.
         self.of_copies: dict[str, Counter[ServiceName]] = {}
         # The names, in lower case, for which the current log entry may have blocked or

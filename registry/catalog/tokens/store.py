@@ -149,7 +149,7 @@ class StoredTokens(Store):
         return Outcome(Code.OK)
 
     def mark(self, position: int, command: MarkTokens) -> Outcome:
-        """Set a mark to this position, unless it is set already; or clear it."""
+        """Set or clear a flag of the store. It keeps the position of its first set."""
         if command.is_set:
             self.marks.setdefault(command.mark, position)
         else:

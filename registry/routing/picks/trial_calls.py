@@ -44,8 +44,8 @@ from registry.selection.pools import address_of
 # How often a replica asks the others for permits.
 ASK_EACH_S = 1.0
 # One pick examines at most this many half-open instances, and the next pick continues
-# with the following ones. Otherwise a large version that was rolled back would slow
-# down every pick.
+# with the following ones. A rollback can leave many half-open instances behind, which
+# would otherwise slow down every pick.
 MAX_PER_PICK = 10
 
 
@@ -153,9 +153,9 @@ class TrialPermits(Listener):
         """
         deal.left -= 1
         # Do not ask other replicas for more permits until this call is reported,
-        # because a caller that never reports would waste them all. But a permit that
-        # was fetched in advance may never be used, so in that case ask again after
-        # ``ASK_EACH_S``.
+        # because a caller that never reports would waste them all. But a client that
+        # fetched its permit for a trial call in advance might not make that call. In
+        # that case, ask again after ``ASK_EACH_S``.
         deal.asks_from_s = self._clock.now_s() + ASK_EACH_S if is_ahead else math.inf
 
     def ended(self, lease: PickLease, counts: Counts) -> None:
