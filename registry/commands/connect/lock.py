@@ -112,8 +112,8 @@ def _without_dashes() -> WrongSetting:
     "hold_s",
     type=Seconds(0, MAX_TIME_S),
     default=0.0,
-    help="Keep the lock for at least this time. Then a short job does not"
-    " run again on a machine whose clock is late.",
+    help="Keep the lock for at least this time, and exit only then. So a short job"
+    " does not run again on a machine whose clock is late.",
 )
 @click.option(
     "-E",

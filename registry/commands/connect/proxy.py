@@ -56,7 +56,8 @@ _CA_BUNDLE = "SSL_CERT_FILE"
 def _setting(option: str, *names: str, **details: Any) -> Callable[[F], F]:
     """Add an option that the environment can give, too, as under `registry run`."""
     variable = f"SERVICE_REGISTRY_PROXY_{option[2:].upper().replace('-', '_')}"
-    return click.option(option, *names, envvar=variable, show_default=True, **details)
+    shown = details.get("default") != ""
+    return click.option(option, *names, envvar=variable, show_default=shown, **details)
 
 
 @click.command()

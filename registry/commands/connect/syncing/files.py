@@ -12,7 +12,7 @@ from registry.names.addresses import is_wildcard
 
 @click.command()
 @click.argument("folder", metavar="DIR", type=click.Path(readable=False))
-@click.option("--once", is_flag=True, help="Make copies that never expire, and exit.")
+@click.option("--once", is_flag=True, help="Register the services for good, and exit.")
 @click.option(
     "--name",
     help="The name of this sync. Default: made of the host name and the path of DIR."

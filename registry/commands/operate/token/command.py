@@ -110,8 +110,12 @@ def token() -> None:
 @rights.rights_options
 @_expires("never")
 @click.option("--certificate", help="No secret: admit this DNS name or URI.")
-@click.option("--service-account", multiple=True, help="Likewise, NAMESPACE/NAME.")
-@click.option("--subject", multiple=True, help="Likewise, an account of --issuer.")
+@click.option(
+    "--service-account",
+    multiple=True,
+    help="No secret: admit this Kubernetes account, as NAMESPACE/NAME.",
+)
+@click.option("--subject", multiple=True, help="Admit this account of --issuer.")
 @click.option("--issuer", help="The name of an [[issuer]] in the replicas' file.")
 @target_options
 def create(url: str, output: str, **given: Any) -> None:

@@ -119,7 +119,7 @@ def test_every_command_that_asks_a_cluster_takes_a_token_and_a_ca() -> None:
 def test_no_help_shows_a_range_as_a_formula() -> None:
     for name, command in all_commands(root, "registry"):
         text = command.get_help(click.Context(command))
-        assert not re.search(r"RANGE|FLOAT|INTEGER|x[<>]=", text), name
+        assert not re.search(r'RANGE|FLOAT|INTEGER|x[<>]=|default:\s+""', text), name
     words = CliRunner().invoke(root, ["lock", "--help"]).output.split()
     assert "2s to 1m]" in " ".join(words)
 
