@@ -28,9 +28,9 @@ CHECK = {"path": "/", "tls": True, "tls_skip_verify": True, "interval_seconds": 
 WORKERS, MEMORY = "registry_health_workers", "registry_health_worker_memory_bytes"
 
 
-def settings(limit_mib: int):
+def settings(limit_mib: int, workers: int = 1):
     return lambda _: {
-        "HEALTH_CHECK_WORKERS": "1",
+        "HEALTH_CHECK_WORKERS": str(workers),
         "SERVICE_REGISTRY_MEMORY_LIMIT_MIB": str(limit_mib),
     }
 
@@ -67,21 +67,22 @@ def test_connections_are_kept_as_far_as_they_fit(
         assert not replica.logged("Memory is low")
 
 
-def test_the_worker_ends_before_memory_is_low(tmp_path: Path) -> None:
+def test_a_worker_ends_before_memory_is_low(tmp_path: Path) -> None:
+    """With several workers, as even a full catalog leaves room for one."""
     with (
         fake_instances() as web,
-        process_cluster(tmp_path, size=1, settings=settings(230)) as (replica,),
+        process_cluster(tmp_path, size=1, settings=settings(300, 4)) as (replica,),
     ):
         url, check = replica.url, {"interval_seconds": 1}
         own = register(url, "web", host(0), web.port, check=check)
-        wait_until(lambda: metric(url, WORKERS) == 1, "a worker")
+        wait_until(lambda: metric(url, WORKERS) == 4, "the workers")
         for port in range(1, 20_000):
             large = {f"key{n}": f"{port:0500}" for n in range(15)}
             register(url, "large", host(1), port, metadata=large, ttl_seconds=0)
-            if port % 20 == 0 and metric(url, MEMORY) == 0:
+            if port % 20 == 0 and metric(url, WORKERS) < 4:
                 break
 
-        assert metric(url, WORKERS) == 0
+        assert metric(url, WORKERS) == 3
         assert metric(url, "registry_health_worker_failures_total") == 0
         assert not replica.logged("Memory is low")
         assert listed(url, "web") == {own}

@@ -194,10 +194,9 @@ def test_three_become_five_and_three_again(
         made.run(add)
         cluster["c"].kill()
         cluster["c"].start()
-        wait_until(lambda: not cluster["c"].is_running, "the end of an old list")
+        # Its list of peers is outdated, but it remembers the new members.
+        wait_voting(["a", "b", "c", "d", "e"], cluster["a"], cluster["c"], d, e)
         listed = made.run(correct)
-        made.run("ssh host3 systemctl start service-registry")
-        wait_voting(["a", "b", "c", "d", "e"], cluster["a"], d, e)
         (remove,) = steps("From five replicas to three", MEMBERS)
         made.run(remove)
         wait_voting(["a", "b", "c"], *cluster)
@@ -212,8 +211,7 @@ def test_three_become_five_and_three_again(
     wait_until(lambda: not cluster["c"].is_running, "the end of a removed replica")
 
     wait_voting(["a", "b", "d"], cluster["a"], cluster["b"], d)
-    (refused,) = cluster["c"].logged("Cannot start")
-    assert "Add d and e to SERVICE_REGISTRY_PEERS" in str(refused["reason"])
+    assert not cluster["c"].logged("Cannot start")
     assert "e=" in listed
     (ended,) = cluster["c"].logged("Replica must end")
     assert "registry member add c" in str(ended["reason"])
