@@ -302,7 +302,8 @@ def test_gateway_reports_its_calls(site: Site) -> None:
         callers = site.ask("GET", "/services/shop/callers")["callers"]
         return [each["name"] for each in callers if each["traffic"]]
 
-    wait_until(lambda: reporters() == ["gateway"], "the gateway's figures")
+    # The Envoys of other tests may have reported, too.
+    wait_until(lambda: "gateway" in reporters(), "the gateway's traffic metrics")
 
 
 def test_grpc_passes(site: Site) -> None:

@@ -157,9 +157,10 @@ def check_worlds(stage, cases):
             # The state comes first, because failed calls for a tag can change it.
             check_state(real)
             check_commands(real)
-            for call in dict.fromkeys(cases[label][1]):
-                check_first_tries(real, call)
-                check_retries(real, call)
+            # Retries come last, as the library then avoids the instances that failed.
+            for check in (check_first_tries, check_retries):
+                for call in dict.fromkeys(cases[label][1]):
+                    check(real, call)
             check_rollback(real)
         except AssertionError as error:
             error.add_note(f"in the world {label}:\n{pformat(real.world, width=200)}")
