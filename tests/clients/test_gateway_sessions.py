@@ -1,14 +1,18 @@
 """A real gateway keeps sessions: by routing keys, and under a stripped prefix."""
 
+import asyncio
 import time
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import AsyncExitStack, ExitStack
 from itertools import count
 
+import aiohttp
 import httpx
 import pytest
+from aiohttp import web
 
 from bench.launchers.http import TIMEOUT_S
+from bench.launchers.ports import LOOPBACK
 from bench.launchers.programs import Program
 from bench.launchers.waiting import wait_until
 from tests.clients.gateway_site import Site
@@ -19,6 +23,7 @@ pytestmark = pytest.mark.clients
 
 HASHED = {"balancing": {"policy": "consistent_hash"}}
 USERS = range(1, 61)
+SOCKETS = 6
 
 
 @pytest.fixture(scope="module")
@@ -130,6 +135,53 @@ def test_stranger_with_many_cookies_decides_no_verdict(
         verdict = next(one["verdict"] for one in versions if one["version"] == "v2")
         assert is_broken or name not in str(site.ask("GET", "/breakers"))
     assert verdict == ("worse" if is_broken else "good"), versions
+
+
+@pytest.mark.gate
+@pytest.mark.parametrize("policy", [{}, split(50)], ids=["whole", "split"])
+async def test_closed_websockets_move_no_key(site: Site, policy: Document) -> None:
+    """Envoy takes each WebSocket that an instance closes for a broken connection."""
+    name = f"sockets-{len(policy)}"
+    ports = [site.ports.take() for _ in range(2)]
+    all_open = asyncio.Barrier(SOCKETS)
+
+    async def serve(request: web.Request) -> web.StreamResponse:
+        port = request.transport.get_extra_info("sockname")[1]
+        own = "one" if port == ports[0] else "two"
+        socket = web.WebSocketResponse()
+        if not socket.can_prepare(request):
+            return web.json_response({"name": own})
+        await socket.prepare(request)
+        await socket.send_str(own)
+        await all_open.wait()
+        request.transport.close()
+        return socket
+
+    async def by_socket(headers: Document) -> str:
+        async with session.ws_connect(envoy.url, headers=headers) as socket:
+            (message,) = [one.data async for one in socket]
+            return message
+
+    async with AsyncExitStack() as stack:
+        runner = web.ServerRunner(web.Server(serve))
+        await runner.setup()
+        stack.push_async_callback(runner.cleanup)
+        for port in ports:
+            await web.TCPSite(runner, LOOPBACK, port).start()
+        session = await stack.enter_async_context(aiohttp.ClientSession())
+        # With this, Envoy ejects by itself also where no split forces it to.
+        policy = HASHED | (policy or {"breaker": {"compare": False}})
+        route = f"--route /={name};key=cookie:user"
+        envoy = await asyncio.to_thread(gateway, site, name, policy, route, ports)
+
+        for user in range(2):
+            headers = {"Cookie": f"user={user}"}
+            before = await asyncio.to_thread(reached, site, envoy.url, headers)
+            sockets = await asyncio.gather(*map(by_socket, [headers] * SOCKETS))
+            after = await asyncio.to_thread(reached, site, envoy.url, headers)
+            assert before == set(sockets) == after, user
+        assert envoy.count("ejections_detected_consecutive_local_origin_failure")
+        assert not envoy.count("ejections_enforced_total")
 
 
 def test_first_call_already_has_the_key_of_its_new_cookie(site: Site) -> None:

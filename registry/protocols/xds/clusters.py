@@ -25,7 +25,7 @@ from registry.protocols.xds.resources import (
     extension,
     typed,
 )
-from registry.protocols.xds.subsets import by_position, share_in_policy
+from registry.protocols.xds.subsets import WEBSOCKET, by_position, share_in_policy
 from registry.selection.outliers import compares
 from registry.selection.retries import NO_ANSWER, retry_rules
 from registry.selection.routes import is_releasing
@@ -54,6 +54,10 @@ _FREE_RETRIES = 1_000
 # Clients allow 1,024 unless they get a number. This one also fits a signed integer.
 UNLIMITED = 2**31 - 1
 _UNEJECTS = "successful_active_health_check_uneject_host"
+_IGNORE_BROKEN_CONNECTIONS = {
+    "enforcing_consecutive_local_origin_failure": 0,
+    "enforcing_failure_percentage_local_origin": 0,
+}
 
 
 def may_retry_at_canary(policy: Policy, strategy: str) -> bool:
@@ -123,12 +127,22 @@ def cluster(
                 document["outlier_detection"][_UNEJECTS] = False
         if caller.has_opted_in and may_retry_at_canary(policy, settings.strategy):
             # Otherwise a stranger's stalled uploads could move all calls to the canary.
-            document["outlier_detection"] |= {
-                "enforcing_consecutive_local_origin_failure": 0,
-                "enforcing_failure_percentage_local_origin": 0,
-            }
+            document["outlier_detection"] |= _IGNORE_BROKEN_CONNECTIONS
     document["circuit_breakers"] = _envoy_limits(policy, caller)
     return document | _envoy_http(protocols, caller)
+
+
+def for_websockets(document: Document) -> Document:
+    """Turn a cluster into its twin, which ejects no instance for broken connections.
+
+    Envoy counts each WebSocket that an instance closes as a broken connection (Envoy's
+    issue 24690). An ejection would move routing keys, and so end their sessions.
+    """
+    document["alt_stat_name"] = by_position(document["name"]) + WEBSOCKET
+    document["name"] += WEBSOCKET
+    document["eds_cluster_config"]["service_name"] += WEBSOCKET
+    document.get("outlier_detection", {}).update(_IGNORE_BROKEN_CONNECTIONS)
+    return document
 
 
 def _envoy_http(protocols: Set[AppProtocol], caller: ClientContext) -> Document:

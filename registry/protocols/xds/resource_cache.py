@@ -38,6 +38,7 @@ from registry.protocols.xds.resources import (
     encoded,
 )
 from registry.protocols.xds.subsets import (
+    WEBSOCKET,
     is_cluster_name,
     is_subset,
     service_in,
@@ -275,7 +276,7 @@ class ResourceCache:
             app_protocol_of(one.registration) async for one in self.lane.paced(called)
         }
         document = clusters.cluster(
-            name,
+            name.removesuffix(WEBSOCKET),
             policy,
             self._defaults,
             client,
@@ -284,6 +285,8 @@ class ResourceCache:
             spans_zones=len({one.registration.zone for one in own}) > 1,
             is_remote=bool(first and first.registration.datacenter),
         )
+        if name.endswith(WEBSOCKET):
+            document = clusters.for_websockets(document)
         if caller.has_opted_in:
             document |= await tls.tls_options(self.lane.paced(chain(*groups)))
         return Resource.of(name, document)
@@ -291,7 +294,8 @@ class ResourceCache:
     async def _build_endpoints(
         self, name: str, client: Client, caller: ClientContext, *, is_first: bool
     ) -> Resource | None:
-        priorities = await self._endpoints.priorities(name, caller)
+        cluster = name.removesuffix(WEBSOCKET)
+        priorities = await self._endpoints.priorities(cluster, caller)
         hosts = [
             self._hosts.name_of(each.registration.host, each.registration.datacenter)
             async for part in self.lane.paced(chain.from_iterable(priorities))

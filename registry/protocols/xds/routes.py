@@ -21,7 +21,7 @@ from registry.protocols.xds.resources import (
     extension,
     typed,
 )
-from registry.protocols.xds.subsets import usable_routes
+from registry.protocols.xds.subsets import WEBSOCKET, usable_routes
 from registry.selection.retries import (
     IDEMPOTENT_METHODS,
     MAX_ATTEMPTS,
@@ -63,6 +63,7 @@ _CONDITIONS = {
     "reset": "reset",
     "5xx": "5xx",
 }
+_UPGRADE = {"name": "upgrade", "present_match": True}
 _ANOTHER_INSTANCE = extension(
     "envoy.retry_host_predicates.previous_hosts",
     "retry.host.previous_hosts.v3.PreviousHostsPredicate",
@@ -105,15 +106,18 @@ def virtual_host(
 ) -> Document:
     """Return the routes of a service. ``strategy`` is the registry's default policy."""
     is_stable, _, has_opted_in, is_sticky = listing
-    targets = [
-        (_headers(route), _target(route, clusters, is_sticky=is_sticky))
-        for route, clusters in usable_routes(service, policy, is_stable=is_stable)
-    ]
-    if not targets or targets[-1][0]:
-        targets.append(([], {"cluster": service}))
+    is_hashed = (policy.balancing.policy or strategy) == "consistent_hash"
+    usable = list(usable_routes(service, policy, is_stable=is_stable))
+    if not usable or usable[-1][0].match:
+        usable.append((Route(), [service]))
+    targets = [(_headers(r), _target(r, names, is_sticky)) for r, names in usable]
+    if is_hashed and has_opted_in:
+        targets[:0] = [
+            ([*_headers(r), _UPGRADE], _target(r, names, is_sticky, WEBSOCKET))
+            for r, names in usable
+        ]
     common: Document = {}
     retries: list[tuple[list[Document], Document]]
-    is_hashed = (policy.balancing.policy or strategy) == "consistent_hash"
     if is_hashed:
         common["hash_policy"] = [{"header": {"header_name": KEY_HEADER}}]
     if client is Client.GRPC:
@@ -175,7 +179,8 @@ def _header_name(attribute: str) -> str:
     return ":authority" if name == "host" else name
 
 
-def _target(route: Route, clusters: list[str], *, is_sticky: bool) -> Document:
+def _target(route: Route, names: list[str], is_sticky: bool, end: str = "") -> Document:
+    clusters = [name + end for name in names]
     if not route.split:
         return {"cluster": clusters[0]}
     weights = [round(share.pct * _WEIGHT_PER_PCT) for share in route.split]

@@ -4,6 +4,7 @@
     shop/0              the subset of the policy's first route
     shop/1.0            the first share in the split of its second route
     shop/1.0/v2,v1,*    the same by its stable name: v2, or else v1, or else any version
+    shop/0/+websocket   the same instances as shop/0, for hashed WebSockets
 
 A client gets routes and endpoints at different moments, even from different replicas.
 A name by position can mean another subset in each, and then calls go astray. A stable
@@ -33,6 +34,8 @@ from registry.names.remote_names import SUFFIX_PATTERN
 
 # A subset whose stable name would be longer keeps its name by position.
 MAX_CLUSTER_CHARS = 1_024
+# Ends the name of a cluster's twin; see ``clusters.for_websockets``.
+WEBSOCKET = "/+websocket"
 
 _ALL = Subset()
 # gRPC's C core puts names into JSON without escaping them.
@@ -48,6 +51,7 @@ _HEADER = re.compile(r"header\.[a-z0-9!#$%&'*+.^_`|~-]+(?<!-bin)")
 
 def is_cluster_name(name: str) -> bool:
     """Return True if a service or one of its subsets can have this name."""
+    name = name.removesuffix(WEBSOCKET)
     return len(name) <= MAX_CLUSTER_CHARS and _CLUSTER.fullmatch(name) is not None
 
 

@@ -261,6 +261,29 @@ async def test_envoy_ejects_dead_instances_only_without_retries(
         assert not enforced or not found["successful_active_health_check_uneject_host"]
 
 
+async def test_hashed_websockets_have_twin_clusters_with_the_same_instances() -> None:
+    async with running_bed() as bed:
+        hashed = {"policy": "consistent_hash"}
+        bed.set_policy("shop", balancing=hashed, failover=["spare"])
+        bed.add("shop", 1)
+        caller = ClientContext(has_opted_in=True)
+
+        def get(kind, name, by=caller):
+            return bed.cache.get(kind, name, Client.ENVOY, by)
+
+        (twin,) = (await get(ResourceType.ROUTE, "shop")).clusters
+        assert not (await get(ResourceType.ROUTE, "shop", ClientContext())).clusters
+        for name, enforced in (("shop", 100), (twin, 0)):
+            cluster = (await get(ResourceType.CLUSTER, name)).document
+            outliers = cluster["outlier_detection"]
+            assert outliers["enforcing_consecutive_local_origin_failure"] == enforced
+            assert cluster["eds_cluster_config"]["service_name"] == name
+        own = (await get(ResourceType.ENDPOINTS, "shop")).document
+        same = (await get(ResourceType.ENDPOINTS, twin)).document
+        assert own["endpoints"]
+        assert same == own | {"cluster_name": twin}
+
+
 async def test_envoy_ejects_dead_instances_if_hashed_calls_must_leave_its_zone() -> (
     None
 ):
