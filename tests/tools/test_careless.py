@@ -35,6 +35,7 @@ FIRST = {
     "keeps-grants-after-a-snapshot": 7,
 }
 
+# A part of the violation's text; empty: any violation.
 EXPECTED = {
     "holds-late-heartbeats": "but its lease ends",
     "forgets-renewals": "FALSE EVICTION",
@@ -76,13 +77,13 @@ EXPECTED = {
     "bars-nobody": " takes ",
     "merges-nothing": "there still is",
     "stays-after-its-removal": "was removed, and",
-    "changes-too-early": "found",  # two leaders, two lists, or two logs: all is wrong
+    "changes-too-early": "",  # two leaders, two lists, or two logs: all is wrong
     "dials-names-alone": "not one again",
     "believes-no-other": "not one again",
-    "remembers-what-it-counted": "found",
-    "forgets-what-it-lost": "found by",  # differing logs, two leaders, lost writes
-    "follows-at-once": "found by",
-    "merges-histories": "found by",
+    "remembers-what-it-counted": "",
+    "forgets-what-it-lost": "",  # differing logs, two leaders, lost writes
+    "follows-at-once": "",
+    "merges-histories": "",
     "forgets-former-terms": "another history took the place",
     "reads-without-barrier": "NOT LINEARIZABLE",
     "takes-the-plain-ttl": "EARLY END",
@@ -125,7 +126,7 @@ def test_the_judge_finds_a_mistake(mistake: str) -> None:
     done = subprocess.run(
         [
             *(sys.executable, "-m", "tests.programs.simulation.careless"),
-            *(mistake, str(SEEDS), str(FIRST.get(mistake, 0))),
+            *(mistake, str(SEEDS), str(FIRST.get(mistake, 0)), EXPECTED[mistake]),
         ],
         env={**os.environ, "PYTHONHASHSEED": "0"},
         capture_output=True,
@@ -135,4 +136,4 @@ def test_the_judge_finds_a_mistake(mistake: str) -> None:
     )
 
     assert done.returncode == 0, done.stdout + done.stderr[-5_000:]
-    assert EXPECTED[mistake] in done.stdout
+    assert "found by seed" in done.stdout

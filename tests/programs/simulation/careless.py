@@ -748,17 +748,22 @@ MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
 
 
 def main(arguments: list[str]) -> int:
-    """Make the mistake; 0 if a seed shows it."""
+    """Make the mistake; 0 if a seed shows it.
+
+    The arguments are MISTAKE SEEDS [FIRST_SEED [TEXT]]. With TEXT, seeds whose
+    violation lacks it are passed over, as one mistake can break several rules.
+    """
     name, seeds = arguments[0], int(arguments[1])
     make, workload = MISTAKES[name]
     make()
     nodes = 5 if workload == "members" else 3
     first = int(arguments[2]) if len(arguments) > 2 else 0
+    wanted = arguments[3] if len(arguments) > 3 else ""
     for number in range(first, first + seeds):
         seed = Seed(number, seconds=SECONDS, nodes=nodes, workload=workload)
         violation = run_seed(seed).violation
         sys.stdout.write(f"seed {number}: {violation or 'nothing found'}\n")
-        if violation is not None:
+        if violation is not None and wanted in str(violation):
             sys.stdout.write(f"found by seed {number}\n")
             return 0
     return 1

@@ -74,6 +74,8 @@ def _serve_before_catch_up() -> None:
     """What the disk held counts as the truth from the first moment on."""
     setattr(LeaderContact, "_has_leaders_log", lambda _: True)  # noqa: B010
     setattr(Nearness, "check", lambda _: True)  # noqa: B010
+    # Otherwise it would wait for a schema, and might catch up meanwhile.
+    setattr(LeaderContact, "is_settled", lambda _: True)  # noqa: B010
 
 
 def _evict_on_own_clock() -> None:
