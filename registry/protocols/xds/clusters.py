@@ -141,7 +141,11 @@ def for_websockets(document: Document) -> Document:
     document["alt_stat_name"] = by_position(document["name"]) + WEBSOCKET
     document["name"] += WEBSOCKET
     document["eds_cluster_config"]["service_name"] += WEBSOCKET
-    document.get("outlier_detection", {}).update(_IGNORE_BROKEN_CONNECTIONS)
+    outliers = document.get("outlier_detection", {})
+    if outliers.get("enforcing_consecutive_local_origin_failure"):
+        document |= _connection_checks()  # They find dead instances instead.
+        outliers[_UNEJECTS] = False
+    outliers |= _IGNORE_BROKEN_CONNECTIONS
     return document
 
 

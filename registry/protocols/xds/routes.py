@@ -111,7 +111,7 @@ def virtual_host(
     if not usable or usable[-1][0].match:
         usable.append((Route(), [service]))
     targets = [(_headers(r), _target(r, names, is_sticky)) for r, names in usable]
-    if is_hashed and has_opted_in:
+    if is_hashed and is_sticky:
         targets[:0] = [
             ([*_headers(r), _UPGRADE], _target(r, names, is_sticky, WEBSOCKET))
             for r, names in usable

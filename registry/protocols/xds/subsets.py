@@ -4,7 +4,7 @@
     shop/0              the subset of the policy's first route
     shop/1.0            the first share in the split of its second route
     shop/1.0/v2,v1,*    the same by its stable name: v2, or else v1, or else any version
-    shop/0/+websocket   the same instances as shop/0, for hashed WebSockets
+    shop/0/+websocket   the same instances as shop/0, for a sticky gateway's WebSockets
 
 A client gets routes and endpoints at different moments, even from different replicas.
 A name by position can mean another subset in each, and then calls go astray. A stable

@@ -1,5 +1,7 @@
 """A service's policy as the settings of clusters and routes."""
 
+from dataclasses import replace
+
 import pytest
 
 from registry.balancing import NAMES
@@ -266,18 +268,20 @@ async def test_hashed_websockets_have_twin_clusters_with_the_same_instances() ->
         hashed = {"policy": "consistent_hash"}
         bed.set_policy("shop", balancing=hashed, failover=["spare"])
         bed.add("shop", 1)
-        caller = ClientContext(has_opted_in=True)
+        released = ClientContext(has_opted_in=True, is_gateway=True)
+        caller = replace(released, wants_sticky_splits=True)
 
         def get(kind, name, by=caller):
             return bed.cache.get(kind, name, Client.ENVOY, by)
 
         (twin,) = (await get(ResourceType.ROUTE, "shop")).clusters
-        assert not (await get(ResourceType.ROUTE, "shop", ClientContext())).clusters
+        assert not (await get(ResourceType.ROUTE, "shop", released)).clusters
         for name, enforced in (("shop", 100), (twin, 0)):
             cluster = (await get(ResourceType.CLUSTER, name)).document
             outliers = cluster["outlier_detection"]
             assert outliers["enforcing_consecutive_local_origin_failure"] == enforced
             assert cluster["eds_cluster_config"]["service_name"] == name
+            assert cluster["health_checks"]
         own = (await get(ResourceType.ENDPOINTS, "shop")).document
         same = (await get(ResourceType.ENDPOINTS, twin)).document
         assert own["endpoints"]
