@@ -180,7 +180,7 @@ async def test_link_with_the_former_word_finds_ejected_instances() -> None:
         await page.click("button", "Force open …")
         await page.write("bad build", into="dialog input[name=reason]")
         await page.click("dialog button.main")
-        await page.until_has(".instance", "ejected")
+        await page.until_shows("an operator has ejected the instance.")
 
         await page.tell("location.hash = '#/services?status=cut%20off'")
 

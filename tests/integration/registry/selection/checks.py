@@ -207,7 +207,14 @@ async def retries(stage: Stage, call: Call, random: Random) -> None:
                 assert _ids(rivals) & proven <= before, story
                 assert id not in refusing or before <= refusing, story
             elif verdicts[id] is False and not key:
-                assert _ids(place.instances) & proven <= before, story
+                # An ejected instance that only a share of 0 % has is no safer.
+                safer = [
+                    one
+                    for group in place.groups
+                    for one in group.active + group.reserve
+                    if group.pct or one.condition == "healthy"
+                ]
+                assert _ids(safer) & proven <= before, story
                 assert before & proven <= refusing, story
 
 

@@ -226,7 +226,10 @@ class VariedCommands(EveryCommand):
         copy = catalog.copies.get(self._pick(ids))
         if self._chance(0.05):
             return replace(self._deregister_own(), service_id=copy.service_id)
-        slots = catalog.instances.slots_at((copy.name, copy.host, copy.port))
+        # The instance in the copy's way may spell its host differently.
+        keys = sorted(catalog.instances.addresses.at(copy.host, copy.port))
+        spellings = [key[:3] for key in keys if key[0] == copy.name]
+        slots = [one for key in spellings for one in catalog.instances.slots_at(key)]
         if copy.service_id in catalog.copies.waiting and self._chance(0.7):
             own = catalog.lease(self._pick(slots).ids[0] if slots else copy.service_id)
             service_id, generation = (
