@@ -84,7 +84,8 @@ def test_failure_threshold_makes_an_instance_unhealthy(url: str) -> None:
     with SmallServices(LOOPBACK, only_path="/ill") as services:
         one = services[0]
         service_id = register(url, "ill", one.host, one.port, health_endpoint="/ill")
-        wait_until(lambda: one.probes >= 1, "its first check")
+        # The second request may be the trial of a second connection, which is no check.
+        wait_until(lambda: one.probes >= 3, "its first checks")
         one.failing = FAILURES
         wait_until(lambda: len(history(url, "ill")) == 3, "its leaving and return")
 

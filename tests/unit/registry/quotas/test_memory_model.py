@@ -16,6 +16,9 @@ from registry.replication.state_machine import ReplicatedCatalog
 from tests.support.one_by_one import apply_one
 
 COUNT = 300
+# Python may allocate its table of interned strings again at any time. The table is one
+# block of at least this size, and no block of these small catalogs is as large.
+INTERNED_TABLE_BYTES = 900_000
 KINDS = {
     "small": lambda n: {},
     "a service each": lambda n: {"name": f"job-{n}"},
@@ -69,7 +72,7 @@ def test_the_estimate_covers_the_state_without_wasting_memory(kind):
 
     # Bounded tables of recent values are no part of the state.
     own = snapshot.filter_traces([tracemalloc.Filter(False, "*/addresses.py")])
-    allocated = sum(trace.size for trace in own.traces)
+    allocated = sum(one.size for one in own.traces if one.size < INTERNED_TABLE_BYTES)
     catalog = machine.catalog
     estimate = model.state_bytes(catalog, machine.keys.store, machine.locks.store)
     stored = catalog.instances.leases, catalog.policies.entries
