@@ -271,6 +271,8 @@ async def test_stalled_streams_hold_few_bytes(monkeypatch, way):
 
     def stall(writer, *, sends):
         writer.transport.pause_reading()
+        # This keeps the writer: a newer Python closes one that nothing refers to.
+        stack.callback(writer.close)
         stack.callback(writer.transport.abort)
         if sends:
             writer.write(large)
