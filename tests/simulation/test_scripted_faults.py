@@ -7,6 +7,7 @@ import asyncio
 from collections.abc import Callable
 from functools import partial
 from itertools import permutations
+from random import Random
 
 import pytest
 import structlog
@@ -15,6 +16,8 @@ from cluster.raft import library
 from registry.catalog.commands import SCHEMA
 from registry.http.access.entries import TOKEN_PREFIX
 from registry.model import Check
+from tests.programs.simulation.call_calm import CallCalm
+from tests.programs.simulation.call_stage import CallStage
 from tests.programs.simulation.lease_clients import LeaseWorkload
 from tests.programs.simulation.lease_stage import LeaseStage
 from tests.programs.simulation.means import SURELY_SYNCED_S
@@ -170,3 +173,21 @@ def test_no_request_to_a_new_cluster_meets_an_old_schema(size):
 
     assert world.run(story()).violation is None
     assert met == [SCHEMA] * 2 * size
+
+
+def test_late_first_policy_does_not_replace_the_policy_of_the_judge():
+    async def script(world: World, leader: SimNode, *_: SimNode) -> None:
+        workload = world.workload
+        calm = CallCalm(workload, world.nodes, Random(0))
+        beginning = asyncio.create_task(calm._begin())
+        await asyncio.sleep(5)
+        for name in workload.names:
+            await workload.operators.set_first_policy(name)
+        await beginning
+
+        in_force = leader.replica.catalog.policies.in_force
+        for name in workload.names:
+            assert in_force(name).breaker == calm._policies[name].breaker
+
+    made = CallStage()
+    play(script, Stage(made.machine, made.workload, made.replica, SCHEMA))

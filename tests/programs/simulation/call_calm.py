@@ -79,6 +79,7 @@ class CallCalm:
 
     async def _begin(self) -> None:
         """Let operators put all in order: no word of theirs is in force any more."""
+        await self._workload.operators.finish()
         for name in self._workload.names:
             policy = self._policies[name] = draw_calm_policy(self._random)
             command = SetPolicy(name=name, policy=policy, at_ms=0)

@@ -34,6 +34,7 @@ class Operators:
         self._targets = targets
         self._random = random
         self._names = list(dict.fromkeys(target.key[0] for target in targets))
+        self._without_first_policy = set(self._names)
 
     @property
     def kinds(self) -> Mapping[Ask, float]:
@@ -54,10 +55,14 @@ class Operators:
     async def set_first_policy(self, name: ServiceName) -> None:
         """Give a service its first policy."""
         command = SetPolicy(name=name, policy=draw_policy(self._random), at_ms=0)
-        while (
-            await self._ways.write(self._ways.caller.some_node(), command)
-            is not Code.OK
-        ):
+        ways, done = self._ways, (Code.OK, Code.UNCHANGED)
+        while await ways.write(ways.caller.some_node(), command) not in done:
+            await asyncio.sleep(RETRY_S)
+        self._without_first_policy.remove(name)
+
+    async def finish(self) -> None:
+        """Wait for the first policies, which may need an upgrade to be finalized."""
+        while self._without_first_policy:
             await asyncio.sleep(RETRY_S)
 
     async def _change_policy(self, node: SimNode) -> None:
