@@ -96,7 +96,7 @@ def test_leaks_at_the_limit_of_files_harm_only_their_token(replica):
 def test_leaks_and_a_growing_state_stay_within_the_memory(replica):
     with memory_limit(200) as limited, replica(limited) as (one, buggy):
         with leaking.leak_streams(one.url, "shop", 20) as kept:
-            with leaking.leak_idle_connections(buggy, "buggy", 2_600) as leak:
+            with leaking.leak_idle_connections(buggy, "buggy", 5_000) as leak:
                 assert leak.closed_by_replica()
                 assert_shop_works(one.url, 54_321)
             with leaking.leak_streams(buggy, "buggy", 5_000) as leak:
