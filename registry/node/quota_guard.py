@@ -8,6 +8,7 @@ any member reports ``SHORT``.
 """
 
 from collections.abc import Callable
+from math import inf
 
 import structlog
 
@@ -16,6 +17,9 @@ from registry.replication.context import ReplicaContext
 
 # Shares of the memory limit, without caches, figures and connections, which give way.
 SHORT_SHARE, RELIEVED_SHARE = 0.85, 0.83
+# The share must stay low for this long, as it swings when connections come and go. Each
+# short relief would let a leak grow, and hide the leak from `registry doctor`.
+RELIEVED_FOR_S = 30.0
 # The quota stays above both, so that light users keep a reserve.
 LEAST_SHARE, LEAST_BYTES = 1 / 4, 16 * MIB
 
@@ -38,6 +42,7 @@ class QuotaGuard:
         self._connections_bytes = connections_bytes
         self._usual_bytes = context.quotas.quota_bytes
         self._is_short = self._is_lowered = False
+        self._short_until_s = -inf
 
     def problems(self) -> tuple[str, ...]:
         """Return the code for `degraded`, which the other members hear of."""
@@ -50,8 +55,10 @@ class QuotaGuard:
     def fit(self, used_bytes: int) -> None:
         """Set the quota. ``used_bytes``: the process without caches and figures."""
         context, quotas = self._context, self._context.quotas
-        share = self._share(used_bytes)
-        self._is_short = share > (RELIEVED_SHARE if self._is_short else SHORT_SHARE)
+        share, now_s = self._share(used_bytes), context.clock.now_s()
+        if share > (RELIEVED_SHARE if self._is_short else SHORT_SHARE):
+            self._short_until_s = now_s + RELIEVED_FOR_S
+        self._is_short = now_s < self._short_until_s
         conditions = (member.condition for member in context.view().members)
         must_lower = self._is_short or any(
             c and SHORT in c.degraded for c in conditions

@@ -14,7 +14,7 @@ from tests.unit.registry.traffic.figures_world import World
 pytestmark = pytest.mark.usefixtures("own_caches")
 
 
-async def quotas_mib(*steps, connections_mib=0, of_peer=()):
+async def quotas_mib(*steps, connections_mib=0, of_peer=(), step_s=30):
     """Each step has the size of the process, and that of the keys."""
     replica, size_bytes, found = World(replicas="a").a, 0, []
     context, value = replica.context, bytes(MIB * 8 // 9)
@@ -30,6 +30,7 @@ async def quotas_mib(*steps, connections_mib=0, of_peer=()):
         size_bytes = size_mib * MIB
         for n in range(keys_mib):
             context.keys.store.put(Pair(str(n), value, 0, 0, "", 1, 1))
+        context.clock.advance(step_s)
         await keeper.look()
         found.append(context.quotas.quota_bytes // MIB)
     return found
@@ -39,6 +40,12 @@ async def test_the_quota_stays_at_the_size_of_the_state_until_there_is_room_agai
     steps = (430, 90), (440, 100), (450, 110), (430, 110), (420, 110)
 
     assert await quotas_mib(*steps) == [256, 100, 100, 100, 256]
+
+
+async def test_a_short_relief_does_not_restore_the_quota():
+    steps = [(size_mib, 100) for size_mib in (440, 420, 420, 430, 420, 420, 420)]
+
+    assert await quotas_mib(*steps, step_s=10) == [100] * 6 + [256]
 
 
 async def test_a_small_state_keeps_a_quarter_of_the_quota():
