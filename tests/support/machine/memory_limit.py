@@ -2,11 +2,13 @@
 
 import os
 import re
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from uuid import uuid4
 
 import pytest
+
+from bench.launchers.waiting import wait_until
 
 MOUNT = Path("/sys/fs/cgroup")
 
@@ -31,7 +33,14 @@ def memory_limit(limit_mib):
             (group / file).write_text(str(value))
         yield "sh", "-c", 'echo $$ > "$0" && exec "$@"', str(group / "cgroup.procs")
     finally:
+        # The check workers of a killed replica need a moment to exit.
+        wait_until(lambda: _remove(group), "the end of the group's processes")
+
+
+def _remove(group):
+    with suppress(OSError):
         group.rmdir()
+    return not group.exists()
 
 
 def memory_mib(pid, field="VmRSS"):
