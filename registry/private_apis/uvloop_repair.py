@@ -20,3 +20,13 @@ class RepairedUvloop(uvloop.Loop):
         finally:
             if (sock := options.get("sock")) is not None:
                 sock.detach()  # uvloop owns the descriptor, also after a failure.
+
+    def default_exception_handler(self, context: dict[str, Any]) -> None:
+        """Log an error, unless TLS has only written to its own closed connection.
+
+        uvloop does that if a connection attempt is cancelled as its handshake ends.
+        """
+        is_tls = context.get("message") == "Fatal error on SSL protocol"
+        closed = f"{context.get('transport')!r}; the handler is closed"
+        if not (is_tls and str(context.get("exception")).endswith(closed)):
+            super().default_exception_handler(context)

@@ -10,6 +10,7 @@ from contextlib import suppress
 
 import pytest
 
+from bench.launchers.certificates import Authority
 from bench.launchers.ports import LOOPBACK
 from registry.node.event_loop import new_event_loop
 
@@ -63,3 +64,38 @@ def test_connection_works_and_ends_with_its_transport(loop, ends):
     loop.run_until_complete(asyncio.sleep(0))
 
     assert (theirs.recv(9), theirs.recv(9)) == (b"hello", b"")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("turns", [1, 2, 3, 4])
+def test_cancelled_handshake_logs_no_error(loop, ends, tmp_path, caplog, turns):
+    ours, theirs = ends
+    authority = Authority(tmp_path)
+    issued = authority.issue("peer", dns=("peer",))
+    own = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    own.load_cert_chain(issued.cert_file, issued.key_file)
+    options = TLS | {"ssl": ssl.create_default_context(cafile=authority.ca_file)}
+    theirs.settimeout(0)
+
+    async def connect_and_cancel(peer):
+        connecting = loop.create_connection(asyncio.Protocol, sock=ours, **options)
+        task = asyncio.create_task(connecting)
+        for _ in range(turns):
+            await asyncio.sleep(0)
+            with suppress(ssl.SSLWantReadError):
+                peer.do_handshake()
+        task.cancel()
+        with suppress(asyncio.CancelledError):
+            (await task)[0].abort()
+
+    with own.wrap_socket(theirs, server_side=True, do_handshake_on_connect=False) as b:
+        loop.run_until_complete(connect_and_cancel(b))
+
+    assert not caplog.messages
+
+
+def test_other_errors_of_tls_are_logged(loop, caplog):
+    message = "Fatal error on SSL protocol"
+    loop.call_exception_handler({"message": message, "exception": RuntimeError("bug")})
+
+    assert caplog.messages == [message]
