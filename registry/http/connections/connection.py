@@ -20,9 +20,10 @@ from aiohttp.http_exceptions import LineTooLong
 
 from registry.errors import HeadTooLarge, RegistryError
 from registry.http.answers import NODE_HEADER, UNMATCHED
+from registry.http.connections import sockets
 from registry.http.connections.half_close import DiscardingTransport
 from registry.http.connections.limits import Connection
-from registry.http.connections.sockets import LINGER_S, close, hang_up, has_unread
+from registry.http.connections.sockets import LINGER_S
 from registry.http.problems import from_status, problem_response, unexpected
 from registry.leases.batch_delay import Pace
 from registry.private_apis.request_handler import RequestHandler
@@ -221,6 +222,7 @@ class ApiProtocol(RequestHandler):
         if self.task is not None:
             self.task.cancel()
         if self._open_transport is not None:
+            sockets.reset_at_close(self._open_transport, resets=self._is_watching)
             self._open_transport.abort()
         self.force_close()
 
@@ -270,7 +272,7 @@ class ApiProtocol(RequestHandler):
             return
         # After the last answer aiohttp no longer has the transport.
         if self.transport is None and self._open_transport is not None:
-            close(self._open_transport)
+            sockets.close(self._open_transport)
         self.force_close()
 
     def _has_work(self) -> bool:
@@ -328,13 +330,13 @@ class ApiProtocol(RequestHandler):
         if self.has_more_input:
             return True
         transport = self._open_transport if has_whole_body else None
-        return transport is not None and has_unread(transport)
+        return transport is not None and sockets.has_unread(transport)
 
     def _hang_up(self) -> None:
         if (transport := self.transport) is not None:
             self.close()  # From now on, aiohttp ignores what it reads.
             self.transport = None  # Else it would close the socket at once.
-            hang_up(transport, self.loop)
+            sockets.hang_up(transport, self.loop)
 
     def handle_error(
         self,

@@ -42,6 +42,9 @@ class DiscardingTransport(asyncio.Transport):
     def resume_reading(self) -> None:
         """Do nothing: no more bytes arrive."""
 
+    def set_write_buffer_limits(self, *_: object, **__: object) -> None:
+        """Do nothing: it has no buffer."""
+
     def get_write_buffer_size(self) -> int:
         """Return 0."""
         return 0

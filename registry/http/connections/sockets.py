@@ -54,7 +54,8 @@ def reset_at_close(transport: asyncio.BaseTransport, *, resets: bool = True) -> 
     """Make a close drop the unsent bytes, and reach the peer as an error."""
     if not transport.is_closing():
         own, linger = transport.get_extra_info("socket"), struct.pack("ii", resets, 0)
-        with suppress(OSError):
+        # Below TLS, the socket may have gone already.
+        with suppress(AttributeError, OSError, ValueError):
             own.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, linger)
 
 
@@ -78,7 +79,7 @@ def has_hung_up(transport: asyncio.BaseTransport) -> bool:
 def limit_unsent(transport: asyncio.BaseTransport, most_bytes: int) -> None:
     """Keep the kernel's buffer short, so that writes show a slow reader's progress."""
     own = transport.get_extra_info("socket")
-    with suppress(AttributeError, OSError):
+    with suppress(AttributeError, OSError, ValueError):
         own.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, most_bytes)
 
 

@@ -8,6 +8,7 @@ change at once, while very many get several changes together, and no turn is lon
 
 import asyncio
 from collections import Counter
+from collections.abc import Sequence
 
 import structlog
 
@@ -21,7 +22,7 @@ from registry.protocols.native.stream.event_source import Events, EventSource
 from registry.protocols.native.stream.event_text import (
     Block,
     age_event,
-    block,
+    block_pieces,
     event_id,
     keep_alive,
     members_event,
@@ -65,7 +66,7 @@ class Broadcast:
         # The tag of the members that all streams have been told of.
         self._members_tag = ""
         # Each stream with a future that is done when the stream must leave.
-        self._present: dict[Stream, asyncio.Future[None]] = {}
+        self._present: dict[Stream, asyncio.Future[Sequence[Block]]] = {}
         # The streams that want a service; under None, those that want all.
         self._by_name: dict[str | None, dict[Stream, None]] = {}
         # How many streams want the services of each other datacenter.
@@ -78,26 +79,30 @@ class Broadcast:
         self._has_late_links = False
         self.at = 0
 
-    async def join(self, stream: Stream) -> None:
-        """Include a stream that has everything up to ``at``, until it must catch up."""
+    async def join(self, stream: Stream) -> Sequence[Block]:
+        """Include a stream that has everything up to ``at``, until it must catch up.
+
+        Return the rest of the block during which its connection became full, if any.
+        ``stream.at`` already includes that block.
+        """
         if not self._present:
             self.at = stream.at
         self._has_sent_age |= stream.knows_silence
         self._links.tell(stream)
         self._has_late_links |= bool(stream.late_links)
         self._tell_members(stream)
-        left = self._present[stream] = asyncio.get_running_loop().create_future()
+        left = self._present[stream] = asyncio.Future[Sequence[Block]]()
         for name in stream.names or (None,):
             self._by_name.setdefault(name, {})[stream] = None
         self._datacenters.update(stream.datacenters)
         if self._running is None or self._running.done():
             self._running = asyncio.create_task(self._run())
         try:
-            await left
+            return await left
         finally:
             self._leave(stream)
 
-    def _leave(self, stream: Stream) -> None:
+    def _leave(self, stream: Stream, rest: Sequence[Block] = ()) -> None:
         """Send nothing more to a stream: it must catch up first."""
         left = self._present.pop(stream, None)
         if left is None:
@@ -110,7 +115,7 @@ class Broadcast:
         if stream.datacenters:
             self._datacenters -= Counter(stream.datacenters)
         if not left.done():
-            left.set_result(None)
+            left.set_result(rest)
 
     def stop(self) -> None:
         """Send nothing more, also not to streams that join during the stop."""
@@ -156,7 +161,7 @@ class Broadcast:
             or (None in wanted and is_among(change[1][0], self._datacenters))
         ]
         plain, with_policies = await self._render(changes)
-        blocks: dict[object, Block | None] = {}
+        blocks: dict[object, list[Block]] = {}
         async for stream in self._lane.paced(self._wanting(with_policies)):
             if stream not in self._present or stream.at >= self.at:
                 continue  # It has left, or caught up by itself.
@@ -174,9 +179,15 @@ class Broadcast:
                 if names is None:
                     names = tuple(filter(stream.wants, events))
                 blocks[key] = self._block(events, names, after)
-            if (found := blocks[key]) is not None:
-                stream.write(found)
+            self._write(stream, blocks[key])
             stream.at = self.at
+
+    def _write(self, stream: Stream, pieces: list[Block]) -> None:
+        for number, piece in enumerate(pieces):
+            if stream.wire.is_full:
+                self._leave(stream, pieces[number:])
+                return
+            stream.write(piece)
 
     async def _render(self, changes: list[Change]) -> tuple[Events, Events]:
         """Return the events without and with those of policies; usually one object."""
@@ -197,13 +208,11 @@ class Broadcast:
             found |= self._by_name.get(name, {})
         return list(found)
 
-    def _block(
-        self, events: Events, names: tuple[str, ...], after: int
-    ) -> Block | None:
+    def _block(self, events: Events, names: tuple[str, ...], after: int) -> list[Block]:
         newer = [
             event for name in names for index, event in events[name] if index > after
         ]
-        return block(newer, self._id()) if newer else None
+        return block_pieces(newer, self._id()) if newer else []
 
     # -- messages without a change
 

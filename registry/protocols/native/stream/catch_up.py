@@ -4,9 +4,9 @@
           ^                                                                    |
           +--------------------------------------------------------------------+
 
-Nothing is queued for a stream. When its connection has drained, it gets the present
-state of everything that has changed since. So a stream needs at most the memory of its
-connection's buffer and of one block.
+Nothing is queued for a stream. When its connection has drained, it gets the rest of the
+block that it has begun, and then the present state of everything that has changed
+since. So a stream needs at most the memory of its connection's buffer and of one block.
 
 A block shows the state at its id. Only after a ``reset`` services may be newer: a whole
 list takes several turns of the event loop, and the next block repeats what has changed
@@ -25,13 +25,15 @@ from registry.discovery.watch import Change, Watch, is_policy
 from registry.errors import IndexUnknownHistory
 from registry.protocols.native.stream.broadcast import Broadcast
 from registry.protocols.native.stream.client_stream import SLOW, STOPPING, Stream
-from registry.protocols.native.stream.event_source import PIECE_BYTES, EventSource
+from registry.protocols.native.stream.event_source import EventSource
 from registry.protocols.native.stream.event_text import (
     ID_PREFIX,
+    PIECE_BYTES,
     Block,
     block,
     data_of,
     event_id,
+    in_pieces,
     joined,
     keep_alive,
     parse_id,
@@ -122,7 +124,10 @@ class Feed:
             while not self._is_stopping:
                 await self._catch_up(stream, reset, is_first)
                 reset, is_first = "", False
-                await self._broadcast.join(stream)
+                for piece in await self._broadcast.join(stream):
+                    await self._drained(stream)
+                    stream.write(piece)
+                    await self._lane.pause()
                 await self._drained(stream)
             return STOPPING
         except TimeoutError:
@@ -185,8 +190,8 @@ class Feed:
         async def pieces() -> AsyncIterator[bytes]:
             async for event in self._policies.events(policies, skips_defaults=is_first):
                 yield event
-            if found:
-                yield joined([event for some in found.values() for _, event in some])
+            for piece in in_pieces(one for some in found.values() for _, one in some):
+                yield piece
 
         return to, pieces()
 

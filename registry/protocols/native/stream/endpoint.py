@@ -23,6 +23,7 @@ from registry.http.access.judged import judge_again
 from registry.http.access.token_file import Tokens
 from registry.http.answers import NODE_HEADER, pieces_response, read_headers
 from registry.http.callers import note
+from registry.http.connections.sockets import limit_unsent, reset_at_close
 from registry.http.guard import judged_grant
 from registry.http.problems import unexpected
 from registry.http.warnings import header_of, warn, warnings_of
@@ -40,6 +41,9 @@ LIFETIME_S = 600.0
 SPREAD = 0.2
 # How long a client should wait before it reconnects; chosen at random for each.
 RETRY_MS = (500, 2_500)
+# The size of each buffer of a stream. The kernel's would otherwise grow to megabytes,
+# which count for a container's memory limit, but which ``may_send`` cannot see.
+BUFFER_BYTES = 64 * 1024
 
 
 class HttpWire:
@@ -56,6 +60,9 @@ class HttpWire:
         self._is_chunked = request.version >= HttpVersion11
         self._room = asyncio.Event()
         self.stream: Stream | None = None
+        if (transport := request.transport) and not transport.is_closing():
+            transport.set_write_buffer_limits(BUFFER_BYTES)
+            limit_unsent(transport, BUFFER_BYTES)
 
     @property
     def is_full(self) -> bool:
@@ -72,6 +79,7 @@ class HttpWire:
         if self._watchers.may_send(self._request, len(block.text)):
             transport.write(block.chunk if self._is_chunked else block.text)
         else:
+            reset_at_close(transport)
             transport.abort()
 
     def judge(self) -> None:

@@ -6,7 +6,7 @@ clients need the same ones.
 """
 
 import asyncio
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 
 from registry.budgets.cache import Cache
@@ -23,14 +23,13 @@ from registry.names.leader_tag import LEADER
 from registry.protocols.native.stream.event_text import (
     data_of,
     gone_event,
+    in_pieces,
     instance_event,
-    joined,
 )
 
 MAX_CACHED_BYTES = 64 * 1024 * 1024
 # What a cached service costs in addition to its text, about.
 ENTRY_BYTES = 500
-PIECE_BYTES = 32 * 1024
 # The further instances of an address in one event.
 MAX_OTHERS = 100
 
@@ -132,7 +131,7 @@ class EventSource:
             crowd = crowds.get(key_of(instance.registration)) if crowds else None
             others = await self._others(instance, crowd, policy)
             events.append(self._event(instance, index, is_panic, others))
-        pieces = list(_pieces(events))
+        pieces = list(in_pieces(events))
         self._keep((name, False), index, pieces)
         return pieces
 
@@ -206,17 +205,3 @@ def _rank(instance: Instance) -> tuple[bool, bool, bool, int]:
         not instance.is_elected,
         -registration.generation,
     )
-
-
-def _pieces(events: list[bytes]) -> Iterator[bytes]:
-    """Join events to pieces of up to PIECE_BYTES."""
-    waiting: list[bytes] = []
-    size = 0
-    for event in events:
-        if waiting and size + len(event) > PIECE_BYTES:
-            yield joined(waiting)
-            waiting, size = [], 0
-        waiting.append(event)
-        size += len(event)
-    if waiting:
-        yield joined(waiting)

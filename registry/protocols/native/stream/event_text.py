@@ -5,7 +5,7 @@ that is cut off in the middle of a block resumes before it. Events are stored wi
 the blank line at their end, because the id may follow.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 import msgspec
 import orjson
@@ -23,6 +23,8 @@ from registry.protocols.native.messages.render import (
 MAX_DIGITS = 19
 # Characters of the cluster's id in the id of an event.
 ID_PREFIX = 8
+# Long blocks are written in pieces, as TLS makes a copy of each write for each stream.
+PIECE_BYTES = 32 * 1024
 
 
 class Block:
@@ -41,6 +43,12 @@ def block(events: list[bytes], at: str) -> Block:
     return Block(b"%b%b\n" % (joined(events), id_line(at)))
 
 
+def block_pieces(events: list[bytes], at: str) -> list[Block]:
+    """Return the same text as ``block``, for several writes if it is long."""
+    *first, last = in_pieces(events)
+    return [*(Block(piece + b"\n") for piece in first), block([last], at)]
+
+
 def keep_alive(at: str) -> Block:
     """Return a comment that keeps the connection open, with a new id.
 
@@ -57,6 +65,20 @@ def retry(after_ms: float) -> Block:
 def joined(events: Iterable[bytes]) -> bytes:
     """Return events in a row. The last one has no blank line at its end."""
     return b"\n".join(events)
+
+
+def in_pieces(events: Iterable[bytes]) -> Iterator[bytes]:
+    """Join events to pieces of up to PIECE_BYTES."""
+    waiting: list[bytes] = []
+    size = 0
+    for event in events:
+        if waiting and size + len(event) > PIECE_BYTES:
+            yield joined(waiting)
+            waiting, size = [], 0
+        waiting.append(event)
+        size += len(event)
+    if waiting:
+        yield joined(waiting)
 
 
 def event_id(cluster_id: str, index: int) -> str:

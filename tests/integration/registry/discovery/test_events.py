@@ -1,10 +1,16 @@
 """`GET /events` over sockets: the protocol, its refusals, and how streams end."""
 
 import asyncio
+import select
+import socket
+import sys
 
 import pytest
 
+from registry.http.connections.sockets import kernel_unsent_bytes
+from registry.protocols.native.stream.endpoint import BUFFER_BYTES
 from registry.protocols.native.stream.event_source import EventSource
+from registry.protocols.native.stream.event_text import keep_alive
 from tests.support.api.harness import LOOPBACK, running
 from tests.support.api.streams import watching
 
@@ -106,6 +112,32 @@ async def test_a_client_that_hangs_up_leaves_nothing_behind() -> None:
     assert b"registry_watch_streams 0.0" in scraped
     assert b'route="/events",status="2xx"} 1.0' in scraped
     assert b'status="5xx"} 1' not in scraped
+
+
+@pytest.mark.slow
+@pytest.mark.skipif(sys.platform != "linux", reason="needs TIOCOUTQ and POLLRDHUP")
+@pytest.mark.parametrize("is_shed_by_a_write", [False, True])
+async def test_an_unread_stream_holds_little_memory_and_is_reset(is_shed_by_a_write):
+    metadata = {str(key): "x" * 900 for key in range(8)}
+    async with running() as harness:
+        watchers = harness.context.watchers
+        with socket.create_connection((LOOPBACK, harness.port)) as client:
+            client.sendall(b"GET /events HTTP/1.1\r\nHost: localhost\r\n\r\n")
+            for port in range(1, 200):
+                await harness.register({**DB, "port": port, "metadata": metadata})
+            ((request, wire_judge),) = watchers._waiting()
+            assert kernel_unsent_bytes(request.transport) <= 3 * BUFFER_BYTES
+
+            if is_shed_by_a_write:
+                watchers.may_send = lambda *_: False
+                wire_judge.__self__.write(keep_alive("cafe-1"))
+            else:
+                request.protocol.cut_off()
+            poll = select.poll()
+            poll.register(client, select.POLLRDHUP)
+            async with asyncio.timeout(10):
+                while not poll.poll(0):
+                    await asyncio.sleep(0.001)
 
 
 async def test_a_defect_ends_the_stream_and_is_logged(

@@ -6,7 +6,7 @@ from registry.catalog.commands import Key
 from registry.model import BreakerState, ServiceName
 from registry.protocols.native.stream.catch_up import FEW_CHANGES
 from registry.protocols.native.stream.client_stream import Stream
-from registry.protocols.native.stream.event_source import PIECE_BYTES
+from registry.protocols.native.stream.event_text import PIECE_BYTES
 from tests.support.simulation.virtual import virtually
 from tests.support.watching import Client, Replica, settle
 
@@ -217,6 +217,49 @@ async def test_a_large_state_is_sent_in_pieces() -> None:
     client.read_on()
     await settle()
 
+    assert client.picture.listed("web") == replica.listed("web")
+
+
+def register_a_burst(replica):
+    for number in range(FEW_CHANGES):
+        replica.log.register(str(number), host=f"web-{number}")
+
+
+@virtually
+async def test_a_stalled_client_is_given_only_one_piece_of_a_long_block() -> None:
+    replica = Replica()
+    slow, quick = replica.follow("web"), replica.follow("web")
+    await settle()
+    slow.stall()
+
+    register_a_burst(replica)
+    await asyncio.sleep(1)
+    (piece,) = slow.blocks[1:]
+    assert len(piece.text) <= PIECE_BYTES + 1
+    shared = list(quick.blocks[1:])
+    assert len(shared) > 2
+
+    replica.log.deregister("0")
+    await settle()
+    slow.read_on()
+    await asyncio.sleep(1)
+
+    assert slow.blocks[1:-1] == shared
+    assert slow.picture.ids == quick.picture.ids
+    assert slow.picture.listed("web") == replica.listed("web")
+
+
+@virtually
+async def test_missed_changes_are_sent_in_pieces() -> None:
+    replica = Replica()
+    replica.log.register("a", "db")
+    register_a_burst(replica)
+
+    client = replica.follow("web", since=1)
+    await asyncio.sleep(1)
+
+    assert max(len(block.text) for block in client.blocks) < 2 * PIECE_BYTES
+    assert client.picture.resets == []
     assert client.picture.listed("web") == replica.listed("web")
 
 

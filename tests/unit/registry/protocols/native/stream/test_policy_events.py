@@ -13,7 +13,8 @@ from registry.catalog.policies.policy import (
     Subset,
 )
 from registry.protocols.native.stream import policy_source
-from registry.protocols.native.stream.event_source import MAX_OTHERS, PIECE_BYTES
+from registry.protocols.native.stream.event_source import MAX_OTHERS
+from registry.protocols.native.stream.event_text import PIECE_BYTES
 from tests.support.oracles.event_picture import EventPicture
 from tests.support.random_links import remote_copy
 from tests.support.simulation.virtual import virtually
