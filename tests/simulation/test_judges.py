@@ -7,7 +7,7 @@ import pytest
 
 from bench.fakes.clock import FakeClock
 from registry.catalog import outcomes
-from registry.catalog.commands import SetBreaker
+from registry.catalog.commands import Deregister, SetBreaker
 from registry.catalog.policies.policy import BreakerSettings, Policy
 from registry.model import BreakerState, Check, NamedCheck
 from tests.programs.simulation.call_judge import BY_HAND, CallJudge
@@ -91,6 +91,21 @@ def test_runs_that_overlap_in_the_log_are_not_crashes_in_a_row(overlap):
         log.expire(f"run-{run}", at_ms=after(3), after_s=3.0)
 
     assert (health_of(log.catalog, HOPPER) == "down") != overlap
+    log.expect(None)
+
+
+def test_a_revived_instance_is_older_than_those_that_registered_beside_it():
+    """So they count as its replacements if it crashes."""
+    log = JudgedLog(OutageJudge)
+    log.register("old", port=1, at_ms=T0_MS)
+    log.expire("old", at_ms=T0_MS + 5_000, after_s=3.0)
+
+    log.register("new-1", port=2, at_ms=T0_MS + 6_000)
+    log.register("new-2", port=3, at_ms=T0_MS + 6_000)
+    log.renew("old", at_ms=T0_MS + 6_000)
+    log.apply(Deregister(service_id="old", at_ms=T0_MS + 6_100, crashed="exit code 3"))
+
+    assert health_of(log.catalog, "web") == "healthy"
     log.expect(None)
 
 

@@ -111,6 +111,8 @@ class Life:
     last: int
     # What readers got at its address before it began.
     found: Status | None
+    # The time of its registration, which a revival does not change.
+    started_s: float
     is_registered: bool = True
     # The time that the log gives its last heartbeat.
     renewed_s: float = 0.0
@@ -126,8 +128,10 @@ class Story:
     by_operator: int | None = None
     # Its last instance has ended at a time when the metadata counted.
     has_declared: bool = False
-    # The last registration of each instance, and the last one before it appeared.
+    # The last registration or revival of each instance, the start of its latest run,
+    # and the start of the run with which it appeared.
     registered_s: dict[int, float] = field(default_factory=dict)
+    started_s: dict[int, float] = field(default_factory=dict)
     began_s: dict[int, float] = field(default_factory=dict)
     # With fewer instances than this, a loss may not be replaced yet.
     size_before_losses: int = 0
@@ -277,14 +281,15 @@ class OutageJudge(LeaseJudge):
     def _follow_lives(self, command: AnyCommand, outcome: Outcome) -> None:
         lives = self._lives
         if isinstance(command, Register):
-            self._begin(command.service_id, command.name, command.port)
+            at_s = command.at_ms / 1000
+            self._begin(command.service_id, command.name, command.port, at_s)
         elif isinstance(command, Deregister):
             del lives[command.service_id]
         elif isinstance(command, Renew):
             for one, code in zip(command.service_ids, outcome.items, strict=True):
                 if code is Code.REVIVED:
                     name, port = lives[one].name, lives[one].port
-                    self._begin(one, name, port)
+                    self._begin(one, name, port, lives[one].started_s)
                     self.stories[name].registered_s[port] = command.at_ms / 1000
                 elif code is Code.OK:
                     lives[one].last = self._last_position
@@ -295,9 +300,10 @@ class OutageJudge(LeaseJudge):
                     lives[item.service_id].is_registered = False
                     self._follow_kill(lives[item.service_id])
 
-    def _begin(self, service_id: str, name: str, port: int) -> None:
+    def _begin(self, service_id: str, name: str, port: int, started_s: float) -> None:
         found, now = self.stories[name].statuses.get(port), self._last_position
-        self._lives[service_id] = Life(name, port, now, now, found)
+        self._lives[service_id] = Life(name, port, now, now, found, started_s)
+        self.stories[name].started_s[port] = started_s
 
     def _follow_kill(self, killed: Life) -> None:
         """Count the end of a program that was restarted before its lease expired."""
@@ -371,7 +377,7 @@ class OutageJudge(LeaseJudge):
         """Return whether an instance has ended that was not meant to."""
         now = story.statuses
         for port in now.keys() - before.keys():
-            story.began_s[port], story.lost_at = story.registered_s[port], 0
+            story.began_s[port], story.lost_at = story.started_s[port], 0
         is_crash = isinstance(command, Deregister) and bool(command.crashed)
         is_sudden = is_crash or isinstance(command, Expire)
         ended = sorted(before.keys() - now.keys()) if is_sudden else []
