@@ -129,8 +129,7 @@ coverage: $(VENV)/.installed-dev
 install-lowest: $(VENV)/lowest-client/.installed $(VENV)/lowest-server/.installed
 NEEDS_SERVER := tests/unit/registry/client/calling/test_first_tries.py
 test-lowest: install-lowest
-	$(VENV)/lowest-client/bin/python -m pytest -q tests/unit/registry/client \
-	  --ignore tests/unit/registry/client/test_cost.py --ignore $(NEEDS_SERVER) $(ARGS)
+	$(VENV)/lowest-client/bin/python -m pytest -q tests/unit/registry/client --ignore $(NEEDS_SERVER) $(ARGS)
 	$(VENV)/lowest-server/bin/python -m pytest -q $(NEEDS_SERVER) \
 	  tests/unit/registry/private_apis/test_required_names.py \
 	  tests/integration/registry/http/fast/test_fast_path.py \

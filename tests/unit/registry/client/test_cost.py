@@ -1,32 +1,38 @@
-"""A pick from a view is fast, as it comes before every call of a program."""
+"""A pick comes before every call of a program, so it must not scan the instances.
 
-import time
+The test counts lines of Python. The benchmarks ``picks`` and ``library_picks`` measure
+the time.
+"""
+
+import sys
 
 import pytest
 
 from registry.balancing import NAMES
-from registry.client import View
-from registry.client.watching.view import Freshness
-from tests.unit.registry.client.instances import instances
+from tests.unit.registry.client.instances import instances, view_of
 
-PICKS = 50_000
-# 16 probes of a ring are dear, and so are three costs; all others keep to 5 us.
-MAX_US = {"consistent_hash": 20.0, "adaptive": 12.0}
+PICKS = 200
 
 
-@pytest.mark.soak
-@pytest.mark.parametrize("policy", NAMES)
-async def test_pick_takes_microseconds(
-    policy: str, capsys: pytest.CaptureFixture[str]
-) -> None:
-    view = View("billing", Freshness(), lambda _: None)
-    view.update(instances(1_000))
-    view.pick(policy, key="user-7")
-    began_s = time.process_time()
-    for _ in range(PICKS):
-        view.pick(policy, key="user-7")
-    cost_us = (time.process_time() - began_s) / PICKS * 1e6
-    with capsys.disabled():
-        print(f"\n  {policy}: {cost_us:.1f} us")  # noqa: T201
+def lines_per_pick(strategy, count):
+    view, lines = view_of(instances(count)), 0
+    view.pick(strategy, key="user-7")
 
-    assert cost_us <= MAX_US.get(policy, 5.0)
+    def trace(_frame, event, _argument):
+        nonlocal lines
+        lines += event == "line"
+        return trace
+
+    former = sys.gettrace()
+    sys.settrace(trace)
+    try:
+        for _ in range(PICKS):
+            view.pick(strategy, key="user-7")
+    finally:
+        sys.settrace(former)
+    return lines / PICKS
+
+
+@pytest.mark.parametrize("strategy", NAMES)
+def test_the_work_of_a_pick_does_not_grow_with_the_instances(strategy):
+    assert lines_per_pick(strategy, 1_000) < 2 * lines_per_pick(strategy, 10)
