@@ -10,12 +10,13 @@ from urllib.parse import urlsplit
 import pytest
 
 from bench.launchers.cluster import ALONE, process_cluster
-from bench.launchers.http import ask, metric
+from bench.launchers.http import ask
 from bench.launchers.replica import ReplicaProcess
+from bench.load.meter import cpu_s
 
 pytestmark = [pytest.mark.e2e, pytest.mark.soak]
 
-ROUNDS = 7
+ROUNDS = 31
 READS = 5_000
 # So that there is something to ship.
 WRITE_EACH = 1_000
@@ -26,7 +27,7 @@ def read_round(replica: ReplicaProcess, name: str) -> tuple[float, float]:
     """Read over one connection; return CPU seconds of a read, and the p99."""
     parts = urlsplit(replica.url)
     took_s = []
-    before_s = metric(replica.url, "process_cpu_seconds_total")
+    before_s = cpu_s([replica.pid])
     with socket.create_connection((parts.hostname or "", parts.port or 0)) as wire:
         for number in range(READS):
             began_s = time.perf_counter()
@@ -36,8 +37,8 @@ def read_round(replica: ReplicaProcess, name: str) -> tuple[float, float]:
             if number % WRITE_EACH == 0:
                 body = {"name": name, "host": f"h{number}", "port": 1}
                 ask(replica.url, "/register", method="POST", body=body)
-    cpu_s = metric(replica.url, "process_cpu_seconds_total") - before_s
-    return cpu_s / READS, quantiles(took_s, n=100)[98]
+    used_s = cpu_s([replica.pid]) - before_s
+    return used_s / READS, quantiles(took_s, n=100)[98]
 
 
 @pytest.mark.realtime
