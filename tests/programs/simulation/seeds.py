@@ -8,7 +8,6 @@ from concurrent.futures import ProcessPoolExecutor
 from dataclasses import dataclass, replace
 from functools import partial
 from random import Random
-from unittest.mock import patch
 
 from cluster.config import ClusterConfig
 from cluster.ports import Surroundings
@@ -17,7 +16,6 @@ from cluster.replica import Replica
 from cluster.state_machine import StateMachine
 from registry.catalog.commands import SCHEMA
 from registry.node.leader_duties import Duties
-from registry.protocols.native.stream import event_text
 from tests.programs.simulation.call_stage import CallStage
 from tests.programs.simulation.catalog_clients import CatalogWorkload, SimCatalog
 from tests.programs.simulation.check_clients import CheckWorkload
@@ -198,9 +196,7 @@ class Seed:
 def run_seed(seed: Seed, *, echo: Callable[[str], None] | None = None) -> Result:
     """Run one seed of the real cluster code."""
     logging.disable(logging.CRITICAL)
-    # With the real size, no block of these small catalogs would have several pieces.
-    with patch.object(event_text, "PIECE_BYTES", 500):
-        return make_world(seed, WORKLOADS[seed.workload](), echo).run()
+    return make_world(seed, WORKLOADS[seed.workload](), echo).run()
 
 
 def make_world(

@@ -50,6 +50,10 @@ class Wire(asyncio.Transport):
         assert self._protocol is not None
         self._protocol.data_received(data)
 
+    def set_write_buffer_limits(self, high: int) -> None:
+        """Ask the protocol to pause beyond this size."""
+        self._high_water_bytes = high
+
     def stall(self, high_water_bytes: int = HIGH_WATER_BYTES) -> None:
         """Let the client take nothing more, but by ``drain``."""
         self._stalls = True

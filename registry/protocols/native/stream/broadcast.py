@@ -8,7 +8,6 @@ change at once, while very many get several changes together, and no turn is lon
 
 import asyncio
 from collections import Counter
-from collections.abc import Sequence
 
 import structlog
 
@@ -66,7 +65,7 @@ class Broadcast:
         # The tag of the members that all streams have been told of.
         self._members_tag = ""
         # Each stream with a future that is done when the stream must leave.
-        self._present: dict[Stream, asyncio.Future[Sequence[Block]]] = {}
+        self._present: dict[Stream, asyncio.Future[None]] = {}
         # The streams that want a service; under None, those that want all.
         self._by_name: dict[str | None, dict[Stream, None]] = {}
         # How many streams want the services of each other datacenter.
@@ -79,30 +78,26 @@ class Broadcast:
         self._has_late_links = False
         self.at = 0
 
-    async def join(self, stream: Stream) -> Sequence[Block]:
-        """Include a stream that has everything up to ``at``, until it must catch up.
-
-        Return the rest of the block during which its connection became full, if any.
-        ``stream.at`` already includes that block.
-        """
+    async def join(self, stream: Stream) -> None:
+        """Include a stream that has everything up to ``at``, until it must catch up."""
         if not self._present:
             self.at = stream.at
         self._has_sent_age |= stream.knows_silence
         self._links.tell(stream)
         self._has_late_links |= bool(stream.late_links)
         self._tell_members(stream)
-        left = self._present[stream] = asyncio.Future[Sequence[Block]]()
+        left = self._present[stream] = asyncio.get_running_loop().create_future()
         for name in stream.names or (None,):
             self._by_name.setdefault(name, {})[stream] = None
         self._datacenters.update(stream.datacenters)
         if self._running is None or self._running.done():
             self._running = asyncio.create_task(self._run())
         try:
-            return await left
+            await left
         finally:
             self._leave(stream)
 
-    def _leave(self, stream: Stream, rest: Sequence[Block] = ()) -> None:
+    def _leave(self, stream: Stream) -> None:
         """Send nothing more to a stream: it must catch up first."""
         left = self._present.pop(stream, None)
         if left is None:
@@ -115,7 +110,7 @@ class Broadcast:
         if stream.datacenters:
             self._datacenters -= Counter(stream.datacenters)
         if not left.done():
-            left.set_result(rest)
+            left.set_result(None)
 
     def stop(self) -> None:
         """Send nothing more, also not to streams that join during the stop."""
@@ -179,15 +174,9 @@ class Broadcast:
                 if names is None:
                     names = tuple(filter(stream.wants, events))
                 blocks[key] = self._block(events, names, after)
-            self._write(stream, blocks[key])
+            for piece in blocks[key]:
+                stream.write(piece)
             stream.at = self.at
-
-    def _write(self, stream: Stream, pieces: list[Block]) -> None:
-        for number, piece in enumerate(pieces):
-            if stream.wire.is_full:
-                self._leave(stream, pieces[number:])
-                return
-            stream.write(piece)
 
     async def _render(self, changes: list[Change]) -> tuple[Events, Events]:
         """Return the events without and with those of policies; usually one object."""

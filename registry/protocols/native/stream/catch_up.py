@@ -4,9 +4,9 @@
           ^                                                                    |
           +--------------------------------------------------------------------+
 
-Nothing is queued for a stream. When its connection has drained, it gets the rest of the
-block that it has begun, and then the present state of everything that has changed
-since. So a stream needs at most the memory of its connection's buffer and of one block.
+Nothing is queued for a stream whose connection is full. When that has drained, it gets
+the present state of everything that has changed since. So a stream needs at most the
+memory of its connection's buffers and of one block.
 
 A block shows the state at its id. Only after a ``reset`` services may be newer: a whole
 list takes several turns of the event loop, and the next block repeats what has changed
@@ -124,10 +124,7 @@ class Feed:
             while not self._is_stopping:
                 await self._catch_up(stream, reset, is_first)
                 reset, is_first = "", False
-                for piece in await self._broadcast.join(stream):
-                    await self._drained(stream)
-                    stream.write(piece)
-                    await self._lane.pause()
+                await self._broadcast.join(stream)
                 await self._drained(stream)
             return STOPPING
         except TimeoutError:

@@ -44,6 +44,9 @@ RETRY_MS = (500, 2_500)
 # The size of each buffer of a stream. The kernel's would otherwise grow to megabytes,
 # which count for a container's memory limit, but which ``may_send`` cannot see.
 BUFFER_BYTES = 64 * 1024
+# A connection is full when so many pieces wait for these buffers. With fewer, a burst
+# would put even quick readers out of the broadcast, each to catch up by itself.
+MAX_WAITING = 32
 
 
 class HttpWire:
@@ -59,6 +62,9 @@ class HttpWire:
         self._protocol = request.protocol
         self._is_chunked = request.version >= HttpVersion11
         self._room = asyncio.Event()
+        # Streams share these pieces, while each buffer holds a copy. The list is empty
+        # unless writing is paused.
+        self._waiting: list[Block] = []
         self.stream: Stream | None = None
         if (transport := request.transport) and not transport.is_closing():
             transport.set_write_buffer_limits(BUFFER_BYTES)
@@ -67,20 +73,22 @@ class HttpWire:
     @property
     def is_full(self) -> bool:
         """See ``Wire``."""
-        return self._protocol.writing_paused
+        return len(self._waiting) >= MAX_WAITING
 
-    def write(self, block: Block) -> None:
-        """See ``Wire``."""
+    def write(self, block: Block, *, is_last: bool = False) -> None:
+        """See ``Wire``. The last block is sent instead of the waiting pieces."""
         if self._gate.tokens is not self._judged_by:
             self.judge()
         transport = None if self._is_refused else self._protocol.transport
         if transport is None or transport.is_closing():
             return
-        if self._watchers.may_send(self._request, len(block.text)):
-            transport.write(block.chunk if self._is_chunked else block.text)
-        else:
+        if not self._watchers.may_send(self._request, len(block.text)):
             reset_at_close(transport)
             transport.abort()
+        elif self._protocol.writing_paused and not is_last:
+            self._waiting.append(block)
+        else:
+            transport.write(block.chunk if self._is_chunked else block.text)
 
     def judge(self) -> None:
         """End the stream if its token is withdrawn, or gets another part."""
@@ -96,12 +104,14 @@ class HttpWire:
 
     async def drained(self) -> None:
         """See ``Wire``."""
-        while self.is_full:
+        while self._protocol.writing_paused:
             self._room.clear()
             await self._room.wait()
 
     def resumed(self) -> None:
         """See ``ConnectionListener``."""
+        while self._waiting and not self._protocol.writing_paused:
+            self.write(self._waiting.pop(0))
         self._room.set()
 
     def lost(self) -> None:
@@ -178,7 +188,7 @@ class EventsApi(Endpoints):
                 except Exception as error:  # Too late for a problem document.
                     unexpected(error, request.method, request.raw_path)
                     stream.end(FAILED)
-            stream.write(end_event(stream.reason))
+            wire.write(end_event(stream.reason), is_last=True)
         return response
 
     @handles("GET /services/{service_name}/routing")

@@ -8,9 +8,9 @@ import sys
 import pytest
 
 from registry.http.connections.sockets import kernel_unsent_bytes
-from registry.protocols.native.stream.endpoint import BUFFER_BYTES
+from registry.protocols.native.stream.endpoint import BUFFER_BYTES, MAX_WAITING
 from registry.protocols.native.stream.event_source import EventSource
-from registry.protocols.native.stream.event_text import keep_alive
+from registry.protocols.native.stream.event_text import Block, age_event, keep_alive
 from tests.support.api.harness import LOOPBACK, running
 from tests.support.api.streams import watching
 
@@ -114,23 +114,34 @@ async def test_a_client_that_hangs_up_leaves_nothing_behind() -> None:
     assert b'status="5xx"} 1' not in scraped
 
 
+async def register_large(harness, count):
+    """Each instance has an event of 7 kB."""
+    metadata = {str(key): "x" * 900 for key in range(8)}
+    for port in range(1, count + 1):
+        await harness.register({**DB, "port": port, "metadata": metadata})
+
+
+def only_wire(harness):
+    ((request, judge),) = harness.context.watchers._waiting()
+    return request, judge.__self__
+
+
 @pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="needs TIOCOUTQ and POLLRDHUP")
 @pytest.mark.parametrize("is_shed_by_a_write", [False, True])
 async def test_an_unread_stream_holds_little_memory_and_is_reset(is_shed_by_a_write):
-    metadata = {str(key): "x" * 900 for key in range(8)}
     async with running() as harness:
-        watchers = harness.context.watchers
         with socket.create_connection((LOOPBACK, harness.port)) as client:
             client.sendall(b"GET /events HTTP/1.1\r\nHost: localhost\r\n\r\n")
-            for port in range(1, 200):
-                await harness.register({**DB, "port": port, "metadata": metadata})
-            ((request, wire_judge),) = watchers._waiting()
+            await register_large(harness, 200)
+            request, wire = only_wire(harness)
+            assert wire.is_full
             assert kernel_unsent_bytes(request.transport) <= 3 * BUFFER_BYTES
+            assert request.transport.get_write_buffer_size() <= 2 * BUFFER_BYTES
 
             if is_shed_by_a_write:
-                watchers.may_send = lambda *_: False
-                wire_judge.__self__.write(keep_alive("cafe-1"))
+                harness.context.watchers.may_send = lambda *_: False
+                wire.write(keep_alive("cafe-1"))
             else:
                 request.protocol.cut_off()
             poll = select.poll()
@@ -138,6 +149,29 @@ async def test_an_unread_stream_holds_little_memory_and_is_reset(is_shed_by_a_wr
             async with asyncio.timeout(10):
                 while not poll.poll(0):
                     await asyncio.sleep(0.001)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_ended", [False, True])
+async def test_waiting_pieces_are_sent_in_order_or_not_at_all(is_ended):
+    async with running() as harness, watching(harness) as watcher:
+        await watcher.until(lambda picture: bool(picture.ids))
+        request, wire = only_wire(harness)
+        ages, padding = [], b": %b\n" % (b"x" * 30_000)
+        while not wire.is_full:
+            ages.append(len(ages) + 1)
+            wire.write(Block(padding + age_event(ages[-1]).text))
+            assert request.transport.get_write_buffer_size() <= 2 * BUFFER_BYTES
+
+        if is_ended:
+            wire.stream.end("expired")
+            await watcher.until(lambda picture: picture.end == "expired")
+            assert await watcher.rest() == b"0\r\n\r\n"
+            del ages[-MAX_WAITING:]
+        else:
+            await watcher.until(lambda picture: picture.age_ms == ages[-1])
+        events = [event for event in watcher.picture.events if event.kind == "age"]
+        assert [event.data["age_ms"] for event in events] == ages
 
 
 async def test_a_defect_ends_the_stream_and_is_logged(
