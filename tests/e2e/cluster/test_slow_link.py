@@ -21,6 +21,7 @@ from bench.launchers.ports import LOOPBACK, ReservedPorts
 from bench.launchers.replica import ReplicaProcess, environment
 from bench.launchers.waiting import MAX_WAIT_S, wait_until
 from cluster.config import KIB
+from registry.replication.consensus import VIEW_FRESH_S
 from tests.programs.chaos.beds.relay import Relays
 from tests.support.processes.doctor import problems
 
@@ -174,9 +175,16 @@ def test_i10_a_ready_replica_that_falls_behind_says_so(site: Site) -> None:
 
     site.write_until(lambda: ask(url, "/ready").status == 503, "the end of readiness")
 
-    assert int(ask(url, "/services/shop").headers["X-Registry-Age-Ms"]) > 10_000
+    assert follower.logged("This replica lags behind the leader")[0]["lag_s"] >= 10
+    # The lag falls a little whenever a write arrives, so it may be under 10 s again.
+    # But the age must cover the oldest write that the replica still lacks.
+    seen_s = time.monotonic() - VIEW_FRESH_S
     listed = ask(url, "/v1/health/service/shop")
-    assert int(listed.headers["X-Consul-LastContact"]) > 10_000
+    reply = ask(url, "/services/shop")
+    lacked_s = min(at_s for at_s, index in site.written if index > reply.index)
+    behind_ms = int((seen_s - lacked_s) * 1000)
+    assert int(reply.headers["X-Registry-Age-Ms"]) >= behind_ms > NEAR_S * 1000
+    assert int(listed.headers["X-Consul-LastContact"]) >= behind_ms
     doctor = subprocess.run(
         (sys.executable, "-m", "registry", "doctor", "--output", "json"),
         env=environment({"SERVICE_REGISTRY_URL": site.leader.url}),
