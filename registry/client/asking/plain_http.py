@@ -114,9 +114,7 @@ def _connection(
 
 
 def _socket_at(
-    ip_address: str,
-    connection: http.client.HTTPConnection,
-    tls: ssl.SSLContext | None,
+    ip_address: str, connection: http.client.HTTPConnection, tls: ssl.SSLContext | None
 ) -> socket.socket:
     """Connect to this address, and check the certificate for the connection's host."""
     address = (ip_address, connection.port)

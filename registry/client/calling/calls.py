@@ -50,12 +50,7 @@ from registry.client.watching.source import ViewSource
 from registry.client.watching.view import View
 from registry.names.addresses import NO_INSTANCE
 from registry.names.remote_names import datacenter_of
-from registry.selection.results import (
-    PASSED,
-    Meaning,
-    key_hash_of,
-    meaning_of,
-)
+from registry.selection.results import PASSED, Meaning, key_hash_of, meaning_of
 from registry.selection.retries import ExpectedRetries
 
 # A call that has no response after this time is reported as if its caller had given up,

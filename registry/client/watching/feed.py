@@ -450,9 +450,7 @@ class Feed:
         """Switch to polling for a period that doubles each time."""
         if not self._polled_s:
             _log.warning(
-                "No events arrive from %s: %s. Polling for changes instead",
-                url,
-                error,
+                "No events arrive from %s: %s. Polling for changes instead", url, error
             )
         self._refused_s, self._is_gentle = None, False
         self._polled_s = min(MAX_POLLED_S, 2 * self._polled_s or POLLED_S)

@@ -21,11 +21,7 @@ _FIELDS = ("service_id", "origin", "digest", "service_name", "host", "port")
 
 
 async def apply_once(
-    source: Source,
-    target: TargetRegistry,
-    *,
-    is_dry_run: bool,
-    output: str,
+    source: Source, target: TargetRegistry, *, is_dry_run: bool, output: str
 ) -> None:
     """Make copies that never expire, or only show them. Raises CommandFailed."""
     changes: list[Change] = []

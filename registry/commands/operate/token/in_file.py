@@ -15,13 +15,7 @@ from registry.commands.operate.token.rights import (
 from registry.commands.operate.token.secret import print_secret, require_stdout
 from registry.commands.printing.output import note, print_table
 from registry.http.access import token_file
-from registry.http.access.grants import (
-    EVERY,
-    PER_KEY,
-    PER_SERVICE,
-    Grant,
-    Right,
-)
+from registry.http.access.grants import EVERY, PER_KEY, PER_SERVICE, Grant, Right
 from registry.http.access.token_file import Tokens, read_tokens
 from registry.wording.enumerations import listed
 
@@ -55,11 +49,7 @@ def create(
     made, digest = token_file.mint(for_keys=any(of_keys.values()))
     try:
         entry = token_file.entry(
-            name,
-            patterns,
-            admin=admin,
-            backup=backup,
-            per_second=per_second,
+            name, patterns, admin=admin, backup=backup, per_second=per_second
         )
     except ValueError as error:
         mistakes = (_of_option(str(mistake), name) for mistake in error.args)

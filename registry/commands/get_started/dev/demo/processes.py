@@ -11,10 +11,7 @@ from typing import Self
 import msgspec
 
 from registry.commands.failures import CommandFailed
-from registry.commands.get_started.dev.cluster import (
-    STOP_S,
-    without_settings,
-)
+from registry.commands.get_started.dev.cluster import STOP_S, without_settings
 from registry.commands.get_started.dev.demo.layout import Program
 from registry.commands.module_command import module_command
 
