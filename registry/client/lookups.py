@@ -1,16 +1,23 @@
-"""The threads in which the blocking client's loop resolves host names.
+"""Resolves host names with the system's resolver, in threads of our own.
 
-aiohttp prefers aiodns if that is installed. But its threads cannot be paused for a
-fork, and it blocks the whole process if gevent patches threads after its import.
+aiohttp prefers aiodns if that is installed. We avoid it for three reasons:
+
+- It keeps an address for its TTL, which is ten minutes in Docker. For that long, a
+  client would miss a replica that has restarted with another address.
+- Its threads cannot be paused for a fork.
+- It blocks the whole process if gevent patches threads after its import.
 """
 
 import asyncio
+import socket
 import threading
 import time
 import weakref
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, TypeVar
+
+from aiohttp.abc import AbstractResolver, ResolveResult
 
 from registry.client.private_apis.greenlets import are_threads_green
 
@@ -77,3 +84,45 @@ class Lookups(ThreadPoolExecutor):
         until_s = time.monotonic() + within_s
         for thread in self._started:
             thread.join(max(0.0, until_s - time.monotonic()))
+
+
+class SystemResolver(AbstractResolver):
+    """A resolver for aiohttp's connectors. Create it on the loop that will use it.
+
+    aiohttp's ThreadedResolver shares the loop's few threads. There, look-ups that hang
+    for dead replicas would delay those for the others, and the end of the process.
+    """
+
+    def __init__(self) -> None:
+        # A blocking client's loop has such threads already, and pauses them for a fork.
+        self._threads = None if has_lookups(asyncio.get_running_loop()) else Lookups()
+
+    async def resolve(
+        self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
+    ) -> list[ResolveResult]:
+        """Return the host's addresses. Raises OSError."""
+        loop = asyncio.get_running_loop()
+        return await loop.run_in_executor(self._threads, _look_up, host, port, family)
+
+    async def close(self) -> None:
+        """Do nothing, as each thread ends with its look-up."""
+
+
+def _look_up(name: str, port: int, wanted: int) -> list[ResolveResult]:
+    flags = socket.AI_ADDRCONFIG
+    try:
+        found = socket.getaddrinfo(name, port, wanted, socket.SOCK_STREAM, 0, flags)
+    except UnicodeError:  # A part of the name is empty, or too long.
+        raise socket.gaierror(socket.EAI_NONAME, "it is not a valid name") from None
+    return [
+        ResolveResult(
+            hostname=name,
+            # Unlike ``address[0]``, this names the interface of a link-local address.
+            host=socket.getnameinfo(address, socket.NI_NUMERICHOST)[0],
+            port=port,
+            family=family,
+            proto=proto,
+            flags=socket.AI_NUMERICHOST,
+        )
+        for family, _, proto, _, address in found
+    ]

@@ -1,5 +1,6 @@
-"""aiohttp's connector, extended to leave no socket open when the client has closed.
+"""aiohttp's connector, as the client and the syncs need it.
 
+It resolves names with the system's resolver, and can leave no socket open at its end.
 A closed TLS connection keeps its socket until the replica answers, for up to 30 s.
 aiohttp has forgotten it by then, if its request was cancelled or timed out.
 """
@@ -12,6 +13,7 @@ from weakref import WeakKeyDictionary
 import aiohttp
 from aiohttp.connector import Connection
 
+from registry.client.lookups import SystemResolver
 from registry.client.private_apis import uvloop_repair
 
 
@@ -19,7 +21,7 @@ class Connector(aiohttp.TCPConnector):
     """A connector that tracks its TLS connections, so ``abort_rest`` can close them."""
 
     def __init__(self, **options: Any) -> None:
-        super().__init__(**options)
+        super().__init__(resolver=SystemResolver(), **options)
         uvloop_repair.repair(self)
         self._with_tls = WeakKeyDictionary[asyncio.Protocol, asyncio.Transport]()
 

@@ -19,7 +19,6 @@ from registry.client.asking.replicas import Replicas
 from registry.client.credentials import Authorization
 from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import ClientClosed
-from registry.client.lookups import has_lookups
 from registry.client.switches import is_on
 from registry.names.member_list import MEMBERS_HEADER
 from registry.outbound.bounded_body import read_bounded
@@ -283,7 +282,6 @@ class HttpTransport:
             )
         session = self._sessions.get(purpose)
         if session is None:
-            resolver = aiohttp.ThreadedResolver() if has_lookups(running) else None
             self._sessions[purpose] = session = aiohttp.ClientSession(
                 connector=Connector(
                     limit=_MAX_CONNECTIONS_FOR[purpose],
@@ -293,7 +291,6 @@ class HttpTransport:
                     keepalive_timeout=IDLE_S,
                     ttl_dns_cache=_DNS_S,
                     ssl=self._tls,
-                    resolver=resolver,
                 ),
                 cookie_jar=aiohttp.DummyCookieJar(),
             )

@@ -73,7 +73,9 @@ class ServiceSession:
             # aiohttp would add quotes to some cookie values. Turn that off, also for
             # URLs that name no service, so that cookies go back as they were received.
             jar = aiohttp.CookieJar(quote_cookie=False)
-            session = aiohttp.ClientSession(cookie_jar=jar)
+            # Not aiodns, which would keep an instance's old address: see ``lookups``.
+            connector = aiohttp.TCPConnector(resolver=aiohttp.ThreadedResolver())
+            session = aiohttp.ClientSession(connector=connector, cookie_jar=jar)
         uvloop_repair.repair(session.connector)
         if TRACE not in session.trace_configs:
             session.trace_configs.append(TRACE)

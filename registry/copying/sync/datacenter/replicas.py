@@ -14,6 +14,7 @@ import msgspec
 
 from registry.client.asking.addresses import path_of
 from registry.client.asking.caller import CALLER_HEADER, NO_CALLER
+from registry.client.asking.connector import Connector
 from registry.client.asking.reasons import NOT_A_REGISTRY, UNKNOWN_AUTHORITY, reason
 from registry.client.asking.transport import FAILURES, IDLE_S, read_body
 from registry.client.authorities import trusting
@@ -133,7 +134,7 @@ class Replicas:
             with suppress(ValueError):  # While the file is being replaced.
                 self._token = header_from(self._token_file, TOKEN_OPTION)
         self._session = self._session or aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(ssl=self._tls, keepalive_timeout=IDLE_S),
+            connector=Connector(ssl=self._tls, keepalive_timeout=IDLE_S),
             cookie_jar=aiohttp.DummyCookieJar(),
             timeout=aiohttp.ClientTimeout(
                 total=PAGE_S, sock_connect=CONNECT_S, sock_read=SILENCE_S

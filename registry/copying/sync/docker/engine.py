@@ -20,6 +20,7 @@ import aiohttp
 import msgspec
 from aiohttp.http import HttpProcessingError
 
+from registry.client.asking.connector import Connector
 from registry.copying.errors import UnusableSetting
 from registry.copying.sync.docker.answers import (
     NEVER,
@@ -136,7 +137,7 @@ class Engine:
         async with aiohttp.ClientSession(
             connector=aiohttp.UnixConnector(address.socket)
             if address.socket
-            else aiohttp.TCPConnector(ssl=address.tls or client_tls.system_https()),
+            else Connector(ssl=address.tls or client_tls.system_https()),
             timeout=aiohttp.ClientTimeout(),
             read_bufsize=MAX_EVENT_BYTES // 2,
         ) as session:

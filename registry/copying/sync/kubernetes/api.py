@@ -13,6 +13,7 @@ from urllib.parse import urlsplit
 import aiohttp
 import msgspec
 
+from registry.client.asking.connector import Connector
 from registry.client.asking.reasons import reason
 from registry.client.asking.transport import FAILURES
 from registry.client.authorities import trusting
@@ -133,7 +134,7 @@ class Api:
         self._tls = self._tls or self._read_authority()
         # Each watch occupies a connection, so their number has no limit.
         self._session = self._session or aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(limit=0, ssl=self._tls),
+            connector=Connector(limit=0, ssl=self._tls),
             timeout=aiohttp.ClientTimeout(total=self.answer_s, connect=CONNECT_S),
         )
         try:

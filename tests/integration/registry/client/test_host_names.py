@@ -1,0 +1,130 @@
+"""Host names are resolved by the system, also where aiodns is installed.
+
+aiodns keeps an address for its TTL, which is ten minutes in Docker. The names here end
+in ``.localhost``, so that aiodns would not ask a name server for them either.
+"""
+
+import asyncio
+import socket
+import threading
+from contextlib import asynccontextmanager
+
+import aiohttp
+import pytest
+import uvloop
+from aiohttp import web
+from aiohttp.test_utils import RawTestServer
+
+from bench.launchers.ports import LOOPBACK
+from bench.launchers.waiting import MAX_WAIT_S
+from registry.client import AsyncRegistry
+from registry.client.asking import transport as transports
+from registry.client.asking.reasons import UNKNOWN_HOST, reason
+from registry.client.asking.transport import FAILURES, HttpTransport
+from registry.client.integrations.aiohttp import ServiceSession
+from tests.support.until import until
+
+pytestmark = pytest.mark.parametrize("run", [asyncio.run, uvloop.run])
+
+
+class Names:
+    """The system's resolver: ``a.localhost`` has an address, other names hang."""
+
+    def __init__(self):
+        self.address = None
+        self.asked = []
+        self.released = threading.Event()
+        self._resolve = socket.getaddrinfo
+
+    def getaddrinfo(self, host, *others, **options):
+        if not host.endswith(".localhost"):
+            return self._resolve(host, *others, **options)
+        self.asked.append(host)
+        if host != "a.localhost":
+            self.released.wait(MAX_WAIT_S)
+        elif self.address is not None:
+            return self._resolve(self.address, *others, **options)
+        raise socket.gaierror(socket.EAI_NONAME, "unknown")
+
+
+@pytest.fixture
+def names(monkeypatch):
+    names = Names()
+    monkeypatch.setattr(socket, "getaddrinfo", names.getaddrinfo)
+    yield names
+    names.released.set()
+
+
+@asynccontextmanager
+async def connected():
+    """Yield a function that asks a server under a host name, and returns the status."""
+
+    async def answer(_):
+        response = web.Response()
+        response.force_close()
+        return response
+
+    async def ask(host):
+        url = f"http://{host}:{server.port}"
+        reply = await transport.exchange(url, "GET", "/", None, within_s=MAX_WAIT_S)
+        return reply.status
+
+    transport = HttpTransport()
+    async with RawTestServer(answer, host=LOOPBACK) as server:
+        try:
+            yield ask
+        finally:
+            await transport.close()
+
+
+def test_client_sees_what_the_system_now_says_of_a_name(run, names, monkeypatch):
+    monkeypatch.setattr(transports, "_DNS_S", 0)
+
+    async def main():
+        async with connected() as ask:
+            names.address = LOOPBACK
+            assert await ask("a.localhost") == 200
+            names.address = None
+            await asyncio.sleep(0.01)  # So that a coarse clock sees the expiry.
+            with pytest.raises(aiohttp.ClientConnectorDNSError):
+                await ask("a.localhost")
+
+    run(main())
+
+
+def test_names_that_hang_do_not_delay_another(run, names):
+    async def main():
+        async with connected() as ask:
+            # More than the threads of asyncio's default executor, or of libuv.
+            dead = [asyncio.create_task(ask(f"{n}.localhost")) for n in range(40)]
+            await until(lambda: len(names.asked) == len(dead))
+            names.address = LOOPBACK
+            assert await ask("a.localhost") == 200
+            assert not any(task.done() for task in dead)
+            for task in dead:
+                task.cancel()
+            await asyncio.wait(dead)
+
+    run(main())
+
+
+def test_malformed_name_is_an_unknown_host(run):
+    async def main():
+        async with connected() as ask:
+            with pytest.raises(FAILURES) as failure:
+                await ask("a..localhost")
+        assert reason(failure.value).startswith(UNKNOWN_HOST)
+
+    run(main())
+
+
+def test_own_session_of_the_integration_does_without_aiodns(run):
+    async def main():
+        async with (
+            AsyncRegistry(f"http://{LOOPBACK}:1") as registry,
+            ServiceSession(registry) as session,
+        ):
+            resolver = session._others.connector._resolver
+            assert isinstance(resolver, aiohttp.ThreadedResolver)
+
+    run(main())
