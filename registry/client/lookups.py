@@ -17,7 +17,8 @@ from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, TypeVar
 
-from aiohttp.abc import AbstractResolver, ResolveResult
+from aiohttp import ThreadedResolver
+from aiohttp.abc import ResolveResult
 
 from registry.client.private_apis.greenlets import are_threads_green
 
@@ -86,43 +87,44 @@ class Lookups(ThreadPoolExecutor):
             thread.join(max(0.0, until_s - time.monotonic()))
 
 
-class SystemResolver(AbstractResolver):
+class SystemResolver(ThreadedResolver):
     """A resolver for aiohttp's connectors. Create it on the loop that will use it.
 
-    aiohttp's ThreadedResolver shares the loop's few threads. There, look-ups that hang
-    for dead replicas would delay those for the others, and the end of the process.
+    Its base class shares the loop's few threads. There, look-ups that hang for dead
+    replicas would delay those for the others, and the end of the process.
     """
 
     def __init__(self) -> None:
-        # A blocking client's loop has such threads already, and pauses them for a fork.
-        self._threads = None if has_lookups(asyncio.get_running_loop()) else Lookups()
+        super().__init__()
+        self._threads = Lookups()
 
     async def resolve(
         self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
     ) -> list[ResolveResult]:
         """Return the host's addresses. Raises OSError."""
         loop = asyncio.get_running_loop()
-        return await loop.run_in_executor(self._threads, _look_up, host, port, family)
+        try:
+            # A blocking client's loop has such threads already, and pauses them for a
+            # fork. Under gevent ours would be greenlets, which uvloop never lets run.
+            if has_lookups(loop) or are_threads_green():
+                return await super().resolve(host, port, family)
+            return await loop.run_in_executor(self._threads, _find, host, port, family)
+        except UnicodeError:  # A part of the name is empty, or too long.
+            raise socket.gaierror(socket.EAI_NONAME, "it is not a valid name") from None
 
-    async def close(self) -> None:
-        """Do nothing, as each thread ends with its look-up."""
 
-
-def _look_up(name: str, port: int, wanted: int) -> list[ResolveResult]:
+def _find(name: str, port: int, wanted: int) -> list[ResolveResult]:
     flags = socket.AI_ADDRCONFIG
-    try:
-        found = socket.getaddrinfo(name, port, wanted, socket.SOCK_STREAM, 0, flags)
-    except UnicodeError:  # A part of the name is empty, or too long.
-        raise socket.gaierror(socket.EAI_NONAME, "it is not a valid name") from None
+    found = socket.getaddrinfo(name, port, wanted, socket.SOCK_STREAM, 0, flags)
     return [
         ResolveResult(
             hostname=name,
-            # Unlike ``address[0]``, this names the interface of a link-local address.
-            host=socket.getnameinfo(address, socket.NI_NUMERICHOST)[0],
+            # A link-local IPv6 address needs its interface, which is the last item.
+            host=f"{host}%{rest[-1]}" if rest and rest[-1] else str(host),
             port=port,
             family=family,
             proto=proto,
             flags=socket.AI_NUMERICHOST,
         )
-        for family, _, proto, _, address in found
+        for family, _, proto, _, (host, _, *rest) in found
     ]

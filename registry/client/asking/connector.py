@@ -7,6 +7,7 @@ aiohttp has forgotten it by then, if its request was cancelled or timed out.
 
 import asyncio
 from contextlib import suppress
+from ssl import SSLContext
 from typing import Any
 from weakref import WeakKeyDictionary
 
@@ -20,8 +21,8 @@ from registry.client.private_apis import uvloop_repair
 class Connector(aiohttp.TCPConnector):
     """A connector that tracks its TLS connections, so ``abort_rest`` can close them."""
 
-    def __init__(self, **options: Any) -> None:
-        super().__init__(resolver=SystemResolver(), **options)
+    def __init__(self, *, ssl: SSLContext | bool, **options: Any) -> None:
+        super().__init__(ssl=ssl, resolver=SystemResolver(), **options)
         uvloop_repair.repair(self)
         self._with_tls = WeakKeyDictionary[asyncio.Protocol, asyncio.Transport]()
 

@@ -230,8 +230,10 @@ class ODataSink:
     def _open(self) -> aiohttp.ClientSession:
         has_tls = self._root.startswith("https:")
         trusted = client_tls.verifying(self._target.tls_ca_file)
+        # The default, aiodns, would keep an old address for up to an hour.
+        resolver = aiohttp.ThreadedResolver()
         return aiohttp.ClientSession(
-            connector=aiohttp.TCPConnector(limit=1, ssl=trusted),
+            connector=aiohttp.TCPConnector(limit=1, ssl=trusted, resolver=resolver),
             headers={
                 "authorization": f"Basic {self._credentials}",
                 "odata-version": "4.0",

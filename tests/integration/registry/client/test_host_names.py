@@ -22,6 +22,7 @@ from registry.client.asking import transport as transports
 from registry.client.asking.reasons import UNKNOWN_HOST, reason
 from registry.client.asking.transport import FAILURES, HttpTransport
 from registry.client.integrations.aiohttp import ServiceSession
+from registry.client.lookups import SystemResolver
 from tests.support.until import until
 
 pytestmark = pytest.mark.parametrize("run", [asyncio.run, uvloop.run])
@@ -116,6 +117,23 @@ def test_malformed_name_is_an_unknown_host(run):
         assert reason(failure.value).startswith(UNKNOWN_HOST)
 
     run(main())
+
+
+def test_link_local_address_keeps_its_interface_without_a_reverse_look_up(
+    run, monkeypatch
+):
+    found = [
+        (socket.AF_INET6, socket.SOCK_STREAM, 6, "", ("fe80::1", 80, 0, 3)),
+        (socket.AF_INET6, socket.SOCK_STREAM, 6, "", ("::1", 80, 0, 0)),
+        (socket.AF_INET, socket.SOCK_STREAM, 6, "", (LOOPBACK, 80)),
+    ]
+    monkeypatch.setattr(socket, "getaddrinfo", lambda *_: found)
+    monkeypatch.delattr(socket, "getnameinfo")
+
+    async def main():
+        return await SystemResolver().resolve("a.localhost", 80, socket.AF_UNSPEC)
+
+    assert [one["host"] for one in run(main())] == ["fe80::1%3", "::1", LOOPBACK]
 
 
 def test_own_session_of_the_integration_does_without_aiodns(run):
