@@ -103,7 +103,10 @@ class Resolver:
         self._hosts.nameservers = []
         self._nameservers = list(nameservers) or None
         self._dns = self._new_channel()
-        # c-ares keeps answers for their TTL, too, and only a new channel has none.
+        # c-ares keeps answers for their TTL, too, and only a new channel has none. That
+        # TTL is ten minutes in Docker, and up to an hour for a name that was not found.
+        # So a channel is asked for at most ``MAX_KEPT_S``.
+        self._usable_until_s = now_s() + MAX_KEPT_S
         self._needs_new_channel = False
         self._renewed_s = -math.inf
         # Replaced channels, in which look-ups may still be under way.
@@ -186,13 +189,16 @@ class Resolver:
         await asyncio.sleep(max(0.0, self._renewed_s + RENEW_EVERY_S - self._now_s()))
         if not self._needs_new_channel:
             return  # Another look-up has renewed the channel.
+        are_former_idle = self._now_s() > self._renewed_s + LOOKUP_LIMIT_S
         self._needs_new_channel, self._renewed_s = False, self._now_s()
+        self._usable_until_s = self._renewed_s + MAX_KEPT_S
         try:
             former, self._dns = self._dns, self._new_channel()
         except pycares.AresError:
             return  # No descriptor is left, for example: the TTL counts then.
         self._former_channels.append(former)
-        if len(self._former_channels) > math.ceil(LOOKUP_LIMIT_S / RENEW_EVERY_S):
+        most = 1 if are_former_idle else math.ceil(LOOKUP_LIMIT_S / RENEW_EVERY_S)
+        while len(self._former_channels) > most:
             await self._former_channels.popleft().close()
 
     async def _find(self, name: str) -> tuple[str, ...]:
@@ -232,7 +238,9 @@ class Resolver:
             answer = await self._ask(self._hosts, name, limit_s=None)
             if not answer.addresses:
                 turns = self._slow_turns if name in self._silent else self._turns
-                if self._needs_new_channel and name in self._answers:
+                is_old = self._now_s() >= self._usable_until_s
+                self._needs_new_channel |= is_old
+                if is_old or (self._needs_new_channel and name in self._answers):
                     await self._renew_channel()
                 async with turns:
                     answer = await self._ask(self._dns, name, limit_s=LOOKUP_LIMIT_S)

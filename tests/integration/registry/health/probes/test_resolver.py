@@ -14,6 +14,7 @@ from registry.health.probes import resolver
 from registry.health.probes.causes import NotReached
 from registry.health.probes.resolver import (
     LEAST_KEPT_S,
+    MAX_KEPT_S,
     RENEW_EVERY_S,
     STALE_KEPT_S,
     Resolution,
@@ -53,6 +54,23 @@ async def test_an_expired_name_is_looked_up_whatever_its_ttl() -> None:
             while await found.addresses("web.example") != (address,):
                 await asyncio.sleep(0.01)
             clock.advance(RENEW_EVERY_S)
+        await found.close()
+
+
+async def test_a_moved_name_is_found_after_a_minute_whatever_its_ttl() -> None:
+    clock = FakeClock()
+    async with NameServer() as names:
+        names.ttl_s = 600  # As in Docker.
+        found = Resolver(OPEN, nameservers=names.at, now_s=clock.now_s)
+        answers = asyncio.Queue()
+        found.on_answer = lambda _, answer: answers.put_nowait(answer.addresses)
+        for number in range(1, 6):
+            names.table["web.example"] = address = f"127.0.0.{number}"
+            await found.addresses("web.example")
+            assert await asyncio.wait_for(answers.get(), WAIT_S) == (address,)
+            clock.advance(MAX_KEPT_S)
+
+        assert len(found._former_channels) <= 1  # Each has a thread and its answers.
         await found.close()
 
 
