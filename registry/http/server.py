@@ -13,9 +13,7 @@ import structlog
 from aiohttp import web
 
 from registry.http.app import create_app, refusing_as_problems
-from registry.http.connections.connection import (
-    ConnectionSettings,
-)
+from registry.http.connections.connection import ConnectionSettings
 from registry.http.connections.half_close import HalfClosingTls
 from registry.http.connections.limits import (
     Connections,
@@ -102,9 +100,7 @@ class ApiServer:
             shutdown_timeout=stop_within_s * ANSWERING_SHARE,
         )
         self._connections = Connections(
-            max_connections=limit,
-            stuck_s=stuck_s,
-            counters=context.metrics,
+            max_connections=limit, stuck_s=stuck_s, counters=context.metrics
         )
         context.quotas.add_source(self._uses)
         self._tls = tls

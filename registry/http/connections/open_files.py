@@ -40,8 +40,7 @@ def write_limit(limit: Limit) -> None:
 
 
 def raise_limit(
-    read: Callable[[], Limit] = read_limit,
-    write: Callable[[Limit], None] = write_limit,
+    read: Callable[[], Limit] = read_limit, write: Callable[[Limit], None] = write_limit
 ) -> str:
     """Raise the soft limit to the hard one; return why not, or an empty text."""
     try:

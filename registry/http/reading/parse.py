@@ -8,12 +8,7 @@ from collections.abc import Awaitable, Callable
 
 from aiohttp import ClientError, web
 
-from registry.errors import (
-    BodyTimeout,
-    EncodedBody,
-    InvalidJson,
-    MalformedRequest,
-)
+from registry.errors import BodyTimeout, EncodedBody, InvalidJson, MalformedRequest
 from registry.fields import STRING, Field
 from registry.http.problems import body_too_large
 from registry.http.reading.json_body import parse_json

@@ -130,11 +130,7 @@ def _meant(method: str, segments: list[str]) -> str | None:
     if first is None:
         return None
     near = [
-        (
-            route.method != method,
-            abs(len(route.segments) - len(words)),
-            route.request,
-        )
+        (route.method != method, abs(len(route.segments) - len(words)), route.request)
         for route in _ROUTES
         if route.segments[0] == first
     ]
