@@ -96,7 +96,10 @@ class SystemResolver(ThreadedResolver):
 
     def __init__(self) -> None:
         super().__init__()
-        self._threads = Lookups()
+        # A blocking client's loop has such threads already, and pauses them for a fork.
+        # Under gevent ours would be greenlets, which uvloop never lets run.
+        uses_base_class = has_lookups(asyncio.get_running_loop()) or are_threads_green()
+        self._threads = None if uses_base_class else Lookups()
 
     async def resolve(
         self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
@@ -104,9 +107,7 @@ class SystemResolver(ThreadedResolver):
         """Return the host's addresses. Raises OSError."""
         loop = asyncio.get_running_loop()
         try:
-            # A blocking client's loop has such threads already, and pauses them for a
-            # fork. Under gevent ours would be greenlets, which uvloop never lets run.
-            if has_lookups(loop) or are_threads_green():
+            if self._threads is None:
                 return await super().resolve(host, port, family)
             return await loop.run_in_executor(self._threads, _find, host, port, family)
         except UnicodeError:  # A part of the name is empty, or too long.

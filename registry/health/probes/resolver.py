@@ -13,6 +13,7 @@ passed them. There is no second look-up that could return another one.
 
 import asyncio
 import math
+import os
 import socket
 import time
 from collections import OrderedDict, deque
@@ -193,8 +194,10 @@ class Resolver:
         self._needs_new_channel, self._renewed_s = False, self._now_s()
         self._usable_until_s = self._renewed_s + MAX_KEPT_S
         try:
+            # If c-ares cannot open resolv.conf, it silently asks 127.0.0.1 instead.
+            os.close(os.open(os.devnull, os.O_RDONLY))
             former, self._dns = self._dns, self._new_channel()
-        except pycares.AresError:
+        except (OSError, pycares.AresError):
             return  # No descriptor is left, for example: the TTL counts then.
         self._former_channels.append(former)
         most = 1 if are_former_idle else math.ceil(LOOKUP_LIMIT_S / RENEW_EVERY_S)

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import resource
 import subprocess
 import sys
 
@@ -72,6 +73,20 @@ async def test_a_moved_name_is_found_after_a_minute_whatever_its_ttl() -> None:
 
         assert len(found._former_channels) <= 1  # Each has a thread and its answers.
         await found.close()
+
+
+async def test_channel_is_not_replaced_while_no_descriptor_is_left() -> None:
+    found = Resolver(OPEN)
+    channel, found._needs_new_channel = found._dns, True
+    limits = resource.getrlimit(resource.RLIMIT_NOFILE)
+    resource.setrlimit(resource.RLIMIT_NOFILE, (0, limits[1]))
+    try:
+        await found._renew_channel()
+    finally:
+        resource.setrlimit(resource.RLIMIT_NOFILE, limits)
+
+    assert found._dns is channel  # A new one would not know the name servers.
+    await found.close()
 
 
 async def test_network_rules_apply_at_every_use() -> None:
