@@ -13,6 +13,7 @@ from bench.fakes.catalog import AgreedMachine
 from cluster.config import ClusterConfig
 from cluster.describe import before_start
 from cluster.status import ClusterView, MemberView, Role
+from cluster.upgrade import NONE_YET
 from registry.catalog.commands import Renew
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.lease_clients import CANARY, REQUEST_S, LeaseWorkload
@@ -119,3 +120,28 @@ async def test_ready_means_near_the_leader() -> None:
     assert judge.violation is None
     judge.on_status(1, _view("c", applied_index=199))
     assert "c is ready at 199" in str(judge.violation)
+
+
+@pytest.mark.parametrize(
+    ("schema", "age_s", "is_right"),
+    [
+        (NONE_YET, 3.0, True),
+        (NONE_YET, 0.0, False),
+        (NONE_YET, 2.2, False),
+        (NONE_YET + 1, 3.0, False),
+    ],
+)
+@virtually
+async def test_leader_is_lost_during_the_wait_for_the_first_schema(
+    schema: int, age_s: float, is_right: bool
+) -> None:
+    judge = _judge()
+    judge.on_status(1, _view("a", role=Role.LEADER, applied_index=12))
+    await asyncio.sleep(0.5)
+    judge.on_status(1, _view("a", role=Role.LEADER, applied_index=30))
+    await asyncio.sleep(2.5)
+
+    ready = _view("b", applied_index=12, written_schema=schema, contact_age_s=age_s)
+    judge.on_status(1, ready)
+
+    assert judge.violation is None if is_right else "ready at 12" in judge.violation

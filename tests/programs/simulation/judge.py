@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from cluster.config import Timing
 from cluster.state_machine import Applied
 from cluster.status import ClusterView, Role
+from cluster.upgrade import NONE_YET
 from registry.replication.readiness import answer_age_ms
 from tests.programs.simulation.removals import Removals
 from tests.programs.simulation.timeline import Timeline
@@ -245,12 +246,19 @@ class Judge:
             )
 
     def _check_near(self, now: ClusterView) -> None:
-        """A replica that becomes ready has what its leader had a moment ago (I10)."""
-        index = self._leader_index(now.term, ago_s=self.near_s)
+        """A replica that becomes ready has what its leader had a moment ago (I10).
+
+        In a new cluster it catches up, and then waits for the first schema. If it loses
+        its leader meanwhile, it may be as old as its answers say.
+        """
+        ago_s = self.near_s
+        if now.written_schema == NONE_YET:
+            ago_s = max(ago_s, (answer_age_ms(now) or 0) / 1000)
+        index = self._leader_index(now.term, ago_s=ago_s)
         if self.compares_lives and now.applied_index < index:
             self.violated(
                 f"{now.node_id} is ready at {now.applied_index}, but its leader was at "
-                f"{index} more than {self.near_s:g} s ago"
+                f"{index} more than {ago_s:g} s ago"
             )
 
     def _check_age(self, now: ClusterView) -> None:
