@@ -88,6 +88,7 @@ def test_a_hanging_sink_blocks_nothing_and_loses_no_line(tmp_path: Path) -> None
     wait_until(lambda: len(sink.table) == 1_010, "the lines of the first")
     successor.stop(WITHIN_S)
     stuck.may_go_on.set()
+    shipper.stop(WITHIN_S)  # Otherwise its thread would log during a later test.
     assert sink.numbers == list(range(1_010))
 
 
@@ -119,14 +120,16 @@ def test_a_shipper_that_never_started_can_stop(tmp_path: Path) -> None:
 
 
 async def test_make_safe_writes_all_lines_to_the_disk(tmp_path: Path) -> None:
-    shipper = shipper_to(StuckSink(), tmp_path)
+    stuck = StuckSink()
+    shipper = shipper_to(stuck, tmp_path)
     shipper.start()
     put(shipper, 0, 100)
 
     assert await shipper.make_safe()
     size = sum(file.stat().st_size for file in (tmp_path / "spool").glob("*.log"))
     assert size > 100 * 100
-    shipper.stop(0.0)
+    stuck.may_go_on.set()
+    shipper.stop(WITHIN_S)
 
 
 @pytest.mark.slow
