@@ -1,10 +1,8 @@
 """Resolves host names with the system's resolver, in threads of our own.
 
-aiohttp prefers aiodns if that is installed. We avoid it for three reasons:
+``registry.outbound.resolver`` says why we avoid aiodns. A client has two more reasons:
 
-- It keeps an address for its TTL, which is ten minutes in Docker. For that long, a
-  client would miss a replica that has restarted with another address.
-- Its threads cannot be paused for a fork.
+- aiodns's threads cannot be paused for a fork.
 - It blocks the whole process if gevent patches threads after its import.
 """
 
@@ -17,10 +15,10 @@ from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, TypeVar
 
-from aiohttp import ThreadedResolver
 from aiohttp.abc import ResolveResult
 
 from registry.client.private_apis.greenlets import are_threads_green
+from registry.outbound.resolver import HostResolver, result
 
 T = TypeVar("T")
 
@@ -87,7 +85,7 @@ class Lookups(ThreadPoolExecutor):
             thread.join(max(0.0, until_s - time.monotonic()))
 
 
-class SystemResolver(ThreadedResolver):
+class SystemResolver(HostResolver):
     """A resolver for aiohttp's connectors. Create it on the loop that will use it.
 
     Its base class shares the loop's few threads. There, look-ups that hang for dead
@@ -101,31 +99,20 @@ class SystemResolver(ThreadedResolver):
         uses_base_class = has_lookups(asyncio.get_running_loop()) or are_threads_green()
         self._threads = None if uses_base_class else Lookups()
 
-    async def resolve(
-        self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
+    async def _ask_system(
+        self, host: str, port: int, family: socket.AddressFamily
     ) -> list[ResolveResult]:
-        """Return the host's addresses. Raises OSError."""
+        if self._threads is None:
+            return await super()._ask_system(host, port, family)
         loop = asyncio.get_running_loop()
-        try:
-            if self._threads is None:
-                return await super().resolve(host, port, family)
-            return await loop.run_in_executor(self._threads, _find, host, port, family)
-        except UnicodeError:  # A part of the name is empty, or too long.
-            raise socket.gaierror(socket.EAI_NONAME, "it is not a valid name") from None
+        return await loop.run_in_executor(self._threads, _find, host, port, family)
 
 
 def _find(name: str, port: int, wanted: int) -> list[ResolveResult]:
     flags = socket.AI_ADDRCONFIG
     found = socket.getaddrinfo(name, port, wanted, socket.SOCK_STREAM, 0, flags)
     return [
-        ResolveResult(
-            hostname=name,
-            # A link-local IPv6 address needs its interface, which is the last item.
-            host=f"{host}%{rest[-1]}" if rest and rest[-1] else str(host),
-            port=port,
-            family=family,
-            proto=proto,
-            flags=socket.AI_NUMERICHOST,
-        )
-        for family, _, proto, _, (host, _, *rest) in found
+        # A link-local IPv6 address needs its interface, which is the last item.
+        result(name, f"{host}%{rest[-1]}" if rest and rest[-1] else str(host), port)
+        for *_, (host, _, *rest) in found
     ]

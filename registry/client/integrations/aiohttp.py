@@ -39,6 +39,7 @@ from registry.client.integrations.target import (
 )
 from registry.client.private_apis import uvloop_repair
 from registry.client.private_apis.aiohttp_calls import session_for_calls, watch_body
+from registry.outbound.resolver import HostResolver
 
 _T = TypeVar("_T", aiohttp.ClientResponse, aiohttp.ClientWebSocketResponse)
 
@@ -73,8 +74,7 @@ class ServiceSession:
             # aiohttp would add quotes to some cookie values. Turn that off, also for
             # URLs that name no service, so that cookies go back as they were received.
             jar = aiohttp.CookieJar(quote_cookie=False)
-            # Not aiodns, which would keep an instance's old address: see ``lookups``.
-            connector = aiohttp.TCPConnector(resolver=aiohttp.ThreadedResolver())
+            connector = aiohttp.TCPConnector(resolver=HostResolver())
             session = aiohttp.ClientSession(connector=connector, cookie_jar=jar)
         uvloop_repair.repair(session.connector)
         if TRACE not in session.trace_configs:

@@ -26,6 +26,7 @@ import orjson
 
 from registry.outbound import client_tls
 from registry.outbound.bounded_body import read_bounded
+from registry.outbound.resolver import HostResolver
 from registry.telemetry.sinks import odata_batch
 from registry.telemetry.sinks.entry import LogEntry
 from registry.telemetry.sinks.odata_batch import JSON
@@ -230,8 +231,7 @@ class ODataSink:
     def _open(self) -> aiohttp.ClientSession:
         has_tls = self._root.startswith("https:")
         trusted = client_tls.verifying(self._target.tls_ca_file)
-        # The default, aiodns, would keep an old address for up to an hour.
-        resolver = aiohttp.ThreadedResolver()
+        resolver = HostResolver()
         return aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(limit=1, ssl=trusted, resolver=resolver),
             headers={

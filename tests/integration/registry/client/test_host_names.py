@@ -23,6 +23,7 @@ from registry.client.asking.reasons import UNKNOWN_HOST, reason
 from registry.client.asking.transport import FAILURES, HttpTransport
 from registry.client.integrations.aiohttp import ServiceSession
 from registry.client.lookups import SystemResolver
+from registry.outbound.resolver import HostResolver
 from tests.support.until import until
 
 pytestmark = pytest.mark.parametrize("run", [asyncio.run, uvloop.run])
@@ -85,10 +86,26 @@ def test_client_sees_what_the_system_now_says_of_a_name(run, names, monkeypatch)
         async with connected() as ask:
             names.address = LOOPBACK
             assert await ask("a.localhost") == 200
-            names.address = None
+            names.address = "::1"
             await asyncio.sleep(0.01)  # So that a coarse clock sees the expiry.
-            with pytest.raises(aiohttp.ClientConnectorDNSError):
+            with pytest.raises(aiohttp.ClientConnectorError):
                 await ask("a.localhost")
+
+    run(main())
+
+
+def test_names_under_localhost_need_no_hosts_file(run, monkeypatch):
+    def find_nothing(*_, **__):
+        raise socket.gaierror(socket.EAI_AGAIN, "no name server answers")
+
+    async def main():
+        async with connected() as ask:
+            monkeypatch.setattr(socket, "getaddrinfo", find_nothing)
+            for name in ("localhost", "LocalHost.", "registry.shop.localhost"):
+                assert await ask(name) == 200
+            for name in ("notlocalhost", "localhost.invalid"):
+                with pytest.raises(aiohttp.ClientConnectorDNSError):
+                    await ask(name)
 
     run(main())
 
@@ -143,6 +160,6 @@ def test_own_session_of_the_integration_does_without_aiodns(run):
             ServiceSession(registry) as session,
         ):
             resolver = session._others.connector._resolver
-            assert isinstance(resolver, aiohttp.ThreadedResolver)
+            assert isinstance(resolver, HostResolver)
 
     run(main())

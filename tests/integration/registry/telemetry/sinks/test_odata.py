@@ -3,11 +3,14 @@
 It runs with its limits on bodies and batches, basic authentication and CSRF tokens.
 """
 
+import socket
 import time
 from collections.abc import Iterator
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
+from yarl import URL
 
 from registry.telemetry.sinks.backlog import Backlog
 from registry.telemetry.sinks.delivery import DEAD_LETTERS_FILE, DeadLetters, Delivery
@@ -179,3 +182,16 @@ def test_a_wrong_password_is_reported_but_not_shown(cap: CapServer) -> None:
 
     assert refusal.value.needs_operator
     assert "wrong-word" not in repr(refusal.value)
+
+
+def test_name_under_localhost_needs_no_hosts_file(
+    cap: CapServer, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    system = Mock(side_effect=socket.gaierror(socket.EAI_NONAME, "unknown"))
+    monkeypatch.setattr(socket, "getaddrinfo", system)
+    url = str(URL(cap.url()).with_host("logs.localhost"))
+
+    with closing(ODataSink(Destination(url, USER, PASSWORD))) as sink:
+        sink.check()
+
+    assert system.call_args.args[0] == "logs.localhost"
