@@ -20,11 +20,7 @@ from cluster.transport.handshake import Established, Initiator, Responder
 from cluster.transport.reasons import HandshakeFailed, Reason
 from cluster.transport.settings import LinkLimits
 from cluster.transport.tls import peer_names
-from cluster.transport.verdicts import (
-    explained,
-    refused_certificate,
-    why_refused,
-)
+from cluster.transport.verdicts import explained, refused_certificate, why_refused
 
 Machine = Initiator | Responder
 

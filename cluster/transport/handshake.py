@@ -204,9 +204,7 @@ class Initiator:
         opener: Opener = Plain()
         if self._share is not None and self._key is not None:
             sealer, opener = initiator_keys(
-                self._key,
-                self._share.exchange(head.point),
-                self._offer + head.encode(),
+                self._key, self._share.exchange(head.point), self._offer + head.encode()
             )
         self._ends = sealer, opener
         self._party.check_hello(self._peer, _opened(opener, sealed_hello), sealer)

@@ -201,9 +201,7 @@ class Trials:
         try:
             async with asyncio.timeout(self._limits.handshake_s):
                 reader, writer = await asyncio.open_connection(
-                    *address,
-                    ssl=way.context,
-                    server_hostname="" if is_tls else None,
+                    *address, ssl=way.context, server_hostname="" if is_tls else None
                 )
                 tls = writer.get_extra_info("ssl_object")
                 names = peer_names(tls.getpeercert(True)) if is_tls else frozenset()

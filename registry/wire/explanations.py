@@ -8,11 +8,7 @@ from registry.catalog.causes.cause_kinds import CauseKind
 from registry.model import Status
 from registry.names.addresses import AppProtocol
 from registry.wire.findings import Finding
-from registry.wire.instances import (
-    Drain,
-    Explained,
-    Registered,
-)
+from registry.wire.instances import Drain, Explained, Registered
 from registry.wire.machines import Machine
 from registry.wire.reading import Essential
 from registry.wire.states import ServiceHealth

@@ -275,10 +275,7 @@ class PendingOutcomes:
     """
 
     def __init__(
-        self,
-        *,
-        max_instances: int = MAX_INSTANCES,
-        max_tallies: int = MAX_TALLIES,
+        self, *, max_instances: int = MAX_INSTANCES, max_tallies: int = MAX_TALLIES
     ) -> None:
         self._max_instances = max_instances
         self._max_tallies = max_tallies

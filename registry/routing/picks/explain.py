@@ -43,9 +43,7 @@ IN_WORDS = {
 
 
 def candidacies(
-    choice: Choice,
-    excluded: Collection[str],
-    is_skipped: Callable[[Key], bool],
+    choice: Choice, excluded: Collection[str], is_skipped: Callable[[Key], bool]
 ) -> tuple[Candidacy, ...]:
     """Say for each instance whether it could have been picked, and if not, why.
 
