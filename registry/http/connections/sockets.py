@@ -17,6 +17,8 @@ _BYTES_ACKED = slice(120, 128)
 # The same for tcpi_retransmits with tcpi_probes, and for tcpi_last_ack_recv.
 _RETRANSMITS_AND_PROBES, _LAST_ACK_MS = slice(2, 4), slice(56, 60)
 _SO_BUF_LOCK, _RCVBUF_LOCK = 72, 2
+# A Python that was built for old kernels, such as conda's, lacks this name of Linux.
+_NOTSENT_LOWAT: int = getattr(socket, "TCP_NOTSENT_LOWAT", 25)
 DEAD_AFTER_MS = 45_000
 # A host that dies does not close its connections, so its watches would count as callers
 # for many minutes. With these options the system ends idle ones after 45 s of silence.
@@ -80,7 +82,7 @@ def limit_unsent(transport: asyncio.BaseTransport, most_bytes: int) -> None:
     """Keep the kernel's buffer short, so that writes show a slow reader's progress."""
     own = transport.get_extra_info("socket")
     with suppress(AttributeError, OSError, ValueError):
-        own.setsockopt(socket.IPPROTO_TCP, socket.TCP_NOTSENT_LOWAT, most_bytes)
+        own.setsockopt(socket.IPPROTO_TCP, _NOTSENT_LOWAT, most_bytes)
 
 
 def freeze_receive_buffer(own: socket.socket, *, is_frozen: bool) -> None:
