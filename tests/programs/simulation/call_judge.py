@@ -24,6 +24,7 @@ from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code, Outcome
 from registry.catalog.policies.policy import BreakerMode, BreakerSettings
 from registry.model import BreakerState, ServiceName, Status
+from registry.routing.outcomes.counting import fails
 from registry.routing.picks.permit_exchange import is_transfer
 from tests.programs.simulation.call_flights import Flights
 from tests.programs.simulation.judge import Judge
@@ -79,6 +80,9 @@ class CallJudge(LeaseJudge):
         self._mirrors: dict[Key, Mirror] = {}
         # The instances for which a failed or slow call was reported.
         self._troubled: set[Key] = set()
+        # When the log last got a failure of an instance, and a replica's counts for it.
+        self._failed_s: dict[Key, float] = {}
+        self._sent_s: dict[tuple[str, Key], float] = {}
         # Each with the time at which the next one replaced it; inf: it stands.
         self._policies: dict[ServiceName, list[tuple[float, BreakerSettings]]] = {}
 
@@ -105,7 +109,9 @@ class CallJudge(LeaseJudge):
             case Deregister() | Register() | Respell():
                 self._forget_gone(machine)
             case Outcomes():
-                self.written.append((self._now_s(), f"{decision.node_id}: {command}"))
+                if not self._has_only_first_successes(command):
+                    what = f"{decision.node_id}: {command}"
+                    self.written.append((self._now_s(), what))
                 self._heard(command)
 
     # -- what it remembers
@@ -139,12 +145,27 @@ class CallJudge(LeaseJudge):
         known = self._policies.get(name, [(float("inf"), BreakerSettings())])
         return [settings for until_s, settings in known if until_s >= since_s]
 
+    def _has_only_first_successes(self, command: Outcomes) -> bool:
+        """A replica sends its first success after a failure, however late that comes.
+
+        A success that follows the failure closely in the log may have come before it.
+        """
+        return not command.picks and all(
+            not fails(item.counts)
+            and (failed_s := self._failed_s.get(item.key)) is not None
+            and self._sent_s.get((command.replica, item.key), 0) < failed_s + LATELY_S
+            for item in command.items
+        )
+
     def _heard(self, command: Outcomes) -> None:
         for item in command.items:
             self._judge.counts["permits passed on"] += (
                 item.counts.expired if is_transfer(item) else 0
             )
             self.flights.heard(item)
+            self._sent_s[command.replica, item.key] = self._now_s()
+            if fails(item.counts):
+                self._failed_s[item.key] = self._now_s()
             mirror = self._mirror(item.key)
             if (
                 bad := item.counts.errors
