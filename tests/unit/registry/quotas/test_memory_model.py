@@ -1,5 +1,6 @@
 """The estimate against what Python allocates. The soaks measure real replicas."""
 
+import gc
 import tracemalloc
 
 import msgspec
@@ -63,6 +64,8 @@ def test_the_estimate_covers_the_state_without_wasting_memory(kind):
     machine.agreed(SCHEMA)
     encoded = [msgspec.msgpack.encode(COMMANDS[kind](n)) for n in range(COUNT)]
 
+    # This empties Python's free lists. tracemalloc misses objects that come from them.
+    gc.collect()
     tracemalloc.start()
     for index, command in enumerate(encoded, 1):
         apply_one(machine, index << 8, command)
