@@ -37,8 +37,9 @@ def fastest_write_s(bed: Bed, node_id: str) -> float:
     took_s = []
     for _ in range(4):
         began_s = time.monotonic()
-        assert write(bed, node_id).status == 200
+        reply = write(bed, node_id)
         took_s.append(time.monotonic() - began_s)
+        assert reply.status == 200, (took_s, reply.status, reply.body)
     return min(took_s)
 
 

@@ -30,7 +30,7 @@ static const off_t END = INT64_MAX;
 
 struct control {
   int64_t clock_ns;    /* added to the wall clock */
-  int64_t sync_ns;     /* each sync takes so much longer */
+  int64_t sync_ns;     /* how long each sync takes, if not 0 */
   int64_t write_errno; /* of each write and allocation, if not 0 */
   int64_t sync_errno;  /* of each sync, if not 0 */
 };

@@ -142,8 +142,16 @@ static void copy_sparse(int in, int out, off_t from, off_t to) {
   }
 }
 
-static void pause_for(const struct timespec *slow) {
-  if (slow->tv_sec || slow->tv_nsec) nanosleep(slow, NULL);
+static int pause_for(const struct timespec *slow) {
+  if (!slow->tv_sec && !slow->tv_nsec) return 0;
+  nanosleep(slow, NULL);
+  return 1;
+}
+
+/* A slow sync leaves the real disk out. Other programs can delay that disk by seconds,
+   and the test would then get a much slower disk than it has asked for. */
+static int sync_or_pause(int fd, int (*sync)(int), const struct timespec *slow) {
+  return pause_for(slow) ? 0 : sync(fd);
 }
 
 /* Take what has changed since the last sync began; from now on that counts as clean. */
@@ -191,8 +199,7 @@ static int sync_content(struct file *file, int fd, int (*sync)(int),
   hold();
   take(file, &taken);
   release();
-  pause_for(slow);
-  int result = sync(fd), error = errno;
+  int result = sync_or_pause(fd, sync, slow), error = errno;
   hold();
   /* What syncs that began before it have taken was written before it, too. */
   for (struct taken *of = file->taken; !result && of; of = of->next) {
@@ -259,8 +266,7 @@ static int sync_names(int fd, int (*sync)(int), const struct timespec *slow) {
   list_names(names);
   release();
   need(!fclose(names), "names");
-  pause_for(slow);
-  int result = sync(fd), error = errno;
+  int result = sync_or_pause(fd, sync, slow), error = errno;
   hold();
   if (!result && turn > kept) { /* else one that began later has kept its own */
     keep_names(list);
