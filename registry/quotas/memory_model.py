@@ -7,7 +7,7 @@ numbers are measured on a leader, and rounded up; see "Method" in
 docs/operations/sizing.md.
 
 Records of the past do not count in the quota, as no client can remove them. They may
-use what the state leaves of it, and ``leases.trimming`` ends them beyond that.
+use most of what the state leaves, and ``leases.trimming`` ends them beyond that.
 """
 
 from registry.catalog import past
@@ -123,5 +123,12 @@ def past_bytes(catalog: Catalog) -> dict[Past, int]:
 
 
 def room_for_past_bytes(quota: int, used_bytes: int) -> int:
-    """Return what the past may take beside a state of ``used_bytes``."""
-    return max(quota - used_bytes, int(LEAST_PAST_SHARE * quota))
+    """Return what the past may take beside a state of ``used_bytes``.
+
+    A tenth stays free, because records that are replaced all the time leave gaps. With
+    the whole quota, the past alone could make a replica report ``memory_low``.
+
+    >>> [room_for_past_bytes(240, used) for used in (0, 140, 240)]
+    [216, 90, 20]
+    """
+    return max((quota - used_bytes) * 9 // 10, int(LEAST_PAST_SHARE * quota))
