@@ -26,7 +26,7 @@ from registry.catalog.commands import (
 from registry.catalog.instances.merging import canonical
 from registry.catalog.machine import CatalogMachine
 from registry.catalog.outcomes import Code, Outcome
-from registry.model import ServiceId, Status
+from registry.model import CheckState, ServiceId, Status
 from registry.names.addresses import canonical_host
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.services import SimService
@@ -63,6 +63,8 @@ class Claim:
     proof_able_s: float
     # When its last heartbeat was in the log.
     heartbeat_s: float = -1e9
+    # The last status that its checks gave it is unhealthy.
+    is_unhealthy: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -223,8 +225,12 @@ class LeaseJudge:
         if command.status is Status.HEALTHY:
             self._renewed(command.service_id, revived=False)
         elif command.status is Status.UNHEALTHY:
-            self._condemned(claim.key, command, decision)
+            # One of several checks passes again, and another one is still to follow.
+            states = {finding.state for finding in command.findings}
+            if not (claim.is_unhealthy and states == {CheckState.PASSING}):
+                self._condemned(claim.key, command, decision)
             self._demand_silence(claim, decision)
+        claim.is_unhealthy = command.status is Status.UNHEALTHY
 
     def _demand_silence(self, claim: Claim, decision: Decision) -> None:
         """A lenient check delists no instance that sends heartbeats."""
