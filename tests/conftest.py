@@ -100,8 +100,8 @@ def _quick_starts(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
         # The client's environment of `make test-lowest` cannot import it.
         if replica := sys.modules.get("bench.launchers.replica"):
             patch.setattr(replica.ReplicaProcess, "is_forked", True)
-        if native := sys.modules.get("registry.protocols.native.frontend"):
-            patch.setattr(native, "Console", cache(native.Console))
+        if console := sys.modules.get("registry.protocols.native.endpoints.console"):
+            patch.setattr(console, "Console", cache(console.Console))
         if authorities := ssl.create_default_context().get_ca_certs(binary_form=True):
             file = tmp_path_factory.mktemp("system") / "authority.pem"
             file.write_text(ssl.DER_cert_to_PEM_cert(authorities[0]))

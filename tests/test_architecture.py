@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from registry.protocols.native.openapi.operations import OPERATIONS
+from registry.protocols.native.api import ENDPOINTS
 from registry.wire.locks import Lock
 from tests.support import (
     cause_rules,
@@ -70,8 +70,7 @@ def test_the_console_decides_nothing_by_the_text_of_a_cause() -> None:
 
 
 def test_every_answer_has_a_wire_type() -> None:
-    operations = [one for group in OPERATIONS.values() for one in group.values()]
-    answers = tuple((one.answer, *one.others.values()) for one in operations)
+    answers = tuple((one.answer, *one.others.values()) for one in ENDPOINTS.values())
 
     assert len(answers) > 50
     assert wire_rules.types_outside_wire(answers) == []

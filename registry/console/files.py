@@ -12,7 +12,6 @@ from pathlib import PurePath
 
 import orjson
 from aiohttp import web
-from aiohttp.typedefs import Handler
 
 from registry.catalog.causes.cause_texts import BEFORE
 from registry.catalog.causes.cause_wording import IN_THE_PAST, REWORDINGS
@@ -80,11 +79,7 @@ class Console:
             filled = script.replace(_VALUES_PLACEHOLDER, orjson.dumps(values))
             self._files[path] = filled, kind
 
-    def handlers(self) -> dict[str, Handler]:
-        """Return the handler of each operation."""
-        return {f"GET {path}": self.file for path in (*FILES, "/page/{file}")}
-
-    async def file(self, request: web.Request) -> web.Response:
+    def file(self, request: web.Request) -> web.Response:
         """Return one of the files."""
         found = self._files.get(request.path)
         if found is None:

@@ -3,8 +3,8 @@
 import re
 
 from registry.errors import RegistryError
-from registry.protocols.native.openapi.operations import OPERATIONS
-from registry.protocols.native.openapi.problems import leaves
+from registry.protocols.native.api import ENDPOINTS
+from registry.protocols.native.problems import leaves
 from tests.support.pages import TOP
 
 BY_HTTP = ("4xx", "bad_request", False)
@@ -46,9 +46,7 @@ def test_the_page_names_every_path() -> None:
     text = (TOP / "docs/reference/http-api.md").read_text()
     named = set(re.findall(r"`(?:[A-Z]+ )?(/[^`?]*)", text))
     paths = {
-        request.split()[1].replace("{service_name}", "{name}")
-        for requests in OPERATIONS.values()
-        for request in requests
+        request.split()[1].replace("{service_name}", "{name}") for request in ENDPOINTS
     }
 
     assert paths - named == {"/page.css", "/page.js", "/stream.js", "/page/{file}"}

@@ -105,7 +105,7 @@ from registry.protocols.native.messages import (
     route_options,
     service_lists,
 )
-from registry.protocols.native.openapi.problems import leaves
+from registry.protocols.native.problems import leaves
 from registry.protocols.native.stream import catch_up, event_source
 from registry.protocols.registrations import shared_annotations
 from registry.protocols.xds import (

@@ -4,7 +4,7 @@ import pytest
 
 from registry.advice import ADVICE
 from registry.commands.get_started.manual.pages import CODE_BLOCK, Page
-from registry.protocols.native.openapi.document import document
+from registry.protocols.native.api import description
 from tests.docs.manual import PAGES
 from tests.support.pages import TOP
 from tests.support.version_notes import VERSION_NOTE
@@ -54,7 +54,7 @@ def test_only_advice_about_an_upgrade_speaks_of_versions() -> None:
 
 
 def test_the_schemas_of_the_api_describe_only_the_present_version() -> None:
-    schemas = document()["components"]["schemas"]
+    schemas = description()["components"]["schemas"]
 
     assert [name for name in schemas if VERSION_NOTE.search(str(schemas[name]))] == []
 

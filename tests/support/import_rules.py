@@ -65,8 +65,10 @@ INNER_ROOMS = {
     "registry.protocols.native": (
         ("frontend",),
         ("hints",),
+        ("api",),
         ("openapi", "stream"),
-        ("endpoints", "rules"),
+        ("endpoints",),
+        ("problems", "rules"),
         ("messages",),
     ),
 }

@@ -1,5 +1,6 @@
 """The parts that an HTTP server over the use cases needs."""
 
+import dataclasses
 from collections.abc import Sequence
 from typing import Any
 
@@ -11,15 +12,15 @@ from registry.config.settings import Config
 from registry.http.access.gate import Gate
 from registry.http.access.rules import OPEN
 from registry.http.app import create_app
+from registry.http.connections.request_queue import Priority
 from registry.http.guard import Guard, user_of
-from registry.http.mounts import Mount, Mounts, Route
+from registry.http.mounts import Mount, Mounts
 from registry.http.problems import error_response
 from registry.http.server import ApiServer
 from registry.protocols.frontend import Context, Frontend
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.native.endpoints import Endpoints
 from registry.protocols.native.frontend import NativeFrontend
-from registry.protocols.native.rules import WITHOUT_HEAD
 from registry.service_states.charts.last_hour import LastHour
 from registry.traffic.meter import TrafficMeter
 from tests.support.api.use_cases import UseCases
@@ -94,11 +95,9 @@ class Api:
 def app_of(context: Context, *groups: Endpoints) -> web.Application:
     """Return an application with only these handlers, without hints and fast path."""
     routes = [
-        Route(
-            *operation.split(), handler, OPEN, allows_head=operation not in WITHOUT_HEAD
-        )
+        dataclasses.replace(route, rule=OPEN, priority=Priority.FIRST, is_fast=False)
         for group in groups
-        for operation, handler in group.handlers().items()
+        for route in group.routes()
     ]
     mount = Mount("", routes, lambda _: None, error_response)
     app = create_app(context, Mounts([mount]), Guard(context))

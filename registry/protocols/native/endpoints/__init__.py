@@ -1,32 +1,77 @@
 """One file for each group of routes."""
 
-from collections.abc import Callable
-from typing import TypeVar
+from collections.abc import Iterator, Mapping
+from dataclasses import KW_ONLY, dataclass, field
+from types import GenericAlias
+from typing import ClassVar, TypeVar
 
-from aiohttp.typedefs import Handler
-
+from registry.fields import Schema, Table
+from registry.http.access.rules import OPEN, Rule
+from registry.http.connections.request_queue import Priority
 from registry.http.guard import full_id
+from registry.http.mounts import Route
 from registry.http.request import Request
 from registry.model import ServiceId
 from registry.protocols.frontend import Context
 from registry.protocols.native.messages import parameters
+from registry.protocols.native.problems import Problems
+from registry.protocols.native.rules import METRICS
 from registry.syncs.linked import refuse_copy
 
 Method = TypeVar("Method")
 
+# The name of the policy's schema, which is both a body and an answer.
+POLICY = "Policy"
+# A type, or several possible ones. A string is a content type, or POLICY.
+Content = type | GenericAlias | str | tuple[type, ...]
 
-def handles(operation: str) -> Callable[[Method], Method]:
-    """Make a method of ``Endpoints`` the handler of, say, ``GET /services``."""
 
-    def mark(method: Method) -> Method:
-        vars(method)["operation"] = operation
-        return method
+@dataclass(frozen=True, slots=True)
+class Endpoint:
+    """Declares one route, as the decorator of its handler in ``Endpoints``.
 
-    return mark
+    The router, the guard, the hints and the OpenAPI document all read this declaration.
+    """
+
+    # The method and the path, such as ``GET /services``.
+    operation: str
+    about: str
+    _: KW_ONLY
+    # Who may use it. If the rule names no services, the handler must check them.
+    rule: Rule
+    # How long it waits under overload.
+    priority: Priority = Priority.FIRST
+    # True if plain requests need no aiohttp. The answer must not be a stream.
+    is_fast: bool = False
+    # False for a GET whose HEAD would use up a pick, or never end.
+    allows_head: bool = True
+    # Options and headers. Parameters in the path are found by their names.
+    takes: Table = ()
+    body: Schema | str | None = None
+    is_body_needed: bool = True
+    # An example of the body.
+    example: Mapping[str, object] = field(default_factory=dict)
+    answer: Content
+    status: int = 200
+    # Headers that only this answer has.
+    headers: tuple[str, ...] = ()
+    # Answers with an error status that are not problem documents.
+    others: Mapping[int, type] = field(default_factory=dict)
+    # Errors, besides those of every path.
+    refused: Problems = ()
+    # The document shows it after this operation of another group, instead of its own.
+    after: str = ""
+
+    def __call__(self, handler: Method) -> Method:
+        vars(handler).setdefault("endpoints", []).insert(0, self)
+        return handler
 
 
 class Endpoints:
     """A group of handlers. A handler parses, calls a use case, and renders."""
+
+    # The heading in the OpenAPI document.
+    subject: ClassVar[str]
 
     def __init__(self, context: Context) -> None:
         self._context = context
@@ -44,10 +89,20 @@ class Endpoints:
         refuse_copy(self._context.catalog, service_id)
         return parameters.ID.check(service_id)
 
-    def handlers(self) -> dict[str, Handler]:
-        """Return the handlers of this group by their operations."""
-        return {
-            method.operation: getattr(self, name)
-            for name, method in vars(type(self)).items()
-            if hasattr(method, "operation")
-        }
+    @classmethod
+    def declared(cls) -> Iterator[tuple[Endpoint, str]]:
+        """Yield each endpoint with its handler's name, in the order of the source."""
+        for name, handler in vars(cls).items():
+            for endpoint in getattr(handler, "endpoints", ()):
+                yield endpoint, name
+
+    def routes(self) -> Iterator[Route]:
+        """Yield the routes of this group."""
+        has_open_metrics = self._context.config.auth.open_metrics
+        for one, name in self.declared():
+            method, path = one.operation.split()
+            rule = OPEN if one.rule is METRICS and has_open_metrics else one.rule
+            handler = getattr(self, name)
+            yield Route(
+                method, path, handler, rule, one.priority, one.allows_head, one.is_fast
+            )

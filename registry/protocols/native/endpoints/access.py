@@ -1,26 +1,14 @@
-"""`GET /access` tells a client what it may do here.
-
-`GET /access/snapshot` tells the doctor whether snapshots show secrets to more clients
-than those that make backups, and whether backups lack the keys.
-"""
-
-import re
+"""`GET /access` tells a client what it may do here."""
 
 from aiohttp import web
 
-from registry.discovery import reads as discovery
 from registry.http.access.grants import EVERY, PER_KEY, PER_NAME, Right
+from registry.http.access.rules import KNOWN
 from registry.http.answers import struct_response
 from registry.http.guard import grant_of, page_obstacle
-from registry.model import Instance
-from registry.protocols.hidden_values import may_hold_secret
-from registry.protocols.native.endpoints import Endpoints, handles
-from registry.wire.cluster import Access, SnapshotAccess, SnapshotReaders
-from registry.wording.redaction import redact_url
+from registry.protocols.native.endpoints import Endpoint, Endpoints
+from registry.wire.cluster import Access
 
-# A URL in the JSON of an annotation.
-_URL = re.compile(r'"(https?://[^"]*)')
-MAX_EXPOSED = 10
 _ANYONE = (
     Right.REGISTER,
     Right.DISCOVER,
@@ -32,9 +20,13 @@ _ANYONE = (
 
 
 class AccessApi(Endpoints):
-    """Handlers that show the rights of clients."""
+    """The handler that shows a client its permissions."""
 
-    @handles("GET /access")
+    subject = "Running"
+
+    @Endpoint(
+        "GET /access", "What you may do with your token", rule=KNOWN, answer=Access
+    )
     async def access(self, request: web.Request) -> web.Response:
         gate = self._context.gate
         grant = grant_of(request, gate, request.headers.get("Authorization"))
@@ -53,36 +45,3 @@ class AccessApi(Endpoints):
             **patterns,
         )
         return struct_response(access)
-
-    @handles("GET /access/snapshot")
-    async def snapshot(self, request: web.Request) -> web.Response:
-        tokens = self._context.gate.tokens
-        readers: SnapshotReaders
-        if tokens is not None and tokens.has_backup_entry:
-            readers, exposed = "backup", []
-        else:
-            readers = "anyone" if tokens is None else "discover"
-            exposed = await self._services_with_secrets()
-        left_out = len(self._context.keys.store.pairs) if readers == "discover" else 0
-        return struct_response(SnapshotAccess(readers, exposed, left_out))
-
-    async def _services_with_secrets(self) -> list[str]:
-        """Return the first few such services."""
-        found: list[str] = []
-        lane = self._context.pacer.lane("exposed secrets")
-        async for name in lane.paced(self._context.discovery.names()):
-            candidates = self._context.discovery.candidates(name, discovery.EVERY)
-            if any(map(_has_secrets, candidates.instances)):
-                found.append(name)
-                if len(found) == MAX_EXPOSED:
-                    break
-        return found
-
-
-def _has_secrets(instance: Instance) -> bool:
-    """True if a check or a URL has a part that lists leave out."""
-    r = instance.registration
-    checks, own = r.checks, r.check
-    urls = [r.health_endpoint, *(p.path for p in (own, own and own.other) if p)]
-    urls += [url for _, value in r.annotations for url in _URL.findall(value)]
-    return any(redact_url(u) != u for u in urls) or any(map(may_hold_secret, checks))

@@ -7,12 +7,15 @@ import msgspec
 from aiohttp import web
 from msgspec.msgpack import decode, encode
 
+from registry.errors import InvalidField
 from registry.http.access.audit import Kept
 from registry.http.answers import struct_response
+from registry.http.connections.request_queue import Priority
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import options
 from registry.protocols.native.messages.parameters import values
+from registry.protocols.native.rules import READ_ADMIN
 from registry.telemetry.log_format import safe_text, timestamp
 from registry.wire.audit import (
     KINDS,
@@ -46,11 +49,22 @@ class _Part(msgspec.Struct):
 class AuditApi(Endpoints):
     """Answers administrators, and the members that ask for them."""
 
+    subject = "Explaining"
+
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         context.members.answer(TOPIC, self._own_part)
 
-    @handles("GET /audit")
+    @Endpoint(
+        "GET /audit",
+        "Recent changes and refusals at all replicas",
+        rule=READ_ADMIN,
+        priority=Priority.COSTLY,
+        takes=options.AUDIT,
+        answer=AuditList,
+        refused=(InvalidField,),
+        after="GET /history",
+    )
     async def merged(self, request: web.Request) -> web.Response:
         """Needs no leader. Raises InvalidField."""
         context, wanted = self._context, _Wanted(**values(options.AUDIT, request.query))

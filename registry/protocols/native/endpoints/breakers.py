@@ -4,6 +4,7 @@ The instance of an order is looked up in this replica's catalog. So the replica 
 catches up with all acknowledged writes, such as a registration at another replica.
 """
 
+from collections.abc import Iterable
 from dataclasses import replace
 from functools import partial
 
@@ -13,22 +14,51 @@ from msgspec import UNSET
 from registry.catalog.causes.cause_kinds import kind_of
 from registry.catalog.causes.cause_texts import BreakerCause
 from registry.discovery.reads import CONSISTENT
+from registry.errors import (
+    AmbiguousId,
+    BreakerChanged,
+    RemoteInstance,
+    UnknownInstance,
+    UnknownService,
+)
+from registry.http.access.grants import Right
+from registry.http.access.rules import ADMIN, Rule
 from registry.http.answers import INDEX_HEADER, read_headers, struct_response
+from registry.http.connections.request_queue import Priority
+from registry.http.request import Request
 from registry.http.warnings import warn
 from registry.model import Breaker, BreakerState, Instance, ServiceName
 from registry.names.addresses import canonical_host, split_host_port
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native import problems
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import options, orders, parameters
 from registry.protocols.native.messages.permitted import part_headers, part_of
+from registry.protocols.native.rules import listed
 from registry.syncs.linked import refuse_copy
 from registry.wire import routing as wire
 from registry.wire.times import time_of
 
 
+def filtered(request: Request) -> Iterable[str]:
+    """The service in the query; without one: all."""
+    name = options.ONE_SERVICE.read(request.query)
+    return (name,) if name else listed(request)
+
+
 class BreakerApi(Endpoints):
     """Handlers for circuit breakers."""
 
-    @handles("GET /breakers")
+    subject = "Picking"
+
+    @Endpoint(
+        "GET /breakers",
+        "Circuit breakers that are not closed, with their causes",
+        rule=Rule(Right.DISCOVER, filtered),
+        priority=Priority.COSTLY,
+        takes=(*options.BREAKERS, options.PERMITTED, *options.CONSISTENCY),
+        answer=wire.Breakers,
+        refused=problems.READ,
+    )
     async def listed(self, request: web.Request) -> web.Response:
         """By default, list the breakers that are not closed."""
         wanted, consistency = options.breakers_options(request.rel_url)
@@ -43,7 +73,24 @@ class BreakerApi(Endpoints):
         headers = read_headers(answer.index, provenance) | part_headers(part)
         return struct_response(page, headers)
 
-    @handles("POST /breakers/{service_name}/{instance}/{action}")
+    @Endpoint(
+        "POST /breakers/{service_name}/{instance}/{action}",
+        "Force a breaker open or closed, or reset it",
+        rule=ADMIN,
+        body=orders.BREAKER_SCHEMA,
+        is_body_needed=False,
+        example={"reason": "it answers nonsense", "limit_seconds": 600},
+        answer=wire.Breaker,
+        refused=(
+            *problems.WRITE,
+            *problems.BODY,
+            UnknownService,
+            UnknownInstance,
+            AmbiguousId,
+            RemoteInstance,
+            BreakerChanged,
+        ),
+    )
     async def order(self, request: web.Request) -> web.Response:
         name = parameters.NAME.read(request)
         action = parameters.ACTION.read(request)

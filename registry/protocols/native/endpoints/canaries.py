@@ -12,27 +12,59 @@ from registry.canaries.keeper import planner_of
 from registry.canaries.plans import Plan, Planner
 from registry.discovery.nearest import nearest_names
 from registry.discovery.reads import CONSISTENT
-from registry.errors import PolicyChanged, UnknownService
+from registry.errors import (
+    CanaryRefused,
+    MemoryFull,
+    PolicyChanged,
+    TooManyPolicies,
+    UnknownService,
+    UnknownVersion,
+)
 from registry.http.access.grants import Right
 from registry.http.answers import INDEX_HEADER, fast_struct_response
 from registry.http.guard import permit, seen_by, user_of
 from registry.http.warnings import warn
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native import problems
+from registry.protocols.native.endpoints import Endpoint, Endpoints, policy_conditions
 from registry.protocols.native.endpoints.policies import own_name
 from registry.protocols.native.endpoints.policy_conditions import author_of, expected_of
 from registry.protocols.native.endpoints.traffic import traffic_answer
 from registry.protocols.native.messages import orders
+from registry.protocols.native.problems import Problems
+from registry.protocols.native.rules import SET_POLICY
 from registry.routing.policies.policies import NONE, WHATEVER
+from registry.wire.traffic import ServiceTraffic
 from registry.wire.versions import feature_is_off
 
 # How often a step without If-Match is planned again after another change of the policy.
 MAX_TRIES = 3
 
+_CANARY: Problems = (
+    *problems.SET_POLICY,
+    *problems.BODY,
+    UnknownService,
+    UnknownVersion,
+    CanaryRefused,
+    TooManyPolicies,
+    MemoryFull,
+)
+
 
 class CanaryApi(Endpoints):
     """Handlers for the steps of a release."""
 
-    @handles("PUT /services/{service_name}/canary")
+    subject = "Picking"
+
+    @Endpoint(
+        "PUT /services/{service_name}/canary",
+        "Give a version a share of the calls, and the other versions the rest",
+        rule=SET_POLICY,
+        takes=policy_conditions.CONDITIONS,
+        body=orders.CANARY_SHARE_SCHEMA,
+        example={"version": "v2", "pct": 10},
+        answer=ServiceTraffic,
+        refused=_CANARY,
+    )
     async def share(self, request: web.Request) -> web.Response:
         body = await self._body(request)
         version, pct = orders.canary_share(body, partial(warn, request))
@@ -41,13 +73,33 @@ class CanaryApi(Endpoints):
             request, lambda p, ms: p.share(version, pct, ms, counts_old=counts)
         )
 
-    @handles("POST /services/{service_name}/canary/promote")
+    @Endpoint(
+        "POST /services/{service_name}/canary/promote",
+        "Give the canary all calls",
+        rule=SET_POLICY,
+        takes=policy_conditions.CONDITIONS,
+        body=orders.CANARY_END_SCHEMA,
+        is_body_needed=False,
+        example={"version": "v2"},
+        answer=ServiceTraffic,
+        refused=_CANARY,
+    )
     async def promote(self, request: web.Request) -> web.Response:
         body = await self._body(request)
         version = orders.canary_version(body, partial(warn, request))
         return await self._step(request, lambda p, ms: p.promote(version, ms))
 
-    @handles("POST /services/{service_name}/canary/abort")
+    @Endpoint(
+        "POST /services/{service_name}/canary/abort",
+        "Roll the canary back: it gets no more calls",
+        rule=SET_POLICY,
+        takes=policy_conditions.CONDITIONS,
+        body=orders.ROLLBACK_SCHEMA,
+        is_body_needed=False,
+        example={"version": "v2"},
+        answer=ServiceTraffic,
+        refused=_CANARY,
+    )
     async def abort(self, request: web.Request) -> web.Response:
         body = await self._body(request)
         version, unlist = orders.rollback(body, partial(warn, request))

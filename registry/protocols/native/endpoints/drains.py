@@ -10,26 +10,51 @@ from functools import partial
 from aiohttp import web
 
 from registry.discovery.reads import CONSISTENT, Consistency
-from registry.errors import IndexNotReached, NotCaughtUp, NotReplicated
+from registry.errors import (
+    IndexNotReached,
+    InvalidField,
+    NotCaughtUp,
+    NotDrained,
+    NotReplicated,
+    TooManyDrains,
+)
+from registry.http.access.grants import Right
+from registry.http.access.rules import ADMIN, Rule
 from registry.http.answers import INDEX_HEADER, Reply, struct_response
 from registry.http.guard import judged_service, user_of
 from registry.http.warnings import warn
 from registry.locks.state.limits import ELECTION_PREFIX
 from registry.names.remote_names import only_its_link
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native import problems
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import orders, parameters, render
+from registry.protocols.native.problems import Problems
 from registry.registration.drains import Drained, DrainRequest
-from registry.wire.instances import HostWritten
+from registry.wire.instances import HostWritten, Written
 from registry.wire.locks import Lock
 
 # How many services the answer for a host names.
 MAX_NAMED = 100
 
+_DRAIN: Problems = (*problems.WRITE_BY_ID, *problems.BODY, TooManyDrains)
+DRAIN = Rule(Right.REGISTER, is_by_id=True, is_local=True)
+
 
 class DrainingApi(Endpoints):
     """Handlers for drains."""
 
-    @handles("POST /instances/{service_id}/drain")
+    subject = "Draining"
+
+    @Endpoint(
+        "POST /instances/{service_id}/drain",
+        "Take an instance out of the list, even if it registers again",
+        rule=DRAIN,
+        body=orders.DRAIN_SCHEMA,
+        is_body_needed=False,
+        example={"reason": "new disk", "seconds": 3600},
+        answer=Written,
+        refused=_DRAIN,
+    )
     async def drain(self, request: web.Request) -> Reply:
         """The body is optional."""
         service_id = await self._own_id(request)
@@ -54,7 +79,13 @@ class DrainingApi(Endpoints):
             warn(request, f"{text} service there: {others + 1}")
         return render.written(service_id, "draining", index)
 
-    @handles("POST /instances/{service_id}/undrain")
+    @Endpoint(
+        "POST /instances/{service_id}/undrain",
+        "End the drain of an instance",
+        rule=DRAIN,
+        answer=Written,
+        refused=(*problems.WRITE_BY_ID, NotDrained),
+    )
     async def undrain(self, request: web.Request) -> Reply:
         service_id = await self._own_id(request)
         deadline_s = await self._caught_up()
@@ -65,7 +96,16 @@ class DrainingApi(Endpoints):
             warn(request, text)
         return render.written(service_id, "undrained", index)
 
-    @handles("POST /hosts/{host}/drain")
+    @Endpoint(
+        "POST /hosts/{host}/drain",
+        "Drain all present instances on a host",
+        rule=ADMIN,
+        body=orders.DRAIN_SCHEMA,
+        is_body_needed=False,
+        example={"reason": "new kernel"},
+        answer=HostWritten,
+        refused=_DRAIN,
+    )
     async def drain_host(self, request: web.Request) -> web.Response:
         """All instances that are registered there."""
         host = parameters.HOST.read(request)
@@ -80,7 +120,13 @@ class DrainingApi(Endpoints):
                 warn(request, f"an instance at {host} {only_its_link(there)}")
         return await self._done(HostWritten(host, drained=done.count), done, deadline_s)
 
-    @handles("POST /hosts/{host}/undrain")
+    @Endpoint(
+        "POST /hosts/{host}/undrain",
+        "End the drains on a host",
+        rule=ADMIN,
+        answer=HostWritten,
+        refused=(*problems.WRITE, InvalidField),
+    )
     async def undrain_host(self, request: web.Request) -> web.Response:
         host = parameters.HOST.read(request)
         deadline_s = await self._caught_up()

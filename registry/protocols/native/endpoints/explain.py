@@ -20,10 +20,12 @@ from registry.diagnosis.why.explainer import Why
 from registry.diagnosis.why.findings import Explanation
 from registry.diagnosis.why.why_links import link_states
 from registry.discovery.hidden_names import Sees, cause_for, line_for
-from registry.errors import UnknownServiceId
+from registry.errors import AmbiguousId, InvalidField, UnknownServiceId
 from registry.fields import ANY_NAME
 from registry.http.access.grants import EVERY, Right
+from registry.http.access.rules import KNOWN, Rule
 from registry.http.answers import json_response, read_headers, struct_response
+from registry.http.connections.request_queue import Priority
 from registry.http.guard import may, permit, permit_found, seen_by
 from registry.http.problems import problem_response
 from registry.http.warnings import warn
@@ -31,7 +33,8 @@ from registry.leases.check_plan import Plan
 from registry.model import Drain, Instance, Transition
 from registry.names.remote_names import is_among, is_remote
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native import problems
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import datacenters, options, parameters
 from registry.protocols.native.messages.explained import (
     explained,
@@ -41,6 +44,7 @@ from registry.protocols.native.messages.explained import (
 )
 from registry.protocols.native.messages.permitted import part_headers, part_of
 from registry.protocols.native.messages.render import cause_fields, without_secrets
+from registry.protocols.native.rules import ALL, READ, READ_SOME, watched
 from registry.protocols.registrations.checks import lenient_fields
 from registry.protocols.schemes import app_protocol_of, scheme_of
 from registry.replication.readiness import degraded
@@ -57,89 +61,28 @@ MAX_HISTORY = 50
 # The beginning of an IP address. Such a text would also be a valid service name.
 _IP = re.compile(r"\d+\.\d+\.\d+\.\d+|[0-9a-fA-F]*:[0-9a-fA-F:]*:")
 
+READ_ID = Rule(Right.DISCOVER, is_by_id=True)
+
 
 class ExplainApi(Endpoints):
     """Handlers that explain the state of services and instances."""
+
+    subject = "Explaining"
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         refused = {"registry_token_refusals_total": context.refusals.tokens.totals}
         context.metrics.register_families(lambda: refused)
 
-    @handles("GET /history")
-    async def latest(self, request: web.Request) -> web.Response:
-        """The last changes of all services, newest first."""
-        limit = options.LIMIT.read(request.query) or options.SHOWN_CHANGES
-        names = options.WATCHED.read(request.query)
-        headers = await self._reach(request)
-        added = options.datacenters(request.query, partial(warn, request), names)
-        linked = datacenters.asked_for(self._context, request, names, added)
-        headers |= datacenters.oldest_link(self._context, linked)
-        history, own = self._context.catalog.history, list[str]()
-        if part := None if names else part_of(request):
-            async for some in self._context.pacer.lane("why").slices(history.names()):
-                own += (one for one in some if part.has(one) and is_among(one, added))
-        lines = history.latest(limit, own if part else names, added)
-        shown = [
-            wire.Change(name, **asdict(_line_for(request, name, line)))
-            for name, line in lines
-        ]
-        answer = wire.Changes(shown, partial=bool(part) or UNSET)
-        return struct_response(answer, headers | part_headers(part))
-
-    @handles("GET /services/{service_name}/history")
-    async def history(self, request: web.Request) -> web.Response:
-        """The last changes of one service, newest first."""
-        name = parameters.ANY_NAME.read(request)
-        headers = await self._reach(request)
-        headers |= datacenters.headers_for(self._context, request, name)
-        lines = self._context.catalog.history.of(name)[::-1][:MAX_HISTORY]
-        shown = [_line_for(request, name, line) for line in lines]
-        return struct_response(wire.History(name, shown), headers)
-
-    @handles("GET /services/{service_name}/registrations")
-    async def registrations(self, request: web.Request) -> web.Response:
-        """Every registration, where other lists have each address once."""
-        name = parameters.ANY_NAME.read(request)
-        wanted = parameters.values(options.REGISTRATIONS, request.query)
-        limit = wanted.pop("limit", options.SHOWN_REGISTRATIONS)
-        after = wanted.pop("after", "")
-        headers = await self._reach(request)
-        headers |= datacenters.headers_for(self._context, request, name)
-        why = self._context.why
-        ids, total = await why.page(name, after=after, limit=limit + 1, **wanted)
-        found = filter(None, (registered_as(i, why) for i in ids[:limit]))
-        # An id may have moved to another service during the search.
-        own = (each for each in found if each.registration.name == name)
-        lane = self._context.pacer.lane("why")
-        listed = [explained(Registered, one, why) async for one in lane.paced(own)]
-        following = ids[limit - 1] if len(ids) > limit else UNSET
-        return struct_response(Registrations(name, total, listed, following), headers)
-
-    @handles("GET /instances/{service_id}")
-    async def instance(self, request: web.Request) -> web.Response:
-        """One registration, also after its end."""
-        parameters.ANY_ID.read(request)
-        headers = await self._reach(request)
-        service_id = await self._service_id(request)
-        if (name := self._context.discovery.name_of(service_id)) is not None:
-            # The id may have moved to another service during the wait.
-            permit_found(request, Right.DISCOVER, name)
-        if is_remote(service_id):
-            headers |= datacenters.link_headers(self._context, service_id)
-        catalog = self._context.catalog
-        why = self._context.why
-        instance, lease = registered_as(service_id, why), catalog.lease(service_id)
-        if instance is not None and lease is not None:
-            drain = self._context.discovery.drain(instance)
-            return json_response(_living_body(instance, lease, drain, why), headers)
-        gone = catalog.tombstones.get(service_id)
-        if gone is None:
-            error = UnknownServiceId("no present or recent registration has this id")
-            return problem_response(error, headers)
-        return struct_response(_gone(gone, why, seen_by(request)), headers)
-
-    @handles("GET /why")
+    @Endpoint(
+        "GET /why",
+        "Why a service or an instance is in its present state, and what to try",
+        rule=READ_SOME,
+        priority=Priority.COSTLY,
+        takes=(options.QUESTION, options.EXACT, *options.CONSISTENCY),
+        answer=wire.Why,
+        refused=problems.READ,
+    )
     async def why(self, request: web.Request) -> web.Response:
         asked = options.QUESTION.read(request.query) or ""
         headers = await self._reach(request)
@@ -171,7 +114,123 @@ class ExplainApi(Endpoints):
         answer.states = known_states or UNSET
         return struct_response(answer, headers)
 
-    @handles("GET /refusals")
+    @Endpoint(
+        "GET /instances/{service_id}",
+        "One registration, even for about a day after it has ended",
+        rule=READ_ID,
+        takes=options.CONSISTENCY,
+        answer=(wire.Living, wire.Gone),
+        headers=datacenters.LINK_HEADERS,
+        refused=(*problems.READ, UnknownServiceId, AmbiguousId),
+    )
+    async def instance(self, request: web.Request) -> web.Response:
+        """One registration, also after its end."""
+        parameters.ANY_ID.read(request)
+        headers = await self._reach(request)
+        service_id = await self._service_id(request)
+        if (name := self._context.discovery.name_of(service_id)) is not None:
+            # The id may have moved to another service during the wait.
+            permit_found(request, Right.DISCOVER, name)
+        if is_remote(service_id):
+            headers |= datacenters.link_headers(self._context, service_id)
+        catalog = self._context.catalog
+        why = self._context.why
+        instance, lease = registered_as(service_id, why), catalog.lease(service_id)
+        if instance is not None and lease is not None:
+            drain = self._context.discovery.drain(instance)
+            return json_response(_living_body(instance, lease, drain, why), headers)
+        gone = catalog.tombstones.get(service_id)
+        if gone is None:
+            error = UnknownServiceId("no present or recent registration has this id")
+            return problem_response(error, headers)
+        return struct_response(_gone(gone, why, seen_by(request)), headers)
+
+    @Endpoint(
+        "GET /services/{service_name}/registrations",
+        "Every registration of a service, even where several share an address",
+        rule=READ,
+        priority=Priority.COSTLY,
+        takes=(*options.REGISTRATIONS, *options.CONSISTENCY),
+        answer=Registrations,
+        headers=datacenters.LINK_HEADERS,
+        refused=problems.READ,
+    )
+    async def registrations(self, request: web.Request) -> web.Response:
+        """Every registration, where other lists have each address once."""
+        name = parameters.ANY_NAME.read(request)
+        wanted = parameters.values(options.REGISTRATIONS, request.query)
+        limit = wanted.pop("limit", options.SHOWN_REGISTRATIONS)
+        after = wanted.pop("after", "")
+        headers = await self._reach(request)
+        headers |= datacenters.headers_for(self._context, request, name)
+        why = self._context.why
+        ids, total = await why.page(name, after=after, limit=limit + 1, **wanted)
+        found = filter(None, (registered_as(i, why) for i in ids[:limit]))
+        # An id may have moved to another service during the search.
+        own = (each for each in found if each.registration.name == name)
+        lane = self._context.pacer.lane("why")
+        listed = [explained(Registered, one, why) async for one in lane.paced(own)]
+        following = ids[limit - 1] if len(ids) > limit else UNSET
+        return struct_response(Registrations(name, total, listed, following), headers)
+
+    @Endpoint(
+        "GET /services/{service_name}/history",
+        "The last changes of a service's instances, with their causes",
+        rule=READ,
+        priority=Priority.COSTLY,
+        takes=options.CONSISTENCY,
+        answer=wire.History,
+        headers=datacenters.LINK_HEADERS,
+        refused=problems.READ,
+    )
+    async def history(self, request: web.Request) -> web.Response:
+        """The last changes of one service, newest first."""
+        name = parameters.ANY_NAME.read(request)
+        headers = await self._reach(request)
+        headers |= datacenters.headers_for(self._context, request, name)
+        lines = self._context.catalog.history.of(name)[::-1][:MAX_HISTORY]
+        shown = [_line_for(request, name, line) for line in lines]
+        return struct_response(wire.History(name, shown), headers)
+
+    @Endpoint(
+        "GET /history",
+        "The last changes of all services, with their causes",
+        rule=Rule(Right.DISCOVER, watched),
+        priority=Priority.COSTLY,
+        takes=(options.WATCHED, *options.OF_ALL, options.LIMIT, *options.CONSISTENCY),
+        answer=wire.Changes,
+        headers=(datacenters.LINK_AGE_HEADER,),
+        refused=problems.READ,
+    )
+    async def latest(self, request: web.Request) -> web.Response:
+        """The last changes of all services, newest first."""
+        limit = options.LIMIT.read(request.query) or options.SHOWN_CHANGES
+        names = options.WATCHED.read(request.query)
+        headers = await self._reach(request)
+        added = options.datacenters(request.query, partial(warn, request), names)
+        linked = datacenters.asked_for(self._context, request, names, added)
+        headers |= datacenters.oldest_link(self._context, linked)
+        history, own = self._context.catalog.history, list[str]()
+        if part := None if names else part_of(request):
+            async for some in self._context.pacer.lane("why").slices(history.names()):
+                own += (one for one in some if part.has(one) and is_among(one, added))
+        lines = history.latest(limit, own if part else names, added)
+        shown = [
+            wire.Change(name, **asdict(_line_for(request, name, line)))
+            for name, line in lines
+        ]
+        answer = wire.Changes(shown, partial=bool(part) or UNSET)
+        return struct_response(answer, headers | part_headers(part))
+
+    @Endpoint(
+        "GET /refusals",
+        "Writes that this replica refused, with the errors",
+        rule=ALL,
+        priority=Priority.COSTLY,
+        takes=(options.REFUSED_NAME, options.REFUSED_LIMIT),
+        answer=wire.Refusals,
+        refused=(InvalidField,),
+    )
     async def refusals(self, request: web.Request) -> web.Response:
         """The writes that this replica refused, newest first."""
         limit = options.REFUSED_LIMIT.read(request.query) or options.SHOWN_REFUSALS
@@ -182,7 +241,13 @@ class ExplainApi(Endpoints):
         named = [one for one in troubles if name in ("", one.subject, one.client)]
         return struct_response(wire.Refusals(shown, named or UNSET))
 
-    @handles("GET /refusals/tokens")
+    @Endpoint(
+        "GET /refusals/tokens",
+        "Removed or expired tokens that this replica has refused lately",
+        rule=KNOWN,
+        priority=Priority.COSTLY,
+        answer=wire.RefusedTokens,
+    )
     async def refused_tokens(self, request: web.Request) -> web.Response:
         """The known tokens that this replica has refused lately."""
         refused, now_s = self._context.refusals.tokens, self._context.clock.now_s()

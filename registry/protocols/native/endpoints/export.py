@@ -6,13 +6,16 @@ from typing import cast
 import msgspec
 from aiohttp import web
 
-from registry.errors import IndexUnknownHistory, NoLeader, NotPermitted
+from registry.errors import IndexUnknownHistory, NoLeader, NotPermitted, TooManyWatchers
 from registry.http.access.grants import EVERY, Right, home_of
 from registry.http.answers import INDEX_HEADER, json_response
+from registry.http.connections.request_queue import Priority
 from registry.http.guard import judged_grant
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native import problems
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import export
+from registry.protocols.native.rules import READ_SOME
 from registry.syncs.export import Cursor, ExportPages, Page, Scope
 from registry.wire.syncs import Export, ExportedAddress
 
@@ -24,13 +27,23 @@ LOOK_AGAIN_S = 0.05
 class ExportApi(Endpoints):
     """The handler for links."""
 
+    subject = "Syncs"
+
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         render = export.AddressRenderer(context.catalog).render
         lane = context.pacer.lane("export")
         self._export = ExportPages(context.catalog, context.watch, lane, render)
 
-    @handles("GET /export")
+    @Endpoint(
+        "GET /export",
+        "The local instances and their changes, for the link of another datacenter",
+        rule=READ_SOME,
+        priority=Priority.WATCH,
+        takes=export.OPTIONS,
+        answer=Export,
+        refused=(*problems.READ, NoLeader, TooManyWatchers),
+    )
     async def page(self, request: web.Request) -> web.Response:
         context, query = self._context, request.query
         wanted = export.SERVICES.read(query) or (EVERY,)

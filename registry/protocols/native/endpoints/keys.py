@@ -14,12 +14,15 @@ from aiohttp import web
 
 from registry.discovery.hidden_names import token_name_for
 from registry.http.access.grants import EVERY, Right
+from registry.http.access.rules import Rule
 from registry.http.answers import read_headers, struct_response
+from registry.http.connections.request_queue import Priority
 from registry.http.guard import judged_grant, may, seen_by
 from registry.keys.folders import Folders
 from registry.keys.state.records import Pair, Session
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native import problems
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import options
 from registry.wire.keys import KeyFolder, KeyHolder, KeyName, Keys, KeySession, Sessions
 from registry.wire.times import time_of
@@ -29,16 +32,35 @@ SHOWN = 100
 # An answer names at most so many keys of each session.
 MAX_NAMED_KEYS = 10
 
+# The handlers keep to the keys of the client's token.
+READ_SOME_KEYS = Rule(Right.READ_KEYS)
+
 
 class KeysApi(Endpoints):
     """Handlers that list keys and sessions, within the client's ``read_keys``."""
+
+    subject = "Keys"
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._lane = context.pacer.lane("keys for people")
         context.metrics.register_source(context.key_meter.counters)
 
-    @handles("GET /keys")
+    @Endpoint(
+        "GET /keys",
+        "The names and sizes of keys, by folder. Consul's API has their values",
+        rule=READ_SOME_KEYS,
+        priority=Priority.COSTLY,
+        takes=(
+            options.KEY_PREFIX,
+            options.FOLDER_SIZES,
+            options.AFTER_KEY,
+            options.LIMIT,
+            *options.CONSISTENCY,
+        ),
+        answer=Keys,
+        refused=problems.READ,
+    )
     async def keys(self, request: web.Request) -> web.Response:
         """List one level of the keys with a prefix."""
         context, query = self._context, request.query
@@ -64,7 +86,20 @@ class KeysApi(Endpoints):
                 after = one
         return struct_response(page, headers)
 
-    @handles("GET /sessions")
+    @Endpoint(
+        "GET /sessions",
+        "The sessions, oldest first, with the keys that they hold",
+        rule=READ_SOME_KEYS,
+        priority=Priority.COSTLY,
+        takes=(
+            options.ENDLESS,
+            options.AFTER_SESSION,
+            options.LIMIT,
+            *options.CONSISTENCY,
+        ),
+        answer=Sessions,
+        refused=problems.READ,
+    )
     async def sessions(self, request: web.Request) -> web.Response:
         """List the sessions, oldest first. As in Consul, each reader of keys may."""
         context, query = self._context, request.query

@@ -6,12 +6,13 @@ from aiohttp import web
 from msgspec.structs import replace
 
 from registry.http.access.grants import EVERY, Right
+from registry.http.access.rules import KNOWN
 from registry.http.answers import struct_response
 from registry.http.guard import may
 from registry.locks.state.limits import elected_service
 from registry.names.prefix_patterns import matches_tree, prefix_of
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.endpoints.keys import readable_keys
 from registry.quotas.shared_limits import Limit
 from registry.wire.leaks import LEAK_SHARE, Limits
@@ -24,11 +25,18 @@ MAX_LABEL_FOLDERS, MAX_LABEL_CHARS = 2, 100
 class LimitsApi(Endpoints):
     """Shows the shared limits as this replica sees them, also without a leader."""
 
+    subject = "Shared limits"
+
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         context.metrics.register_families(self._families)
 
-    @handles("GET /limits")
+    @Endpoint(
+        "GET /limits",
+        "How full each shared limit is at this replica, and what fills it",
+        rule=KNOWN,
+        answer=Limits,
+    )
     async def limits(self, request: web.Request) -> web.Response:
         """The totals of keys and locks have the same readers as in `GET /cluster`."""
         hidden: list[str] = []

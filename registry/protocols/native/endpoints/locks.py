@@ -4,6 +4,7 @@ A lock needs the right ``lock`` for its name. An election needs ``register`` for
 service instead. A client that may discover all services sees all locks.
 """
 
+from collections.abc import Iterable
 from functools import partial
 from typing import cast
 
@@ -14,8 +15,20 @@ from registry.catalog.records import POSITION_BITS
 from registry.diagnosis.barred_names import barred_warnings
 from registry.discovery.hidden_names import token_name_for
 from registry.discovery.reads import CONSISTENT
+from registry.errors import (
+    AmbiguousId,
+    ClientGone,
+    InvalidField,
+    LockDelayed,
+    LockHeld,
+    LockNotHeld,
+    MemoryFull,
+    NotListed,
+    TooManyLocks,
+)
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.judged import judge_again
+from registry.http.access.rules import Rule
 from registry.http.answers import (
     INDEX_HEADER,
     Answer,
@@ -23,6 +36,7 @@ from registry.http.answers import (
     fast_struct_response,
     read_headers,
 )
+from registry.http.connections.request_queue import Priority
 from registry.http.guard import judged_grant, may, permit, seen_by, user_of
 from registry.http.reading.parse import SUBJECT
 from registry.http.request import Client, Request
@@ -33,20 +47,55 @@ from registry.locks.requests import Contender
 from registry.locks.state.limits import elected_service
 from registry.locks.state.machine import EVERY_LOCK
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native import problems
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import locks, options, parameters
+from registry.protocols.native.problems import Problems
+from registry.protocols.native.rules import READ_SOME
 from registry.wire.locks import Lock, LockList
+
+_OF_HOLDER: Problems = (*problems.WRITE, InvalidField, LockNotHeld)
+
+
+def fenced(request: Request) -> Iterable[str]:
+    """All services. A release that lacks its id is told so, and not to be an admin."""
+    locks.fence_to_break(request.query)
+    return (EVERY,)
 
 
 class LocksApi(Endpoints):
     """Handlers for locks."""
+
+    subject = "Locks"
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         context.metrics.register_source(context.lock_meter.counters)
         context.metrics.register_families(context.lock_meter.families)
 
-    @handles("PUT /locks/{lock}/{id}")
+    @Endpoint(
+        "PUT /locks/{lock}/{id}",
+        "Take a lock if it is free. It never waits, and is safe to retry",
+        rule=Rule(Right.LOCK),
+        priority=Priority.LOCK,
+        is_fast=True,
+        takes=(locks.ADDRESS,),
+        body=locks.TERMS_SCHEMA,
+        is_body_needed=False,
+        example={"ttl_seconds": 15, "holder": "billing on host-7"},
+        answer=Lock,
+        refused=(
+            *problems.WRITE,
+            *problems.BODY,
+            ClientGone,
+            AmbiguousId,
+            LockHeld,
+            LockDelayed,
+            NotListed,
+            TooManyLocks,
+            MemoryFull,
+        ),
+    )
     async def take(self, request: Request) -> web.Response:
         context, contender = self._context, self._contender(request)
         body = await context.read_body(request)
@@ -79,40 +128,48 @@ class LocksApi(Endpoints):
         request[SUBJECT] = {"fence": str(lock.fence)}
         return self._written(lock)
 
-    @handles("POST /locks/{lock}/{id}")
+    @Endpoint(
+        "POST /locks/{lock}/{id}",
+        "Renew a lock",
+        rule=Rule(Right.LOCK, is_routine=True),
+        answer=Lock,
+        refused=(*problems.WRITE, *problems.BODY, LockNotHeld),
+    )
     async def renew(self, request: Request) -> web.Response:
         context, contender = self._context, self._contender(request)
         locks.check_renewal(request.query, await context.read_body(request))
         lock = await context.lock_service.renew(contender, context.deadline_s())
         return self._written(lock)
 
-    @handles("DELETE /locks/{lock}/{id}")
+    @Endpoint(
+        "DELETE /locks/{lock}/{id}",
+        "Release a lock, after the work has stopped",
+        rule=Rule(Right.LOCK),
+        is_fast=True,
+        answer=Lock,
+        refused=_OF_HOLDER,
+    )
     async def release(self, request: Request) -> web.Response:
         context, contender = self._context, self._contender(request)
         await context.lock_service.release(contender, context.deadline_s())
         return self._written(context.lock_service.describe(contender.lock))
 
-    @handles("DELETE /locks/{lock}")
-    async def break_lock(self, request: Request) -> web.Response:
-        context, name = self._context, parameters.LOCK.read(request)
-        fence = locks.fence_to_break(request.query)
-        request[SUBJECT] = {"fence": str(fence)}
-        await context.lock_service.break_lock(name, fence, context.deadline_s())
-        return self._written(context.lock_service.describe(name))
-
-    @handles("GET /locks/{lock}")
-    async def lock(self, request: Request) -> Answer:
-        name = parameters.LOCK.read(request)
-        if not _sees(request, name):
-            service = elected_service(name)
-            permit(request, Right.DISCOVER if service else Right.LOCK, service or name)
-        headers = await self._reach(request)
-        changed_at = self._context.lock_watches.changed_at(name)
-        held = self._held(request, (Kind.SESSION, name), changed_at)
-        return held or fast_struct_response(self._shown(request, name), headers)
-
-    @handles("GET /locks")
-    async def locks(self, request: Request) -> Answer:
+    @Endpoint(
+        "GET /locks",
+        "The locks that are held or delayed, by name",
+        rule=READ_SOME,
+        priority=Priority.COSTLY,
+        takes=(
+            locks.SEARCH,
+            locks.AFTER,
+            options.LIMIT,
+            *options.BLOCKING,
+            *options.CONSISTENCY,
+        ),
+        answer=LockList,
+        refused=problems.WATCH,
+    )
+    async def listed(self, request: Request) -> Answer:
         context, query = self._context, request.query
         after = locks.AFTER.read(query) or ""
         search = (locks.SEARCH.read(query) or "").lower()
@@ -134,6 +191,41 @@ class LocksApi(Endpoints):
             next=names[limit - 1] if len(names) > limit else None,
         )
         return fast_struct_response(page, headers)
+
+    @Endpoint(
+        "GET /locks/{lock}",
+        "One lock. A contender waits here with `index` until it is free",
+        rule=READ_SOME,
+        priority=Priority.WATCH,
+        is_fast=True,
+        takes=(*options.BLOCKING, *options.CONSISTENCY),
+        answer=Lock,
+        refused=problems.WATCH,
+    )
+    async def lock(self, request: Request) -> Answer:
+        name = parameters.LOCK.read(request)
+        if not _sees(request, name):
+            service = elected_service(name)
+            permit(request, Right.DISCOVER if service else Right.LOCK, service or name)
+        headers = await self._reach(request)
+        changed_at = self._context.lock_watches.changed_at(name)
+        held = self._held(request, (Kind.SESSION, name), changed_at)
+        return held or fast_struct_response(self._shown(request, name), headers)
+
+    @Endpoint(
+        "DELETE /locks/{lock}",
+        "Break a lock. It is granted again a full TTL after its last renewal",
+        rule=Rule(Right.ADMIN, fenced, is_local=True),
+        takes=(locks.FENCE,),
+        answer=Lock,
+        refused=_OF_HOLDER,
+    )
+    async def break_lock(self, request: Request) -> web.Response:
+        context, name = self._context, parameters.LOCK.read(request)
+        fence = locks.fence_to_break(request.query)
+        request[SUBJECT] = {"fence": str(fence)}
+        await context.lock_service.break_lock(name, fence, context.deadline_s())
+        return self._written(context.lock_service.describe(name))
 
     def _shown(self, request: Request, name: str) -> Lock:
         """Only an election has readers that neither contend nor discover everything."""

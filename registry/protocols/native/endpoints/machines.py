@@ -14,8 +14,18 @@ from msgspec.structs import asdict
 from registry.catalog.indexes import host_value
 from registry.discovery.hidden_names import Sees
 from registry.discovery.reads import CONSISTENT
-from registry.errors import InvalidField, NotPermitted, UnknownMachine
+from registry.errors import (
+    InvalidField,
+    MemoryFull,
+    NotPermitted,
+    TooManyBytes,
+    TooManyRegistrations,
+    UnknownMachine,
+)
+from registry.http.access.grants import Right
+from registry.http.access.rules import Rule
 from registry.http.answers import INDEX_HEADER, read_headers, struct_response
+from registry.http.connections.request_queue import Priority
 from registry.http.guard import seen_by
 from registry.http.reading.hosts import is_host
 from registry.http.warnings import warn
@@ -31,22 +41,42 @@ from registry.machines.records import (
 from registry.machines.writer import MachineWriter
 from registry.model import Registration, Status
 from registry.names.addresses import split_host_port
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native import problems
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import explained, options, orders, parameters
+from registry.protocols.native.rules import READ_SOME
 from registry.protocols.writes import Rights
 from registry.syncs.coordinator import sync_findings
-from registry.wire.machines import ListedMachine, Machines, MachineWritten
+from registry.wire.machines import (
+    ListedMachine,
+    Machines,
+    MachineWithInstances,
+    MachineWritten,
+)
 from registry.wire.versions import feature_is_off
 from registry.wording.enumerations import listed
 
 MAX_NAMED = 5
 _WIDER = "was written with a token for more services, and only such a token"
 
+# The handlers keep to the services of the client's token.
+WRITE_MACHINE = Rule(Right.REGISTER, is_local=True)
+
 
 class MachinesApi(Endpoints):
     """Handlers for machines."""
 
-    @handles("GET /machines")
+    subject = "Machines"
+
+    @Endpoint(
+        "GET /machines",
+        "The machines that have a record, or all machines, by name",
+        rule=READ_SOME,
+        priority=Priority.COSTLY,
+        takes=(options.HOSTS, options.TROUBLED, *options.PAGE, *options.CONSISTENCY),
+        answer=Machines,
+        refused=problems.READ,
+    )
     async def listed(self, request: web.Request) -> web.Response:
         """List machines by name."""
         page, consistency = options.services_options(request.rel_url)
@@ -67,7 +97,15 @@ class MachinesApi(Endpoints):
             answer.machines.append(ListedMachine(**asdict(summary), usage=usage))
         return struct_response(answer, headers)
 
-    @handles("GET /machines/{machine}")
+    @Endpoint(
+        "GET /machines/{machine}",
+        "One machine, with its checks and its instances",
+        rule=READ_SOME,
+        priority=Priority.COSTLY,
+        takes=options.CONSISTENCY,
+        answer=MachineWithInstances,
+        refused=(*problems.READ, UnknownMachine),
+    )
     async def machine(self, request: web.Request) -> web.Response:
         word = parameters.MACHINE.read(request)
         provenance = await self._context.reach(options.consistency(request.rel_url))
@@ -77,7 +115,22 @@ class MachinesApi(Endpoints):
         headers = read_headers(why.catalog.index, provenance)
         return struct_response(explained.machine_with_instances(machine, why), headers)
 
-    @handles("PUT /machines/{machine}/maintenance")
+    @Endpoint(
+        "PUT /machines/{machine}/maintenance",
+        "Unlist your services on a machine, including later instances",
+        rule=WRITE_MACHINE,
+        body=orders.MAINTENANCE_SCHEMA,
+        is_body_needed=False,
+        example={"reason": "new kernel"},
+        answer=MachineWritten,
+        refused=(
+            *problems.WRITE,
+            *problems.BODY,
+            TooManyRegistrations,
+            TooManyBytes,
+            MemoryFull,
+        ),
+    )
     async def begin_maintenance(self, request: web.Request) -> web.Response:
         """The body is optional. The machine need not be known yet."""
         body = await self._context.read_explained_body(request)
@@ -128,7 +181,13 @@ class MachinesApi(Endpoints):
                 " maintenance covers only the services that your token may register",
             )
 
-    @handles("DELETE /machines/{machine}/maintenance")
+    @Endpoint(
+        "DELETE /machines/{machine}/maintenance",
+        "End the maintenance of a machine",
+        rule=WRITE_MACHINE,
+        answer=MachineWritten,
+        refused=(*problems.WRITE, InvalidField),
+    )
     async def end_maintenance(self, request: web.Request) -> web.Response:
         machine, writer, deadline_s = await self._to_write(request, is_bounded=False)
         word = parameters.MACHINE.read(request)
@@ -148,7 +207,13 @@ class MachinesApi(Endpoints):
             for found in sync_findings(catalog, name, now_ms, has_details=False):
                 warn(request, found.text)
 
-    @handles("DELETE /machines/{machine}")
+    @Endpoint(
+        "DELETE /machines/{machine}",
+        "Remove a machine with its checks and its maintenance. Its instances stay",
+        rule=WRITE_MACHINE,
+        answer=MachineWritten,
+        refused=(*problems.WRITE, InvalidField, UnknownMachine),
+    )
     async def remove(self, request: web.Request) -> web.Response:
         """Its checks and its maintenance go; its instances stay."""
         machine, writer, deadline_s = await self._to_write(request)

@@ -3,19 +3,33 @@
 from aiohttp import web
 
 from registry.advice import ADVICE, COMPLAINTS
+from registry.errors import AskAnotherMember, ChangeRefused, InvalidField, UnknownMember
+from registry.http.access.rules import ADMIN
 from registry.http.answers import struct_response
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native import problems
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages.parameters import NODE_ID
+from registry.protocols.native.problems import Problems
 from registry.wire.cluster import Roster, RosterAfterAdding
 
 # Refusals from before the replica was added, which no longer apply.
 ENDED_BY_ADDING = frozenset({"removed", "left", "not_a_member"})
 
+_MEMBERS: Problems = (*problems.WRITE, InvalidField, ChangeRefused, AskAnotherMember)
+
 
 class MembersApi(Endpoints):
     """Handlers for the members of the cluster."""
 
-    @handles("PUT /cluster/members/{node_id}")
+    subject = "Running"
+
+    @Endpoint(
+        "PUT /cluster/members/{node_id}",
+        "Add a replica. It votes as soon as it has caught up",
+        rule=ADMIN,
+        answer=RosterAfterAdding,
+        refused=_MEMBERS,
+    )
     async def add(self, request: web.Request) -> web.Response:
         """Add a replica to the cluster."""
         node_id, deadline_s = NODE_ID.read(request), self._context.deadline_s()
@@ -31,7 +45,13 @@ class MembersApi(Endpoints):
             roster.trouble_code = "out_of_reach"
         return struct_response(roster)
 
-    @handles("DELETE /cluster/members/{node_id}")
+    @Endpoint(
+        "DELETE /cluster/members/{node_id}",
+        "Remove a replica",
+        rule=ADMIN,
+        answer=Roster,
+        refused=(*_MEMBERS, UnknownMember),
+    )
     async def remove(self, request: web.Request) -> web.Response:
         node_id, deadline_s = NODE_ID.read(request), self._context.deadline_s()
         consensus = self._context.consensus

@@ -11,7 +11,7 @@ from registry.catalog.commands import Dismiss
 from registry.catalog.outages.outage_kinds import ServiceState
 from registry.catalog.outcomes import Code
 from registry.discovery.reads import CONSISTENT, Consistency
-from registry.errors import NotDown
+from registry.errors import InvalidField, NotDown
 from registry.http.access.grants import Right
 from registry.http.answers import (
     INDEX_HEADER,
@@ -19,15 +19,19 @@ from registry.http.answers import (
     json_response,
     read_headers,
 )
+from registry.http.connections.request_queue import Priority
 from registry.http.guard import judged_grant, seen_by
 from registry.machines.failures import failures_of
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native import problems
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import options, parameters
+from registry.protocols.native.rules import DECLARE, READ, READ_SOME
 from registry.service_states.answers import can_dismiss, ends_elections
 from registry.service_states.dependencies import Dependencies
 from registry.service_states.verdict import verdict_of
-from registry.wire.outages import Dismissed
+from registry.wire.machines import Failures
+from registry.wire.outages import Dismissed, Edges, OutageList, ServiceCallers
 from registry.wire.states import HealthState
 from registry.wire.versions import feature_is_off
 
@@ -54,12 +58,22 @@ _NOTHING_TO_DISMISS = {
 class OutagesApi(Endpoints):
     """Handlers for outages and callers."""
 
+    subject = "Outages and callers"
+
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._suggestions = Suggestions(context)
         self._failures: Cache[Hashable, tuple[bytes, float]] = Cache(MAX_KEPT)
 
-    @handles("GET /outages")
+    @Endpoint(
+        "GET /outages",
+        "The services that are down, and unknown names that callers ask for",
+        rule=READ_SOME,
+        priority=Priority.COSTLY,
+        takes=(options.OUTAGES_LIMIT, *options.CONSISTENCY),
+        answer=OutageList,
+        refused=problems.READ,
+    )
     async def outages(self, request: web.Request) -> web.Response:
         limit = options.OUTAGES_LIMIT.read(request.query) or SHOWN_OUTAGES
         headers = await self._reach(options.consistency(request.rel_url))
@@ -70,34 +84,13 @@ class OutagesApi(Endpoints):
             one.nearest = name
         return fast_struct_response(found, headers)
 
-    @handles("GET /services/{service_name}/callers")
-    async def callers(self, request: web.Request) -> web.Response:
-        name = parameters.ANY_NAME.read(request)
-        headers = await self._reach(options.consistency(request.rel_url))
-        found = await self._of(request).of_service(name)
-        if found.state is ServiceState.UNKNOWN:
-            (found.nearest,) = await self._nearest(request, name)
-        return fast_struct_response(found, headers)
-
-    @handles("GET /dependencies")
-    async def dependencies(self, request: web.Request) -> web.Response:
-        limit = options.DEPENDENCIES_LIMIT.read(request.query) or SHOWN_DEPENDENCIES
-        headers = await self._reach(options.consistency(request.rel_url))
-        return fast_struct_response(await self._of(request).edges(limit), headers)
-
-    @handles("GET /failures")
-    async def failures(self, request: web.Request) -> web.Response:
-        provenance = await self._context.reach(options.consistency(request.rel_url))
-        headers = read_headers(self._context.catalog.index, provenance)
-        context, rights = self._context, _rights(request)
-        body, until_s = self._failures.get(rights, (b"", 0.0))
-        if context.clock.now_s() >= until_s:
-            body = msgspec.json.encode(await failures_of(context, seen_by(request)))
-            kept_s = min(MAX_KEPT_S, KEPT_FOR_S * context.catalog.instances.count)
-            self._failures.put(rights, (body, context.clock.now_s() + kept_s), 1)
-        return json_response(body, headers)
-
-    @handles("POST /services/{service_name}/dismiss")
+    @Endpoint(
+        "POST /services/{service_name}/dismiss",
+        "Accept that a service is down, has lost instances, or has no leader",
+        rule=DECLARE,
+        answer=Dismissed,
+        refused=(*problems.WRITE, InvalidField, NotDown),
+    )
     async def dismiss(self, request: web.Request) -> web.Response:
         """A repeated dismissal succeeds, too."""
         context, name = self._context, parameters.NAME.read(request)
@@ -121,6 +114,57 @@ class OutagesApi(Endpoints):
         health = verdict_of(context.catalog, context.versions, name, at_ms).health
         answer = Dismissed(name, "dismissed", health)
         return fast_struct_response(answer, {INDEX_HEADER: str(context.catalog.index)})
+
+    @Endpoint(
+        "GET /services/{service_name}/callers",
+        "The callers of a service, and the services that it calls",
+        rule=READ,
+        priority=Priority.COSTLY,
+        takes=options.CONSISTENCY,
+        answer=ServiceCallers,
+        refused=problems.READ,
+    )
+    async def callers(self, request: web.Request) -> web.Response:
+        name = parameters.ANY_NAME.read(request)
+        headers = await self._reach(options.consistency(request.rel_url))
+        found = await self._of(request).of_service(name)
+        if found.state is ServiceState.UNKNOWN:
+            (found.nearest,) = await self._nearest(request, name)
+        return fast_struct_response(found, headers)
+
+    @Endpoint(
+        "GET /dependencies",
+        "All pairs of a caller and a service",
+        rule=READ_SOME,
+        priority=Priority.COSTLY,
+        takes=(options.DEPENDENCIES_LIMIT, *options.CONSISTENCY),
+        answer=Edges,
+        refused=problems.READ,
+    )
+    async def dependencies(self, request: web.Request) -> web.Response:
+        limit = options.DEPENDENCIES_LIMIT.read(request.query) or SHOWN_DEPENDENCIES
+        headers = await self._reach(options.consistency(request.rel_url))
+        return fast_struct_response(await self._of(request).edges(limit), headers)
+
+    @Endpoint(
+        "GET /failures",
+        "The hosts of failing instances",
+        rule=READ_SOME,
+        priority=Priority.COSTLY,
+        takes=options.CONSISTENCY,
+        answer=Failures,
+        refused=problems.READ,
+    )
+    async def failures(self, request: web.Request) -> web.Response:
+        provenance = await self._context.reach(options.consistency(request.rel_url))
+        headers = read_headers(self._context.catalog.index, provenance)
+        context, rights = self._context, _rights(request)
+        body, until_s = self._failures.get(rights, (b"", 0.0))
+        if context.clock.now_s() >= until_s:
+            body = msgspec.json.encode(await failures_of(context, seen_by(request)))
+            kept_s = min(MAX_KEPT_S, KEPT_FOR_S * context.catalog.instances.count)
+            self._failures.put(rights, (body, context.clock.now_s() + kept_s), 1)
+        return json_response(body, headers)
 
     async def _reach(self, wanted: Consistency) -> dict[str, str]:
         provenance, catalog = await self._context.reach(wanted), self._context.catalog

@@ -20,9 +20,17 @@ from registry.catalog.policies.policy import DEFAULT, Policy, Route
 from registry.catalog.policies.policy_history import default_route
 from registry.catalog.records import PolicyRecord
 from registry.discovery.reads import CONSISTENT
-from registry.errors import InvalidField, InvalidPolicy, NotPermitted, PolicyChanged
+from registry.errors import (
+    InvalidField,
+    InvalidPolicy,
+    MemoryFull,
+    NotPermitted,
+    PolicyChanged,
+    TooManyPolicies,
+)
 from registry.http.access.grants import Right, home_of
 from registry.http.access.judged import judge_again
+from registry.http.access.rules import Rule
 from registry.http.answers import (
     INDEX_HEADER,
     age_headers,
@@ -31,13 +39,20 @@ from registry.http.answers import (
     json_response,
     read_headers,
 )
+from registry.http.connections.request_queue import Priority
 from registry.http.guard import judged_grant, may, permit, seen_by, user_of
 from registry.http.reading.json_body import Fields, json_object
 from registry.http.warnings import warn
 from registry.model import ServiceName
 from registry.names.remote_names import is_remote, plain_name
 from registry.parsing.spelling import Names
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native import problems
+from registry.protocols.native.endpoints import (
+    POLICY,
+    Endpoint,
+    Endpoints,
+    policy_conditions,
+)
 from registry.protocols.native.endpoints.policy_conditions import (
     author_of,
     authors_for,
@@ -46,12 +61,20 @@ from registry.protocols.native.endpoints.policy_conditions import (
     present_etag,
 )
 from registry.protocols.native.messages import options, orders, parameters
+from registry.protocols.native.rules import READ, READ_SOME, SET_POLICY, named
 from registry.routing.policies.document import Document, differing, full
 from registry.routing.policies.history import history_of
 from registry.routing.policies.policies import NONE, WHATEVER, PolicyWritten, parsed
 from registry.routing.policies.preview import Previewer
 from registry.routing.policies.wording import ending
-from registry.wire.policies import AppliedRoute, OwnPolicies, OwnPolicy, PolicyHeader
+from registry.wire.policies import (
+    AppliedRoute,
+    OwnPolicies,
+    OwnPolicy,
+    PolicyChanges,
+    PolicyHeader,
+    PolicyPreview,
+)
 from registry.wire.times import time_of
 from registry.wire.versions import feature_is_off
 
@@ -64,7 +87,17 @@ _ANSWERED = Names((*PolicyHeader.__struct_fields__, "warnings"))
 class PolicyApi(Endpoints):
     """Handlers for the policies of services."""
 
-    @handles("GET /policies")
+    subject = "Picking"
+
+    @Endpoint(
+        "GET /policies",
+        "The services that have a policy of their own",
+        rule=READ_SOME,
+        priority=Priority.COSTLY,
+        takes=(options.ONE_POLICY, *options.PAGE, *options.CONSISTENCY),
+        answer=OwnPolicies,
+        refused=problems.READ,
+    )
     async def every(self, request: web.Request) -> web.Response:
         context = self._context
         only = options.ONE_POLICY.read(request.query)
@@ -96,7 +129,14 @@ class PolicyApi(Endpoints):
                 page.policies.append(one)
         return fast_struct_response(page, headers)
 
-    @handles("GET /services/{service_name}/policy")
+    @Endpoint(
+        "GET /services/{service_name}/policy",
+        "The policy of a service: balancing, breakers and routes",
+        rule=READ,
+        takes=(*options.CONSISTENCY, options.UNCHANGED),
+        answer=POLICY,
+        refused=problems.READ,
+    )
     async def get(self, request: web.Request) -> web.Response:
         """Return the service's own policy, or the defaults."""
         name = parameters.ANY_NAME.read(request)
@@ -111,7 +151,22 @@ class PolicyApi(Endpoints):
             return web.Response(status=304, headers=headers)
         return json_response(_document(name, record), headers)
 
-    @handles("PUT /services/{service_name}/policy")
+    @Endpoint(
+        "PUT /services/{service_name}/policy",
+        "Set the policy of a service",
+        rule=SET_POLICY,
+        takes=policy_conditions.CONDITIONS,
+        body=POLICY,
+        example={"balancing": {"policy": "p2c"}},
+        answer=POLICY,
+        refused=(
+            *problems.SET_POLICY,
+            *problems.BODY,
+            InvalidPolicy,
+            TooManyPolicies,
+            MemoryFull,
+        ),
+    )
     async def put(self, request: web.Request) -> web.Response:
         """``If-Match`` is optional."""
         name = own_name(request)
@@ -140,21 +195,16 @@ class PolicyApi(Endpoints):
         headers = self._headers(written.position, written.index)
         return json_response(_document(name, record), headers)
 
-    @handles("DELETE /services/{service_name}/policy")
-    async def delete(self, request: web.Request) -> web.Response:
-        """This request is safe to retry."""
-        name = own_name(request)
-        deadline_s = self._context.deadline_s()
-        expected = await expected_of(self._context, request, name, deadline_s)
-        written = await self._context.policies.delete(
-            name, expected=expected, deadline_s=deadline_s, by=author_of(request)
-        )
-        self._warn_of_release(request, name, written)
-        headers = self._headers(NONE, written.index)
-        headers["X-Registry-Changed"] = "true" if written.is_changed else "false"
-        return json_response(_document(name, None), headers)
-
-    @handles("PUT /services/{service_name}/policy/applied")
+    @Endpoint(
+        "PUT /services/{service_name}/policy/applied",
+        "Record the route without a match for `registry apply`; sets no policy",
+        rule=SET_POLICY,
+        takes=policy_conditions.CONDITIONS,
+        body=POLICY,
+        example={"routes": [{"subset": {"version": "v1"}}]},
+        answer=AppliedRoute,
+        refused=(*problems.SET_POLICY, *problems.BODY, InvalidPolicy),
+    )
     async def note_applied(self, request: web.Request) -> web.Response:
         """Leaves the policy and its ETag as they are, so it is safe to retry."""
         context, name = self._context, own_name(request)
@@ -166,7 +216,17 @@ class PolicyApi(Endpoints):
         answer = AppliedRoute(_as_policy(route))
         return fast_struct_response(answer, {INDEX_HEADER: str(index)})
 
-    @handles("POST /services/{service_name}/policy/preview")
+    @Endpoint(
+        "POST /services/{service_name}/policy/preview",
+        "What a policy would change, and each version's real share; sets nothing",
+        rule=Rule(Right.DISCOVER, named, is_routine=True),
+        priority=Priority.COSTLY,
+        takes=options.CONSISTENCY,
+        body=POLICY,
+        example={"routes": [{"subset": {"version": "v1"}}]},
+        answer=PolicyPreview,
+        refused=(*problems.READ, *problems.BODY, InvalidPolicy),
+    )
     async def preview(self, request: web.Request) -> web.Response:
         """Writes nothing, so every reader of the service may ask."""
         context, name = self._context, own_name(request)
@@ -181,14 +241,31 @@ class PolicyApi(Endpoints):
         preview = await Previewer(context, name, policy, strategy).preview(position)
         return fast_struct_response(preview, headers)
 
-    @handles("GET /services/{service_name}/policy/history")
+    @Endpoint(
+        "GET /services/{service_name}/policy/history",
+        "The last policies of a service: who set them, and what changed",
+        rule=READ,
+        priority=Priority.COSTLY,
+        takes=options.CONSISTENCY,
+        answer=PolicyChanges,
+        refused=problems.READ,
+    )
     async def history(self, request: web.Request) -> web.Response:
         name = parameters.ANY_NAME.read(request)
         _, consistency = options.services_options(request.rel_url)
         provenance = await self._context.reach(consistency)
         return self._history(request, name, age_headers(provenance))
 
-    @handles("POST /services/{service_name}/policy/undo")
+    @Endpoint(
+        "POST /services/{service_name}/policy/undo",
+        "Restore a policy from the history. It is safe to retry",
+        rule=SET_POLICY,
+        takes=policy_conditions.CONDITIONS,
+        body=orders.POLICY_UNDO_SCHEMA,
+        example={"to": 0},
+        answer=PolicyChanges,
+        refused=(*problems.SET_POLICY, *problems.BODY, TooManyPolicies, MemoryFull),
+    )
     async def undo(self, request: web.Request) -> web.Response:
         """May be repeated: it names the policy to bring back, not a number of steps."""
         context, name = self._context, own_name(request)
@@ -219,6 +296,28 @@ class PolicyApi(Endpoints):
             if not context.policies.has_restored(name, to):
                 raise
         return self._history(request, name, {})
+
+    @Endpoint(
+        "DELETE /services/{service_name}/policy",
+        "Remove the policy of a service: the defaults apply",
+        rule=SET_POLICY,
+        takes=policy_conditions.CONDITIONS,
+        answer=POLICY,
+        headers=("X-Registry-Changed",),
+        refused=problems.SET_POLICY,
+    )
+    async def delete(self, request: web.Request) -> web.Response:
+        """This request is safe to retry."""
+        name = own_name(request)
+        deadline_s = self._context.deadline_s()
+        expected = await expected_of(self._context, request, name, deadline_s)
+        written = await self._context.policies.delete(
+            name, expected=expected, deadline_s=deadline_s, by=author_of(request)
+        )
+        self._warn_of_release(request, name, written)
+        headers = self._headers(NONE, written.index)
+        headers["X-Registry-Changed"] = "true" if written.is_changed else "false"
+        return json_response(_document(name, None), headers)
 
     def _warn_of_release(
         self, request: web.Request, name: str, written: PolicyWritten

@@ -19,16 +19,21 @@ from aiohttp import web
 
 from registry.discovery.reads import PLAIN, InstanceFilter, as_text
 from registry.errors import InvalidField, Overloaded
+from registry.http.access.grants import Right
+from registry.http.access.rules import Rule
 from registry.http.answers import pieces_response, read_headers
+from registry.http.connections.request_queue import Priority
 from registry.http.warnings import warn
 from registry.model import Instance
 from registry.names.addresses import host_port
 from registry.names.labels import labels_of
 from registry.names.remote_names import is_remote
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native import problems
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import datacenters, options
 from registry.protocols.native.messages.permitted import part_headers, part_of
+from registry.protocols.native.rules import watched
 from registry.wire.instances import Targets
 
 # Far more than one Prometheus can scrape.
@@ -44,12 +49,28 @@ _NO_LABEL = re.compile(r"[^a-zA-Z0-9_]")
 class PrometheusApi(Endpoints):
     """The handler for Prometheus' targets."""
 
+    subject = "Finding"
+
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._places = asyncio.Semaphore(MAX_AT_ONCE)
         self._lane = context.pacer.lane("prometheus targets")
 
-    @handles("GET /sd/prometheus")
+    @Endpoint(
+        "GET /sd/prometheus",
+        "All instances as targets for Prometheus, of every status by default",
+        rule=Rule(Right.DISCOVER, watched),
+        priority=Priority.COSTLY,
+        takes=(
+            options.WATCHED,
+            *options.OF_ALL,
+            *options.FILTERS,
+            *options.NEVER_STALE,
+        ),
+        answer=list[Targets],
+        headers=(datacenters.LINK_AGE_HEADER,),
+        refused=problems.READ,
+    )
     async def targets(self, request: web.Request) -> web.Response:
         """Takes ``service`` and the filters of lists."""
         names, consistency = options.watched_options(request.rel_url)

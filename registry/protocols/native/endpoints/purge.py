@@ -3,6 +3,7 @@
 A purge proposes the commands of single removals, a few at a time, and waits for them
 before the next ones. So other clients' writes never queue behind more than one batch.
 It removes only what existed at the preview's index, so it ends while the leak goes on.
+The handlers check the permission that the kind needs for the pattern.
 """
 
 import re
@@ -16,9 +17,12 @@ from registry.catalog.commands import Deregister, Dismiss, Expect, SetPolicy, Un
 from registry.catalog.indexes import host_value
 from registry.catalog.records import POSITION_BITS, Lease
 from registry.discovery.reads import CONSISTENT
+from registry.errors import InvalidField
 from registry.http.access.gate import demand_tree
 from registry.http.access.grants import EVERY, Right
+from registry.http.access.rules import KNOWN, Rule
 from registry.http.answers import struct_response
+from registry.http.connections.request_queue import Priority
 from registry.http.guard import judged_grant, may, permit
 from registry.http.reading.parse import SUBJECT
 from registry.keys.state.commands import DestroySession, Operation, Transact, Verb
@@ -28,8 +32,10 @@ from registry.names.addresses import host_port
 from registry.names.prefix_patterns import matches, prefix_of
 from registry.names.remote_names import is_remote
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native import problems
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.endpoints.policy_conditions import author_of
+from registry.protocols.native.messages import purge
 from registry.protocols.native.messages import purge as options
 from registry.replication.command_groups import MAX_IN_GROUP, CommandGroups
 from registry.replication.proposals import Proposable, with_schema
@@ -66,12 +72,22 @@ class _Thing(NamedTuple):
 class PurgeApi(Endpoints):
     """Both handlers need the permission that removing a single thing needs."""
 
+    subject = "Shared limits"
+
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._lane = context.pacer.lane("purge")
         self._groups = CommandGroups(context.proposals)
 
-    @handles("GET /purge/{kind}")
+    @Endpoint(
+        "GET /purge/{kind}",
+        "What a purge of a name or prefix would remove",
+        rule=KNOWN,
+        priority=Priority.COSTLY,
+        takes=purge.SELECTION,
+        answer=PurgePreview,
+        refused=(*problems.READ, InvalidField),
+    )
     async def preview(self, request: web.Request) -> web.Response:
         wanted, catalog = await self._wanted(request), self._context.catalog
         index, now_ms = catalog.index, self._context.clock.wall_ms()
@@ -101,7 +117,15 @@ class PurgeApi(Endpoints):
                     note("called", thing.name)
         return struct_response(PurgePreview(index, **groups))
 
-    @handles("POST /purge/{kind}")
+    @Endpoint(
+        "POST /purge/{kind}",
+        "Remove what a preview has shown, for about a second",
+        rule=Rule(Right.REGISTER, is_local=True),
+        priority=Priority.BATCH,
+        takes=(*purge.SELECTION, purge.INDEX),
+        answer=Purged,
+        refused=(*problems.WRITE, InvalidField),
+    )
     async def purge(self, request: web.Request) -> web.Response:
         """This request is safe to retry."""
         wanted, index = await self._wanted(request), options.index(request)

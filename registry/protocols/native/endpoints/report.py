@@ -12,17 +12,20 @@ import msgspec
 import orjson
 
 from registry.budgets.pacer import SLICE
-from registry.errors import InvalidField, NotPermitted
+from registry.errors import InvalidField, NotCaughtUp, NotPermitted
 from registry.fields import ANY_NAME
 from registry.http.access.grants import EVERY, Right
+from registry.http.access.rules import Rule
 from registry.http.answers import JSON_TYPE, Reply
 from registry.http.callers import client_of
+from registry.http.connections.request_queue import Priority
 from registry.http.guard import judged_grant, may, permit
 from registry.http.reading import parse
 from registry.http.request import PlainRequest, Request
 from registry.http.warnings import warn
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native import problems
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import report_rules
 from registry.protocols.native.messages.report_rules import reporter_of
 from registry.routing.outcomes.reports import Report
@@ -40,6 +43,8 @@ _REPORT = Right.REPORT
 class ReportApi(Endpoints):
     """The handler for reports of calls."""
 
+    subject = "Picking"
+
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._traffic_of = context.traffic_of
@@ -47,7 +52,22 @@ class ReportApi(Endpoints):
         self._has_caught_up = False
         context.metrics.register_settling(context.reports.settle)
 
-    @handles("POST /report")
+    @Endpoint(
+        "POST /report",
+        "Report the outcome of calls: one report, a list, or one per line (NDJSON)",
+        rule=Rule(Right.REPORT, is_routine=True),
+        priority=Priority.BATCH,
+        is_fast=True,
+        body=report_rules.SCHEMA,
+        example={
+            "service": "my-service",
+            "instance": "10.0.0.9:8500",
+            "outcome": "success",
+        },
+        answer=ReportAnswer,
+        status=202,
+        refused=(*problems.BODY, NotCaughtUp),
+    )
     async def report(self, request: Request) -> Reply:
         """Takes all reports of a body, or none if one is invalid.
 

@@ -18,6 +18,7 @@ from registry.discovery.reads import EVERY, PLAIN, Consistency
 from registry.errors import NoAvailableInstance, RegistryError, UnknownService
 from registry.http.access.grants import Right
 from registry.http.access.judged import judge_again
+from registry.http.access.rules import Rule
 from registry.http.answers import (
     INDEX_HEADER,
     JSON_TYPE,
@@ -29,6 +30,7 @@ from registry.http.answers import (
     struct_response,
 )
 from registry.http.callers import client_of, note
+from registry.http.connections.request_queue import Priority
 from registry.http.guard import permit, user_of
 from registry.http.problems import problem_document, problem_response
 from registry.http.request import Request
@@ -36,18 +38,21 @@ from registry.http.warnings import warn
 from registry.model import BreakerState, Instance
 from registry.names.labels import labels_of
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native import problems
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import (
     datacenters,
     options,
     parameters,
     route_options,
 )
+from registry.protocols.native.problems import Problems
+from registry.protocols.native.rules import READ, named
 from registry.protocols.schemes import shown_scheme
 from registry.routing.picks.request import Candidacy, Picked, PickRequest
 from registry.selection.pools import ROUND_ROBIN
 from registry.syncs.linked import source_of
-from registry.wire.routing import TrialPermit
+from registry.wire import routing as wire
 
 PICK_HEADER = "X-Registry-Pick"
 NO_STORE = {"Cache-Control": "no-store"}
@@ -69,14 +74,29 @@ class _Rota:
     until_s: float = 0.0
 
 
+_PICK: Problems = (*problems.READ, UnknownService, NoAvailableInstance)
+
+
 class RouteApi(Endpoints):
     """Handlers for picks."""
+
+    subject = "Picking"
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._rotas: Cache[str, _Rota] = Cache(MAX_ROTAS_BYTES, keeps_newest=True)
 
-    @handles("GET /route/{service_name}")
+    @Endpoint(
+        "GET /route/{service_name}",
+        "Pick an instance for a call",
+        rule=READ,
+        is_fast=True,
+        allows_head=False,
+        takes=(*route_options.OPTIONS, *options.CONSISTENCY),
+        answer=wire.Picked,
+        headers=datacenters.LINK_HEADERS,
+        refused=_PICK,
+    )
     async def route(self, request: Request) -> Answer:
         name = parameters.ANY_NAME.read(request)
         query = request.query
@@ -105,7 +125,18 @@ class RouteApi(Endpoints):
         body = orjson.dumps(self._document(picked))
         return Reply(200, (*headers.items(), JSON_TYPE), body, source)
 
-    @handles("POST /route")
+    @Endpoint(
+        "POST /route",
+        "Several picks. Each succeeds or fails by itself",
+        rule=Rule(Right.DISCOVER, is_routine=True),
+        priority=Priority.BATCH,
+        takes=options.CONSISTENCY,
+        body=route_options.SCHEMA,
+        example={"picks": [{"service": "my-service"}]},
+        answer=wire.Picks,
+        headers=(datacenters.LINK_AGE_HEADER,),
+        refused=(*problems.READ, *problems.BODY),
+    )
     async def route_many(self, request: Request) -> web.Response:
         """Several picks. Each succeeds or fails by itself."""
         body = await self._context.read_body(request)
@@ -126,18 +157,26 @@ class RouteApi(Endpoints):
         headers |= datacenters.oldest_link(self._context, sources - {""})
         return json_response(orjson.dumps({"picks": answers}), headers)
 
-    @handles("POST /route/{service_name}/trial")
+    @Endpoint(
+        "POST /route/{service_name}/trial",
+        "Get the permit for a trial call to a half-open instance",
+        rule=Rule(Right.REPORT, named, is_routine=True),
+        priority=Priority.BATCH,
+        takes=(route_options.ON_TRIAL,),
+        answer=wire.TrialPermit,
+        refused=problems.READ,
+    )
     async def trial(self, request: Request) -> web.Response:
         """For clients that pick from a list. Without a permit the answer is empty."""
         name = parameters.ANY_NAME.read(request)
         instances = route_options.ON_TRIAL.read(request.query) or ()
         await self._context.reach()
         lease = self._context.picker.permit_ahead(name, instances)
-        answer = TrialPermit()
+        answer = wire.TrialPermit()
         if lease is not None:
             _, host, port = lease.key
             lease_ms = round((lease.ends_s - lease.began_s) * 1000)
-            answer = TrialPermit(lease.pick, lease_ms, host, port)
+            answer = wire.TrialPermit(lease.pick, lease_ms, host, port)
         return struct_response(answer, NO_STORE)
 
     def _pick(self, request: Request, wanted: PickRequest) -> Picked:

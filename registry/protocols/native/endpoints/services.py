@@ -1,21 +1,19 @@
-"""Registers, renews and deregisters instances, and lists services."""
+"""Lists services and their instances."""
 
 import asyncio
 import zlib
 from collections.abc import Callable
 from functools import partial
-from typing import Any
 
 from registry.callers.lookups import FOUND, READ, UNMATCHED, WATCH, with_tags
 from registry.catalog.policies.policy import ZoneUse
 from registry.catalog.records import POSITION_BITS
-from registry.diagnosis.barred_names import barred_warnings
 from registry.discovery.reads import EVERY as EVERY_INSTANCE
 from registry.discovery.reads import HEALTHY, PLAIN, InstanceFilter
 from registry.discovery.watch import Watched
 from registry.errors import Overloaded
-from registry.fields import SERVICE_ID
-from registry.http.access.grants import EVERY, Right
+from registry.http.access.grants import Right
+from registry.http.access.rules import Rule
 from registry.http.answers import (
     INDEX_HEADER,
     JSON_TYPE,
@@ -29,152 +27,83 @@ from registry.http.answers import (
     read_headers,
     struct_response,
 )
-from registry.http.callers import note, sender_of
-from registry.http.guard import (
-    judged_grant,
-    judged_service,
-    permit,
-    permit_found,
-    user_of,
-)
-from registry.http.reading.parse import SUBJECT
+from registry.http.callers import note
+from registry.http.connections.request_queue import Priority
 from registry.http.request import Request
 from registry.http.warnings import warn
 from registry.http.watchers import HAS_WAITED
-from registry.machines.records import maintenance_warnings
-from registry.model import NamedCheck
 from registry.protocols.frontend import Context
-from registry.protocols.hidden_values import checks_at_address, is_written_back
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native import problems, rules
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import (
     datacenters,
-    heartbeat,
     options,
     parameters,
 )
 from registry.protocols.native.messages.permitted import part_headers, part_of
-from registry.protocols.native.messages.render import written
 from registry.protocols.native.messages.service_lists import Body, ServiceBodies
 from registry.protocols.native.messages.short_lists import ShortList
-from registry.protocols.registrations import registration
-from registry.protocols.registrations.check_list import may_have_results
-from registry.protocols.registrations.registration import Terms
-from registry.protocols.writes import Rights, current_formers, with_secrets
 from registry.syncs.linked import link_age_ms, source_of
+from registry.wire.instances import Service, Services
 
 POLICY_HEADER = "X-Registry-Policy"
 HIDDEN_HEADER = "X-Registry-Hidden"
 
 
 class ServicesApi(Endpoints):
-    """Handlers for registrations and lists."""
+    """Handlers for lists."""
+
+    subject = "Finding"
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         self._bodies = ServiceBodies(context)
         self._defaults = context.config.load_balancing.defaults.header()
 
-    @handles("POST /register")
-    async def register(self, request: Request) -> Answer:
-        context, registrar = self._context, self._context.registrar
-        body, grant = await context.read_body(request), judged_grant(request)
-        may_replace = grant is None or grant.allows(Right.REGISTER, EVERY)
-        deadline_s = context.deadline_s()
-        wanted = registration.parse_typical(body)
-        if wanted is None:
-            stored: tuple[NamedCheck, ...] = ()
-            if may_have_results(body):
-                stored = await self._stored_checks(request, body, deadline_s)
-            terms = Terms(registrar.settings, registrar.rules(), may_replace, stored)
-            noted, peer = partial(warn, request), request.remote or ""
-            wanted = registration.parse(body, noted, peer, terms)
-        elif grant is not None:  # This spares the audit log a second parsing.
-            subject = request[SUBJECT] = {"name": wanted.name, "host": wanted.host}
-            if wanted.service_id is not None:
-                subject["service_id"] = wanted.service_id
-        rights = None
-        if grant is not None and not may_replace:
-            rights = grant.services.get(Right.REGISTER, ())
-            permit(request, Right.REGISTER, wanted.name)
-            if wanted.service_id is not None:
-                permit_found(request, Right.REGISTER, *self._former(wanted.service_id))
-        if wanted.has_any_check:
-            own = Rights(request)
-            if is_written_back(wanted):
-                noted = partial(warn, request)
-                wanted = await with_secrets(wanted, context, own, noted, deadline_s)
-            wanted = own.confined(wanted)
-        connection: Any = request.protocol
-        service_id, index = await registrar.register(
-            wanted,
-            deadline_s=deadline_s,
-            may_replace=may_replace,
-            rights=rights,
-            # Its client could never learn the id, and would register again.
-            is_abandoned=partial(connection.has_given_up, context.clock.now_s()),
-            user=partial(user_of, request),
+    @Endpoint(
+        "GET /services",
+        "All services by name. With `index`, it waits for a change",
+        rule=Rule(Right.DISCOVER, rules.listed),
+        priority=Priority.COSTLY,
+        is_fast=True,
+        takes=(*options.OF_ALL, *options.PAGE, *options.CONSISTENCY, *options.BLOCKING),
+        answer=Services,
+        headers=(datacenters.LINK_AGE_HEADER,),
+        refused=problems.WATCH,
+    )
+    async def services(self, request: Request) -> Answer:
+        page, consistency = options.services_options(request.rel_url)
+        blocking = options.blocking_options(request.rel_url)
+        added = options.datacenters(request.query, partial(warn, request))
+        part = part_of(request)
+        if blocking and (held := await self._held(request, added or None, blocking)):
+            return held
+        provenance = await self._context.reach(consistency)
+        answer = self._context.discovery.services(
+            after=page.after, limit=page.limit, datacenters=added, part=part
         )
-        if rights is not None and context.catalog.claims.barred:
-            for text in barred_warnings(context.catalog.registration(service_id)):
-                warn(request, text)
-        if context.catalog.machines.has_trouble:
-            made = context.catalog.registration(service_id)
-            for text in maintenance_warnings(context.catalog, made):
-                warn(request, text)
-        return written(service_id, "registered", index)
+        headers = read_headers(self._context.discovery.index, provenance)
+        sources = {*datacenters.asked_for(self._context, request, None, added)}
+        sources.update(one.failed_over_to or "" for one in answer.services)
+        headers |= datacenters.oldest_link(self._context, filter(None, sources))
+        return struct_response(answer, headers | part_headers(part))
 
-    async def _stored_checks(
-        self, request: Request, body: bytes, deadline_s: float
-    ) -> tuple[NamedCheck, ...]:
-        sent, rights = registration.parse(body), Rights(request)
-        permit(request, Right.REGISTER, sent.name)
-        formers = await current_formers(sent, self._context, rights, deadline_s)
-        return checks_at_address(sent, formers)
-
-    @handles("DELETE /deregister/{service_id}")
-    async def deregister(self, request: Request) -> Answer:
-        service_id, query = await self._own_id(request), request.query
-        index = await self._context.registrar.deregister(
-            service_id,
-            deadline_s=self._context.deadline_s(),
-            name=judged_service(request),
-            crashed=options.crashed(query, partial(warn, request)) if query else "",
-        )
-        if request.body_exists:
-            warn(request, "the body is ignored; to report a crash, add ?crashed=CAUSE")
-        ended = self._context.catalog.last_holder(service_id)
-        if ended is not None and (copy := ended.copy) is not None:
-            text = f"the sync {copy.sync} will list it again whenever it runs"
-            warn(request, f"{text}: remove it at the source, or drain it")
-        return written(service_id, "deregistered", index)
-
-    @handles("POST /heartbeat/{service_id}")
-    async def heartbeat(self, request: Request) -> Answer:
-        """The body is optional."""
-        context = self._context
-        sent: Any = request.match_info["service_id"]
-        if not request.body_exists and SERVICE_ID.fullmatch(sent):  # nearly always
-            if context.short_ids.may_be_short(sent):
-                sent = await self._own_id(request)
-            index = await context.registrar.heartbeat(
-                sent,
-                deadline_s=context.deadline_s(),
-                sender=sender_of(request, context.clock.now_s()),
-            )
-            return written(sent, "ok", index)
-        service_id = await self._own_id(request)
-        report = await heartbeat.read_status_report(request, context)
-        index = await context.registrar.heartbeat(
-            service_id,
-            deadline_s=context.deadline_s(),
-            report=report,
-            warn=partial(warn, request),
-            name=judged_service(request),
-            sender=sender_of(request, context.clock.now_s()),
-        )
-        return written(service_id, "ok", index)
-
-    @handles("GET /services/{service_name}")
+    @Endpoint(
+        "GET /services/{service_name}",
+        "The healthy instances of a service. With `index`, it waits for a change",
+        rule=rules.READ,
+        is_fast=True,
+        takes=(
+            *options.FILTERS,
+            *options.CONSISTENCY,
+            *options.BLOCKING,
+            options.UNCHANGED,
+            options.POLICIES,
+        ),
+        answer=Service,
+        headers=datacenters.LINK_HEADERS,
+        refused=problems.WATCH,
+    )
     async def service(self, request: Request) -> Answer:
         name, url = parameters.ANY_NAME.read(request), request.rel_url
         wanted, consistency = options.service_options(url)
@@ -276,24 +205,6 @@ class ServicesApi(Endpoints):
             200, (*self._headers(name, wanted, index).items(), JSON_TYPE), text
         )
 
-    @handles("GET /services")
-    async def services(self, request: Request) -> Answer:
-        page, consistency = options.services_options(request.rel_url)
-        blocking = options.blocking_options(request.rel_url)
-        added = options.datacenters(request.query, partial(warn, request))
-        part = part_of(request)
-        if blocking and (held := await self._held(request, added or None, blocking)):
-            return held
-        provenance = await self._context.reach(consistency)
-        answer = self._context.discovery.services(
-            after=page.after, limit=page.limit, datacenters=added, part=part
-        )
-        headers = read_headers(self._context.discovery.index, provenance)
-        sources = {*datacenters.asked_for(self._context, request, None, added)}
-        sources.update(one.failed_over_to or "" for one in answer.services)
-        headers |= datacenters.oldest_link(self._context, filter(None, sources))
-        return struct_response(answer, headers | part_headers(part))
-
     async def _held(
         self, request: Request, name: Watched, asked: options.Blocking
     ) -> Held | None:
@@ -324,15 +235,6 @@ class ServicesApi(Endpoints):
     def _policy_index(self, name: str) -> int:
         """A new policy raises the index of a service only if it has instances."""
         return self._context.discovery.policy_position(name) >> POSITION_BITS
-
-    def _former(self, service_id: str | None) -> tuple[str, ...]:
-        """Return the service that holds an id: the client needs rights for it too."""
-        former = (
-            None
-            if service_id is None
-            else self._context.discovery.holder_of(service_id)
-        )
-        return () if former is None else (former,)
 
     def _headers(
         self,

@@ -26,7 +26,9 @@ from registry.catalog.rules import rules_of
 from registry.catalog.snapshots.snapshot import without_tokens
 from registry.errors import Overloaded
 from registry.http.access.gate import LOCAL
+from registry.http.access.grants import Right
 from registry.http.access.judged import judge_again
+from registry.http.access.rules import Rule, every
 from registry.http.answers import (
     INDEX_HEADER,
     NODE_HEADER,
@@ -34,12 +36,15 @@ from registry.http.answers import (
     struct_response,
 )
 from registry.http.connections.connection import ApiProtocol
+from registry.http.connections.request_queue import Priority
 from registry.http.guard import caller_of, judged_grant
 from registry.keys.state.snapshot import without_keys
 from registry.ports import Clock
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native import problems
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import options
+from registry.protocols.native.rules import BACKUP
 from registry.wire.cluster import SnapshotSaved
 
 # Each snapshot keeps its state in memory until the client has read it.
@@ -78,6 +83,8 @@ class _Moment:
 class SnapshotApi(Endpoints):
     """The handlers for snapshots."""
 
+    subject = "Running"
+
     def counters(self) -> dict[str, float]:
         """Return the numbers that a scrape shows."""
         confirmed_s, unconfirmed_s = (
@@ -99,17 +106,16 @@ class SnapshotApi(Endpoints):
         self._unconfirmed: _Moment | None = None
         context.metrics.register_source(self.counters)
 
-    @handles("POST /snapshot/saved")
-    async def saved(self, request: web.Request) -> web.Response:
-        """A client has stored and verified a snapshot.
-
-        Behind a load balancer, the snapshot may have come from another replica.
-        """
-        if not self._left_out(self._withheld(request)):
-            self._saved = _Moment.now(self._context.clock)
-        return struct_response(SnapshotSaved("saved"))
-
-    @handles("GET /snapshot")
+    @Endpoint(
+        "GET /snapshot",
+        "The whole catalog as a file. `registry snapshot save` also verifies it",
+        rule=Rule(Right.BACKUP, every, is_secret=True),
+        priority=Priority.COSTLY,
+        allows_head=False,
+        takes=(*options.CONSISTENCY, options.CONFIRM),
+        answer="application/octet-stream",
+        refused=problems.READ,
+    )
     async def snapshot(self, request: web.Request) -> web.StreamResponse:
         """Takes ``consistent``, ``min_index`` and ``stale``.
 
@@ -161,6 +167,21 @@ class SnapshotApi(Endpoints):
         finally:
             self._running -= 1
         return response
+
+    @Endpoint(
+        "POST /snapshot/saved",
+        "Confirm that a snapshot is stored and verified, for the metrics",
+        rule=BACKUP,
+        answer=SnapshotSaved,
+    )
+    async def saved(self, request: web.Request) -> web.Response:
+        """A client has stored and verified a snapshot.
+
+        Behind a load balancer, the snapshot may have come from another replica.
+        """
+        if not self._left_out(self._withheld(request)):
+            self._saved = _Moment.now(self._context.clock)
+        return struct_response(SnapshotSaved("saved"))
 
     def _withheld(self, request: web.Request) -> tuple[str, ...]:
         """Return the parts of a snapshot that this client must not get."""

@@ -7,17 +7,20 @@ from msgspec.structs import replace
 
 from registry.catalog.commands import Expect
 from registry.catalog.outcomes import Code
-from registry.errors import ExpectationChanged
+from registry.errors import ExpectationChanged, InvalidField, TooManyExpectations
 from registry.http.answers import INDEX_HEADER, fast_struct_response, read_headers
+from registry.http.connections.request_queue import Priority
 from registry.http.guard import seen_by, user_of
 from registry.http.warnings import warn
 from registry.model import ServiceName
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native import problems
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import options, orders, parameters
+from registry.protocols.native.rules import DECLARE, READ, READ_SOME
 from registry.quotas.shared_limits import Limit, service
 from registry.service_states.answers import States
 from registry.service_states.expectations import expectations_of
-from registry.wire.states import Expectation
+from registry.wire.states import Expectation, Expectations, HealthList, ServiceHealth
 
 SHOWN_STATES = 100
 
@@ -25,32 +28,79 @@ SHOWN_STATES = 100
 class StatesApi(Endpoints):
     """Handlers for states and expectations."""
 
-    @handles("GET /states")
+    subject = "Outages and callers"
+
+    @Endpoint(
+        "GET /states",
+        "The services that are down, degraded or idle, the worst first",
+        rule=READ_SOME,
+        priority=Priority.COSTLY,
+        takes=(options.STATES_LIMIT, *options.CONSISTENCY),
+        answer=HealthList,
+        refused=problems.READ,
+    )
     async def states(self, request: web.Request) -> web.Response:
         limit = options.STATES_LIMIT.read(request.query) or SHOWN_STATES
         headers = await self._reach(request)
         return fast_struct_response(await self._of(request).unwell(limit), headers)
 
-    @handles("GET /services/{service_name}/state")
+    @Endpoint(
+        "GET /services/{service_name}/state",
+        "The state of a service, with its problems, owner and runbook",
+        rule=READ,
+        priority=Priority.COSTLY,
+        takes=options.CONSISTENCY,
+        answer=ServiceHealth,
+        refused=problems.READ,
+    )
     async def state(self, request: web.Request) -> web.Response:
         name = parameters.ANY_NAME.read(request)
         headers = await self._reach(request)
         return fast_struct_response(self._of(request).of(name), headers)
 
-    @handles("GET /expectations")
+    @Endpoint(
+        "GET /expectations",
+        "How many instances operators expect of each service",
+        rule=READ_SOME,
+        priority=Priority.COSTLY,
+        takes=options.CONSISTENCY,
+        answer=Expectations,
+        refused=problems.READ,
+    )
     async def expectations(self, request: web.Request) -> web.Response:
         headers = await self._reach(request)
         found = await expectations_of(self._context, seen_by(request))
         return fast_struct_response(found, headers)
 
-    @handles("PUT /services/{service_name}/expectation")
+    @Endpoint(
+        "PUT /services/{service_name}/expectation",
+        "Say how many instances a service should list, or that it may be empty",
+        rule=DECLARE,
+        takes=(options.WAS_EXPECTED,),
+        body=orders.EXPECTATION_SCHEMA,
+        example={"instances": 3},
+        answer=Expectation,
+        refused=(
+            *problems.WRITE,
+            *problems.BODY,
+            TooManyExpectations,
+            ExpectationChanged,
+        ),
+    )
     async def expect(self, request: web.Request) -> web.Response:
         name = parameters.NAME.read(request)
         body = await self._context.read_body(request)
         instances = orders.expectation(body, partial(warn, request))
         return await self._declare(request, name, instances)
 
-    @handles("DELETE /services/{service_name}/expectation")
+    @Endpoint(
+        "DELETE /services/{service_name}/expectation",
+        "Remove an operator's expectation",
+        rule=DECLARE,
+        takes=(options.WAS_EXPECTED,),
+        answer=Expectation,
+        refused=(*problems.WRITE, InvalidField, ExpectationChanged),
+    )
     async def remove(self, request: web.Request) -> web.Response:
         """It also succeeds if there is none."""
         return await self._declare(request, parameters.NAME.read(request), None)

@@ -1,4 +1,4 @@
-"""`/health`, `/ready`, `/cluster`, `/activity` and `/metrics`.
+"""`/health`, `/ready`, `/cluster` and `/activity`.
 
 `/health` is for liveness probes: it fails only for faults that a restart can mend.
 `/ready` is for load balancers. A replica without a quorum stays ready, because it still
@@ -12,22 +12,30 @@ from dataclasses import replace
 from aiohttp import web
 from msgspec import UNSET
 
+from registry.errors import DiskFailed, InvalidField, NoLeader, NotCaughtUp, Stopping
 from registry.http.access.grants import EVERY, Right
+from registry.http.access.rules import KNOWN, OPEN
 from registry.http.answers import struct_response
 from registry.http.guard import may
 from registry.names.addresses import canonical_host
 from registry.ports import ClusterView
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.endpoints.keys import readable_keys
 from registry.protocols.native.messages import options
 from registry.protocols.native.messages.cluster import cluster_answer
 from registry.replication.readiness import DISK_FAILED, degraded, unready
-from registry.service_states.series import ServiceSeries
 from registry.telemetry import logs
 from registry.telemetry.activity import EVERY_S, Sample
-from registry.telemetry.metrics import CONTENT_TYPE, Metrics, services_text
-from registry.wire.cluster import Activity, Health, HealthStatus, Ready, XdsPort
+from registry.telemetry.metrics import Metrics
+from registry.wire.cluster import (
+    Activity,
+    Cluster,
+    Health,
+    HealthStatus,
+    Ready,
+    XdsPort,
+)
 from registry.wire.times import time_of
 
 # As in COMPLAINTS of ``registry.advice``.
@@ -38,14 +46,20 @@ LOG_LINES_LOST = "log_lines_lost"
 class StatusApi(Endpoints):
     """Handlers for the state of this replica and of the cluster."""
 
+    subject = "Running"
+
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         context.metrics.register_families(self._complaints)
         context.metrics.register_source(context.token_meter.counters)
-        max_services = context.config.metrics.max_services
-        self._series = ServiceSeries(context, context.versions, max_services)
 
-    @handles("GET /health")
+    @Endpoint(
+        "GET /health",
+        "Liveness. It fails only for faults that a restart can repair",
+        rule=OPEN,
+        answer=Health,
+        others={503: Health},
+    )
     async def health(self, request: web.Request) -> web.Response:
         """The status, and the numbers of instances."""
         view = self._context.view()
@@ -67,7 +81,14 @@ class StatusApi(Endpoints):
         response.set_status(503 if status == "unhealthy" else 200)
         return response
 
-    @handles("GET /ready")
+    @Endpoint(
+        "GET /ready",
+        "Readiness: whether this replica can take requests",
+        rule=OPEN,
+        takes=(options.LEADER,),
+        answer=Ready,
+        refused=(InvalidField, Stopping, DiskFailed, NotCaughtUp, NoLeader),
+    )
     async def ready(self, request: web.Request) -> web.Response:
         """With ``?leader=1``, writes must be possible, too."""
         view = self._context.view()
@@ -77,7 +98,12 @@ class StatusApi(Endpoints):
             raise refusal
         return struct_response(Ready("ready", self._degraded(view) or UNSET))
 
-    @handles("GET /cluster")
+    @Endpoint(
+        "GET /cluster",
+        "The leader, and the state of each replica",
+        rule=KNOWN,
+        answer=Cluster,
+    )
     async def cluster(self, request: web.Request) -> web.Response:
         """The members as seen from here, and this replica's state."""
         view, vitals = self._context.view(), self._context.vitals()
@@ -103,7 +129,12 @@ class StatusApi(Endpoints):
             body.token_store = usage or UNSET
         return struct_response(body)
 
-    @handles("GET /activity")
+    @Endpoint(
+        "GET /activity",
+        "Requests, errors and latencies of this replica in the last 15 minutes",
+        rule=KNOWN,
+        answer=Activity,
+    )
     async def activity(self, request: web.Request) -> web.Response:
         """What this replica did in the last minutes."""
         node_id, activity = self._context.view().node_id, self._context.activity
@@ -113,20 +144,6 @@ class StatusApi(Endpoints):
         }
         at = time_of(activity.ended_ms())
         return struct_response(Activity(node_id, EVERY_S, at, **series))
-
-    @handles("GET /metrics")
-    async def metrics(self, request: web.Request) -> web.Response:
-        """In the Prometheus text format."""
-        context, config = self._context, self._context.config
-        # `auth.open_metrics` opens neither the list of services nor their metadata.
-        may_discover = not config.auth.open_metrics or context.gate.is_open
-        with_details = may_discover or config.metrics.open_details
-        samples = await self._series.samples(with_details=with_details)
-        of_services = await services_text(samples, context.pacer.lane("metrics"))
-        return web.Response(
-            body=context.metrics.exposition() + of_services,
-            headers={"Content-Type": CONTENT_TYPE},
-        )
 
     def _degraded(self, view: ClusterView) -> list[str]:
         return all_degraded(view, self._context.problems(), self._context.metrics)

@@ -1,4 +1,7 @@
-"""`/syncs`: what `registry sync` writes and reads."""
+"""`/syncs`: what `registry sync` writes and reads.
+
+The handlers check that the client may register the sync and each of its copies.
+"""
 
 import asyncio
 from collections.abc import Iterable, Sequence
@@ -17,15 +20,24 @@ from registry.discovery.reads import CONSISTENT
 from registry.errors import (
     BadRequest,
     CatalogFull,
+    InvalidField,
     LinkToItself,
+    MembersUnknown,
     NotPermitted,
     SelfRegistered,
     ServiceIdTaken,
+    SyncHeld,
+    SyncNameTaken,
     TooManySyncs,
+    UnknownService,
+    UnknownSync,
+    UpgradePending,
 )
 from registry.fields import invalid
 from registry.http.access.grants import Right
+from registry.http.access.rules import Rule
 from registry.http.answers import INDEX_HEADER, read_headers, struct_response
+from registry.http.connections.request_queue import Priority
 from registry.http.guard import judged_grant, permit
 from registry.http.warnings import Warn, warn
 from registry.machines.records import maintenance_warnings
@@ -34,8 +46,10 @@ from registry.names.addresses import host_port
 from registry.names.remote_names import datacenter_of, is_remote
 from registry.protocols.frontend import Context
 from registry.protocols.hidden_values import is_written_back
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native import problems
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import export, options, parameters, syncs
+from registry.protocols.native.rules import ALL, DECLARE
 from registry.protocols.registrations.registration import Terms
 from registry.protocols.writes import Rights, with_secrets
 from registry.syncs.coordinator import SyncWriter, sync_metrics
@@ -52,13 +66,23 @@ _OF_ONE = (BadRequest, CatalogFull, NotPermitted, SelfRegistered, ServiceIdTaken
 class SyncsApi(Endpoints):
     """Handlers for syncs and their copies."""
 
+    subject = "Syncs"
+
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         context.metrics.register_families(
             lambda: sync_metrics(context.catalog, context.clock.wall_ms())
         )
 
-    @handles("GET /syncs")
+    @Endpoint(
+        "GET /syncs",
+        "All syncs with their states and problems",
+        rule=ALL,
+        priority=Priority.COSTLY,
+        takes=(*options.PAGE, *options.CONSISTENCY),
+        answer=wire.Syncs,
+        refused=problems.READ,
+    )
     async def listed(self, request: web.Request) -> web.Response:
         page, consistency = options.services_options(request.rel_url)
         provenance = await self._context.reach(consistency)
@@ -68,7 +92,23 @@ class SyncsApi(Endpoints):
         answer = wire.Syncs(found, next=after)
         return struct_response(answer, read_headers(catalog.index, provenance))
 
-    @handles("PUT /syncs/{sync}")
+    @Endpoint(
+        "PUT /syncs/{sync}",
+        "The heartbeat that takes or keeps a sync. Send it every 5 seconds",
+        rule=Rule(Right.REGISTER, is_routine=True),
+        body=syncs.REPORT_SCHEMA,
+        example={"kind": "inventory", "holder": "vm-1/4711", "ttl_seconds": 3600},
+        answer=wire.SyncTerm,
+        refused=(
+            *problems.WRITE,
+            *problems.BODY,
+            SyncNameTaken,
+            TooManySyncs,
+            LinkToItself,
+            UpgradePending,
+            MembersUnknown,
+        ),
+    )
     async def report(self, request: web.Request) -> web.Response:
         """A standby gets the term 0, and no error: nothing is wrong with it."""
         _permit(request)
@@ -89,7 +129,14 @@ class SyncsApi(Endpoints):
         )
         return self._written(answer)
 
-    @handles("DELETE /syncs/{sync}")
+    @Endpoint(
+        "DELETE /syncs/{sync}",
+        "Remove a sync that has stopped, with all its copies",
+        rule=Rule(Right.REGISTER, is_local=True),
+        takes=(options.FORCE,),
+        answer=wire.SyncRemoved,
+        refused=(*problems.WRITE, InvalidField, UnknownSync, SyncHeld, TooManySyncs),
+    )
     async def remove(self, request: web.Request) -> web.Response:
         grant = judged_grant(request)
         removed = await self._writer(request).remove(
@@ -99,39 +146,15 @@ class SyncsApi(Endpoints):
         await self._names(request).release_all()
         return self._written(wire.SyncRemoved(parameters.SYNC.read(request), removed))
 
-    @handles("GET /syncs/{sync}/names")
-    async def names(self, request: web.Request) -> web.Response:
-        page, consistency = options.services_options(request.rel_url)
-        provenance = await self._context.reach(consistency)
-        self._writer(request).record()
-        owners = self._names(request).owners()
-        names, after = _page_of(owners, page)
-        found = [wire.ReservedName(name, owners[ServiceName(name)]) for name in names]
-        answer = wire.ReservedNames(found, next=after)
-        headers = read_headers(self._context.catalog.index, provenance)
-        return struct_response(answer, headers)
-
-    @handles("POST /syncs/{sync}/names")
-    async def reserve(self, request: web.Request) -> web.Response:
-        body = await self._large_body(request)
-        if is_remote(parameters.SYNC.read(request)):
-            raise invalid("sync", "is a link, and links reserve no names")
-        fence, owners = syncs.names(body, partial(warn, request))
-        await self._writer(request).demand_holder(fence)
-        has_room = await self._names(request).reserve(fence, owners)
-        return self._written(wire.NamesReserved(problems=[] if has_room else [NO_ROOM]))
-
-    @handles("DELETE /syncs/{sync}/names/{service_name}")
-    async def release(self, request: web.Request) -> web.Response:
-        """The client needs the right for the name, and that to take over the sync."""
-        name = parameters.NAME.read(request)
-        to = options.NEW_OWNER.read(request.query) or ""
-        await self._context.reach(CONSISTENT)
-        self._writer(request).record()
-        await self._names(request).release(name, to)
-        return self._written(wire.ReservedName(name, owner=to))
-
-    @handles("GET /syncs/{sync}/copies")
+    @Endpoint(
+        "GET /syncs/{sync}/copies",
+        "The copies of a sync",
+        rule=Rule(Right.REGISTER),
+        priority=Priority.COSTLY,
+        takes=(*options.PAGE, *options.CONSISTENCY),
+        answer=wire.Copies,
+        refused=problems.READ,
+    )
     async def copies(self, request: web.Request) -> web.Response:
         page, consistency = options.services_options(request.rel_url)
         provenance = await self._context.reach(consistency)
@@ -157,7 +180,16 @@ class SyncsApi(Endpoints):
         answer = wire.Copies(found, next=after)
         return struct_response(answer, read_headers(catalog.index, provenance))
 
-    @handles("POST /syncs/{sync}/copies")
+    @Endpoint(
+        "POST /syncs/{sync}/copies",
+        "Write and remove copies, as the holder of the sync",
+        rule=Rule(Right.REGISTER),
+        priority=Priority.BATCH,
+        body=syncs.CHANGES_SCHEMA,
+        example={"term": 1280, "step": 1, "remove": ["db-1"]},
+        answer=wire.CopyRemarks,
+        refused=(*problems.WRITE, *problems.BODY, SyncHeld),
+    )
     async def write(self, request: web.Request) -> web.Response:
         body = await self._large_body(request)
         fence, items, ids, crashed = syncs.changes(body, partial(warn, request))
@@ -168,7 +200,23 @@ class SyncsApi(Endpoints):
             remarks.append(CopyRemark(service_id, code=NotPermitted.code, detail=why))
         return self._written(wire.CopyRemarks(remarks))
 
-    @handles("POST /syncs/{sync}/preview")
+    @Endpoint(
+        "POST /syncs/{sync}/preview",
+        "Check copies without writing them",
+        rule=Rule(Right.REGISTER, is_routine=True),
+        priority=Priority.BATCH,
+        body=syncs.PREVIEW_SCHEMA,
+        example={"put": []},
+        answer=wire.CopyRemarks,
+        refused=(
+            *problems.READ,
+            *problems.BODY,
+            TooManySyncs,
+            LinkToItself,
+            UpgradePending,
+            MembersUnknown,
+        ),
+    )
     async def preview(self, request: web.Request) -> web.Response:
         body = await self._large_body(request)
         items, identity = syncs.preview(body, partial(warn, request))
@@ -178,6 +226,66 @@ class SyncsApi(Endpoints):
         writer.record()
         remarks = await self._put_all(request, writer, items, None)
         return self._written(wire.CopyRemarks(remarks))
+
+    @Endpoint(
+        "GET /syncs/{sync}/names",
+        "The names that a sync has reserved, each for one namespace",
+        rule=Rule(Right.REGISTER),
+        priority=Priority.COSTLY,
+        takes=(*options.PAGE, *options.CONSISTENCY),
+        answer=wire.ReservedNames,
+        refused=problems.READ,
+    )
+    async def names(self, request: web.Request) -> web.Response:
+        page, consistency = options.services_options(request.rel_url)
+        provenance = await self._context.reach(consistency)
+        self._writer(request).record()
+        owners = self._names(request).owners()
+        names, after = _page_of(owners, page)
+        found = [wire.ReservedName(name, owners[ServiceName(name)]) for name in names]
+        answer = wire.ReservedNames(found, next=after)
+        headers = read_headers(self._context.catalog.index, provenance)
+        return struct_response(answer, headers)
+
+    @Endpoint(
+        "POST /syncs/{sync}/names",
+        "Reserve names that are free, as the holder of the sync",
+        rule=Rule(Right.REGISTER),
+        priority=Priority.BATCH,
+        body=syncs.NAMES_SCHEMA,
+        example={
+            "term": 1280,
+            "step": 1,
+            "names": [{"service_name": "web", "owner": "production"}],
+        },
+        answer=wire.NamesReserved,
+        refused=(*problems.WRITE, *problems.BODY, SyncHeld),
+    )
+    async def reserve(self, request: web.Request) -> web.Response:
+        body = await self._large_body(request)
+        if is_remote(parameters.SYNC.read(request)):
+            raise invalid("sync", "is a link, and links reserve no names")
+        fence, owners = syncs.names(body, partial(warn, request))
+        await self._writer(request).demand_holder(fence)
+        has_room = await self._names(request).reserve(fence, owners)
+        return self._written(wire.NamesReserved(problems=[] if has_room else [NO_ROOM]))
+
+    @Endpoint(
+        "DELETE /syncs/{sync}/names/{service_name}",
+        "Release a reserved name, or give it to another namespace",
+        rule=DECLARE,
+        takes=(options.NEW_OWNER,),
+        answer=wire.ReservedName,
+        refused=(*problems.WRITE, InvalidField, UnknownService),
+    )
+    async def release(self, request: web.Request) -> web.Response:
+        """The client needs the right for the name, and that to take over the sync."""
+        name = parameters.NAME.read(request)
+        to = options.NEW_OWNER.read(request.query) or ""
+        await self._context.reach(CONSISTENT)
+        self._writer(request).record()
+        await self._names(request).release(name, to)
+        return self._written(wire.ReservedName(name, owner=to))
 
     async def _put_all(
         self,

@@ -5,33 +5,62 @@ from typing import Any
 import msgspec
 from aiohttp import web
 
-from registry.errors import InvalidField
-from registry.fields import Table
+from registry.errors import (
+    InvalidField,
+    TokenConflict,
+    TokensNotReady,
+    TooManyTokens,
+    UnknownTokenName,
+)
+from registry.fields import Table, described
 from registry.http.access.gate import demand
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.managing.manager import Author, TokenManager
 from registry.http.access.managing.survey import TokenPageQuery
+from registry.http.access.rules import ADMIN
 from registry.http.access.token_file import digest_of, mint
 from registry.http.answers import INDEX_HEADER, fast_struct_response, read_headers
 from registry.http.guard import grant_of
 from registry.http.reading.parse import SUBJECT
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native import problems
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import options, parameters, tokens
-from registry.wire.tokens import DEFAULT_OVERLAP_S, MAX_IMPORT_BYTES
+from registry.protocols.native.problems import Problems
+from registry.protocols.native.rules import READ_ADMIN
+from registry.wire.tokens import (
+    DEFAULT_OVERLAP_S,
+    MAX_IMPORT_BYTES,
+    TokenList,
+    TokensConfirmed,
+    TokensImported,
+    TokenWritten,
+)
 
 _NO_STORE = {"Cache-Control": "no-store"}
+
+_TOKENS: Problems = (*problems.WRITE, *problems.BODY, TokensNotReady)
+_TOKEN: Problems = (*_TOKENS, UnknownTokenName, TokenConflict, TooManyTokens)
 
 
 class TokensApi(Endpoints):
     """Handlers for tokens."""
+
+    subject = "Tokens"
 
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         gate, consensus = context.gate, context.consensus
         self._manager = TokenManager(context, gate, consensus, context.members)
 
-    @handles("GET /tokens")
+    @Endpoint(
+        "GET /tokens",
+        "The tokens of the cluster and of all members' files",
+        rule=READ_ADMIN,
+        takes=(*options.CONSISTENCY, *tokens.PAGE),
+        answer=TokenList,
+        refused=problems.READ,
+    )
     async def page(self, request: web.Request) -> web.Response:
         given = parameters.values(tokens.PAGE, request.query)
         wanted = TokenPageQuery(given.pop("limit", options.MAX_PAGE), **given)
@@ -41,7 +70,16 @@ class TokensApi(Endpoints):
         self._author(request).judge()
         return fast_struct_response(page, headers | _NO_STORE)
 
-    @handles("POST /tokens")
+    @Endpoint(
+        "POST /tokens",
+        "Create a token. Only this answer has its secret",
+        rule=ADMIN,
+        body=described("NewToken", "An entry as in the file.", tokens.CREATE),
+        example={"name": "shop", "register": ["shop"], "discover": ["*"]},
+        answer=TokenWritten,
+        status=201,
+        refused=_TOKEN,
+    )
     async def create(self, request: web.Request) -> web.Response:
         sent = await self._read(request, tokens.CREATE)
         secret, life_ms = sent.pop("secret", None), sent.pop("expires_seconds", 0)
@@ -56,7 +94,15 @@ class TokensApi(Endpoints):
         response.set_status(201)
         return response
 
-    @handles("PATCH /tokens/{token_name}")
+    @Endpoint(
+        "PATCH /tokens/{token_name}",
+        "Replace some rights or the expiry. A `per_second` of 0 lifts the limit",
+        rule=ADMIN,
+        body=described("TokenChange", "The fields to replace.", tokens.CHANGE),
+        example={"register": ["shop", "shop-*"]},
+        answer=TokenWritten,
+        refused=_TOKEN,
+    )
     async def change(self, request: web.Request) -> web.Response:
         by, name = self._author(request), parameters.TOKEN.read(request)
         sent = await self._read(request, tokens.CHANGE)
@@ -65,7 +111,16 @@ class TokensApi(Endpoints):
         written = await self._manager.change(by, name, rights, life_ms, entry_id)
         return self._answer(written)
 
-    @handles("POST /tokens/{token_name}/rotate")
+    @Endpoint(
+        "POST /tokens/{token_name}/rotate",
+        "Make a new secret with the same rights and lifetime",
+        rule=ADMIN,
+        body=described("TokenRotation", "The terms of a rotation.", tokens.ROTATE),
+        is_body_needed=False,
+        example={"overlap_seconds": 3600},
+        answer=TokenWritten,
+        refused=_TOKEN,
+    )
     async def rotate(self, request: web.Request) -> web.Response:
         by, name = self._author(request), parameters.TOKEN.read(request)
         sent = await self._read(request, tokens.ROTATE)
@@ -78,7 +133,14 @@ class TokensApi(Endpoints):
         written.secret = secret
         return self._answer(written)
 
-    @handles("DELETE /tokens/{token_name}")
+    @Endpoint(
+        "DELETE /tokens/{token_name}",
+        "Remove a token. A repeated request checks where it still works",
+        rule=ADMIN,
+        takes=(tokens.KEEP_NEWEST, tokens.ID),
+        answer=TokenWritten,
+        refused=(*_TOKENS, UnknownTokenName),
+    )
     async def remove(self, request: web.Request) -> web.Response:
         by, name = self._author(request), parameters.TOKEN.read(request)
         sent = await self._read(request, (), tokens.KEEP_NEWEST, tokens.ID)
@@ -90,7 +152,15 @@ class TokensApi(Endpoints):
         )
         return self._answer(written)
 
-    @handles("POST /tokens/import")
+    @Endpoint(
+        "POST /tokens/import",
+        "Copy entries of a tokens file. It never overwrites or revives an entry",
+        rule=ADMIN,
+        body=described("TokenImport", "Entries of a file.", tokens.IMPORT),
+        example={"tokens": [{"name": "web", "certificate": "web.example.com"}]},
+        answer=TokensImported,
+        refused=_TOKENS,
+    )
     async def import_entries(self, request: web.Request) -> web.Response:
         sent = (await self._read(request, tokens.IMPORT))["tokens"]
         lane = self._context.pacer.lane("tokens")
@@ -103,7 +173,13 @@ class TokensApi(Endpoints):
         }
         return self._answer(result)
 
-    @handles("POST /tokens/review")
+    @Endpoint(
+        "POST /tokens/review",
+        "Confirm that the tokens are right after a restore",
+        rule=ADMIN,
+        answer=TokensConfirmed,
+        refused=_TOKENS,
+    )
     async def review(self, request: web.Request) -> web.Response:
         return self._answer(await self._manager.review(self._author(request)))
 

@@ -6,18 +6,26 @@ from heapq import nsmallest
 from aiohttp import web
 
 from registry.http.answers import fast_struct_response, read_headers
+from registry.http.connections.request_queue import Priority
 from registry.http.guard import seen_by
 from registry.model import ServiceName
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native import problems
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.endpoints.policy_conditions import (
     authors_for,
     present_etag,
 )
 from registry.protocols.native.endpoints.snapshot import COMMAND_AGENT
 from registry.protocols.native.messages import options, parameters
+from registry.protocols.native.rules import READ, READ_SOME
 from registry.service_states.dependencies import Dependencies
-from registry.wire.traffic import ServiceTraffic
+from registry.wire.traffic import (
+    ServiceTraffic,
+    TotalHistory,
+    TrafficHistory,
+    TrafficList,
+)
 from registry.wire.versions import feature_is_off
 
 SHOWN_INSTANCES = 1_000
@@ -28,19 +36,45 @@ SHOWN_SERVICES = 10_000
 class TrafficApi(Endpoints):
     """Handlers for the traffic of services."""
 
-    @handles("GET /traffic")
+    subject = "Picking"
+
+    @Endpoint(
+        "GET /traffic",
+        "Calls, errors, latency and the running canary of each service",
+        rule=READ_SOME,
+        priority=Priority.COSTLY,
+        takes=options.CONSISTENCY,
+        answer=TrafficList,
+        refused=problems.READ,
+    )
     async def summaries(self, request: web.Request) -> web.Response:
         headers = await self._reach(request)
         found = await self._context.versions.summaries(seen_by(request), SHOWN_SERVICES)
         return fast_struct_response(found, headers)
 
-    @handles("GET /traffic/history")
+    @Endpoint(
+        "GET /traffic/history",
+        "The sum of all services' calls and errors in the last hour",
+        rule=READ_SOME,
+        priority=Priority.COSTLY,
+        takes=options.CONSISTENCY,
+        answer=TotalHistory,
+        refused=problems.READ,
+    )
     async def total_history(self, request: web.Request) -> web.Response:
         headers = await self._reach(request)
         found = await self._context.last_hour.total(seen_by(request))
         return fast_struct_response(found, headers)
 
-    @handles("GET /services/{service_name}/traffic")
+    @Endpoint(
+        "GET /services/{service_name}/traffic",
+        "Calls, errors and latency of each version and instance, with verdicts",
+        rule=READ,
+        priority=Priority.COSTLY,
+        takes=(options.TRAFFIC_INSTANCES, *options.CONSISTENCY),
+        answer=ServiceTraffic,
+        refused=problems.READ,
+    )
     async def traffic(self, request: web.Request) -> web.Response:
         context, name = self._context, parameters.ANY_NAME.read(request)
         limit = options.TRAFFIC_INSTANCES.read(request.query)
@@ -52,7 +86,15 @@ class TrafficApi(Endpoints):
             _hide_remote_share(found)
         return fast_struct_response(found, headers)
 
-    @handles("GET /services/{service_name}/traffic/history")
+    @Endpoint(
+        "GET /services/{service_name}/traffic/history",
+        "The instances and calls of each version in the last hour",
+        rule=READ,
+        priority=Priority.COSTLY,
+        takes=options.CONSISTENCY,
+        answer=TrafficHistory,
+        refused=problems.READ,
+    )
     async def history(self, request: web.Request) -> web.Response:
         name = parameters.ANY_NAME.read(request)
         headers = await self._reach(request)

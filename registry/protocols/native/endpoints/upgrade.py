@@ -2,16 +2,23 @@
 
 from aiohttp import web
 
+from registry.http.access.rules import ADMIN, KNOWN
 from registry.http.answers import struct_response
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native import problems
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.replication.readiness import not_caught_up
 from registry.replication.upgrade import upgrade_of
+from registry.wire.cluster import Upgrade
 
 
 class UpgradeApi(Endpoints):
     """Handlers for rolling upgrades."""
 
-    @handles("GET /upgrade")
+    subject = "Running"
+
+    @Endpoint(
+        "GET /upgrade", "The state of a rolling upgrade", rule=KNOWN, answer=Upgrade
+    )
     async def state(self, request: web.Request) -> web.Response:
         """Raises NotCaughtUp."""
         view = self._context.consensus.view()
@@ -19,7 +26,13 @@ class UpgradeApi(Endpoints):
             raise not_caught_up(view)
         return struct_response(upgrade_of(view))
 
-    @handles("POST /upgrade/finalize")
+    @Endpoint(
+        "POST /upgrade/finalize",
+        "Finalize a rolling upgrade. It cannot be rolled back afterwards",
+        rule=ADMIN,
+        answer=Upgrade,
+        refused=problems.WRITE,
+    )
     async def finalize(self, request: web.Request) -> web.Response:
         """May be repeated, but cannot be undone. Raises UpgradePending."""
         deadline_s = self._context.deadline_s()

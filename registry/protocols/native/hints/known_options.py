@@ -1,12 +1,12 @@
-"""The options of each request in any spelling, as `operations.py` describes them."""
+"""The options of each request in any spelling, as its ``Endpoint`` declares them."""
 
 from collections.abc import Iterable
 from typing import Any
 
 from registry.fields import other_words
 from registry.parsing.spelling import Names
+from registry.protocols.native.api import ENDPOINTS
 from registry.protocols.native.messages.parameters import Option
-from registry.protocols.native.openapi.operations import OPERATIONS
 
 
 class Options:
@@ -56,8 +56,6 @@ class Options:
 
 
 BY_REQUEST = {
-    request: Options(operation.takes, operation.body)
-    for operations in OPERATIONS.values()
-    for request, operation in operations.items()
+    request: Options(one.takes, one.body) for request, one in ENDPOINTS.items()
 }
 ALL = Options(row for options in BY_REQUEST.values() for row in options.known.values())

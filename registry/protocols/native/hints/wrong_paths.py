@@ -8,7 +8,7 @@ from aiohttp import web
 from registry.errors import MethodNotAllowed, NotFound, RegistryError
 from registry.fields import invalid
 from registry.parsing.spelling import Names
-from registry.protocols.native.openapi.operations import OPERATIONS
+from registry.protocols.native.api import ENDPOINTS
 
 # A longer path is none of ours.
 MAX_SEGMENTS = 8
@@ -39,8 +39,7 @@ class _Route(NamedTuple):
 
 _ROUTES = [
     _Route(request, request.split()[0], request.partition("/")[2].split("/"))
-    for operations in OPERATIONS.values()
-    for request in operations
+    for request in ENDPOINTS
 ]
 _WORDS = Names(
     {s for route in _ROUTES for s in route.segments if s and not s.startswith("{")},

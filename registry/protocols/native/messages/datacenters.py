@@ -12,6 +12,7 @@ from registry.wording.enumerations import listed
 DATACENTER_HEADER = "X-Registry-Datacenter"
 # Not the replica's own age, for which clients leave it: all replicas have these copies.
 LINK_AGE_HEADER = "X-Registry-Link-Age-Ms"
+LINK_HEADERS = (DATACENTER_HEADER, LINK_AGE_HEADER)
 MAX_NAMED = 5
 
 

@@ -92,6 +92,7 @@ CONSISTENCY = (
         "stale", _FLAG, "Answer even if this replica has not caught up since its start"
     ),
 )
+NEVER_STALE = (CONSISTENT, MIN_INDEX)
 
 
 def consistency(url: URL) -> Consistency:
@@ -346,6 +347,8 @@ DATACENTERS = Option(
     if_empty=IGNORED,
     other_words=("dc",),
 )
+# The options of every list of all services.
+OF_ALL = (DATACENTERS, PERMITTED)
 
 
 def datacenters(

@@ -1,6 +1,6 @@
 """The rows for what a request has outside its body: options, headers and path parts.
 
-`openapi/operations.py` lists the rows that each request takes. The OpenAPI document and
+Each ``Endpoint`` lists the rows that its request takes. The OpenAPI document and
 the hints about mistyped options are derived from that list.
 """
 

@@ -1,4 +1,4 @@
-"""Builds the OpenAPI 3.1 document from the tables and types of this folder.
+"""Builds the OpenAPI 3.1 document from the declarations of the endpoints.
 
 Bodies and parameters bring their schemas along. msgspec derives those of answers from
 their types.
@@ -6,19 +6,19 @@ their types.
 
 import http
 import re
-from collections.abc import Iterator, Mapping
-from functools import cache
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from types import GenericAlias
 from typing import Any
 
 import msgspec
-import orjson
 
 from registry.catalog import limits
 from registry.errors import NotCaughtUp
 from registry.fields import Field, any_text
 from registry.http.access.rules import KNOWN, OPEN, Rule
 from registry.http.guard import TOKEN_HEADER
+from registry.protocols.native import problems
+from registry.protocols.native.endpoints import POLICY, Content, Endpoint
 from registry.protocols.native.messages import options, report_rules
 from registry.protocols.native.messages.parameters import (
     PATH,
@@ -27,15 +27,8 @@ from registry.protocols.native.messages.parameters import (
     InPath,
     Option,
 )
-from registry.protocols.native.openapi import problems
-from registry.protocols.native.openapi.operations import (
-    OPERATIONS,
-    POLICY,
-    Content,
-    Operation,
-)
-from registry.protocols.native.openapi.problems import Problems
-from registry.protocols.native.rules import BACKUP, METRICS, RULES
+from registry.protocols.native.problems import Problems
+from registry.protocols.native.rules import BACKUP, METRICS
 from registry.routing.policies import rules as policy_rules
 from registry.wire.instances import Service
 from registry.wire.policies import PolicyHeader
@@ -90,71 +83,65 @@ _PLACES: dict[type, str] = {Option: "query", Header: "header", InPath: "path"}
 _JSON, _PROBLEM = "application/json", "application/problem+json"
 
 
-@cache
-def text() -> bytes:
-    """Return the document as JSON."""
-    return orjson.dumps(document())
-
-
-@cache
-def document() -> Schema:
-    """Return the document. Callers must not change it."""
+def document(subjects: Mapping[str, Sequence[Endpoint]]) -> Schema:
+    """Return the document of these endpoints, which are grouped by their headings."""
     paths: dict[str, Schema] = {}
-    for tag, requests in OPERATIONS.items():
-        for request, operation in requests.items():
-            method, path = request.split()
-            described = _operation(method, path, operation)
+    for tag, group in subjects.items():
+        for endpoint in group:
+            method, path = endpoint.operation.split()
+            described = _operation(method, path, endpoint)
             paths.setdefault(path, {})[method.lower()] = {"tags": [tag], **described}
-    schemas = _schemas()
+    endpoints = [endpoint for group in subjects.values() for endpoint in group]
+    schemas = _schemas(endpoints)
     paths = _with_references(paths, schemas)
     return {
         "openapi": "3.1.0",
         "info": {"title": "service-registry", "version": "1", "description": ABOUT},
-        "tags": [{"name": tag} for tag in OPERATIONS],
+        "tags": [{"name": tag} for tag in subjects],
         "security": [{}, *({name: []} for name in SECURITY)],
         "paths": paths,
         "components": {
             "schemas": dict(sorted(schemas.items())),
             "securitySchemes": SECURITY,
         },
-        "x-problems": list(_codes()),
+        "x-problems": list(_codes(endpoints)),
     }
 
 
-def refused(operation: Operation, method: str, path: str) -> Problems:
-    """Return all errors that an operation can answer, each once."""
+def _refused(endpoint: Endpoint) -> Problems:
+    """Return all errors that an endpoint can answer, each once."""
     kinds = (
-        *operation.refused,
-        *problems.of_path(path),
-        *problems.of_access(method, path),
-        *problems.of_overload(method, path),
+        *endpoint.refused,
+        *problems.of_path(endpoint.operation),
+        *problems.of_access(endpoint.operation, endpoint.rule),
+        *problems.of_overload(endpoint.priority),
         *problems.ANY,
     )
     return tuple(dict.fromkeys(kinds))
 
 
-def _operation(method: str, path: str, operation: Operation) -> Schema:
-    rule = RULES[f"{method} {path}"]
+def _operation(method: str, path: str, endpoint: Endpoint) -> Schema:
+    rule = endpoint.rule
     rows = PATH_OF_READS if method == "GET" else PATH
     in_path = [rows[name] for name in re.findall(r"{(\w+)}", path)]
     described: Schema = {
         "operationId": "_".join(re.findall(r"\w+", f"{method.lower()}{path}")),
-        "summary": operation.about,
+        "summary": endpoint.about,
         "description": _needed(rule),
-        "parameters": [_parameter(p) for p in (*in_path, *operation.takes)],
+        "parameters": [_parameter(p) for p in (*in_path, *endpoint.takes)],
     }
     if rule is OPEN:
         described["security"] = []
-    if operation.body is not None:
-        content = {"schema": _described(operation.body), "example": operation.example}
+    if endpoint.body is not None:
+        content = {"schema": _described(endpoint.body), "example": endpoint.example}
         kinds = [_JSON]
-        if operation.body is report_rules.SCHEMA:
+        if endpoint.body is report_rules.SCHEMA:
             kinds.append(report_rules.NDJSON)
         described["requestBody"] = {
-            "required": operation.is_body_needed,
+            "required": endpoint.is_body_needed,
             "content": dict.fromkeys(kinds, content),
         }
-    responses = sorted(_responses(operation, refused(operation, method, path)))
+    responses = sorted(_responses(endpoint, _refused(endpoint)))
     described["responses"] = dict(responses)
     return described
 
@@ -194,36 +181,36 @@ def _parameter(row: Field[Any]) -> Schema:
     return described
 
 
-def _responses(operation: Operation, kinds: Problems) -> Iterator[tuple[str, Schema]]:
-    headers = list(operation.headers)
-    if NotCaughtUp in operation.refused:
+def _responses(endpoint: Endpoint, kinds: Problems) -> Iterator[tuple[str, Schema]]:
+    headers = list(endpoint.headers)
+    if NotCaughtUp in endpoint.refused:
         headers.append("X-Registry-Index")
-    if operation.answer is Service:
+    if endpoint.answer is Service:
         headers += "X-Registry-Policy", "X-Registry-Hidden", "X-Registry-Defaults"
-    if options.PERMITTED in operation.takes:
+    if options.PERMITTED in endpoint.takes:
         headers.append("X-Registry-Partial")
-    if options.UNCHANGED in operation.takes:
+    if options.UNCHANGED in endpoint.takes:
         headers.append("ETag")
         yield "304", {"description": "Not changed since the `ETag` in `If-None-Match`"}
     done: Schema = {
-        "description": _phrase(operation.status),
-        "content": _content(operation.answer),
+        "description": _phrase(endpoint.status),
+        "content": _content(endpoint.answer),
     }
     if headers:
         done["headers"] = {
             name: {"description": _HEADERS[name], "schema": {"type": "string"}}
             for name in headers
         }
-    yield str(operation.status), done
-    for status in sorted({kind.status for kind in kinds} | operation.others.keys()):
-        yield str(status), _refusal(status, operation, kinds)
+    yield str(endpoint.status), done
+    for status in sorted({kind.status for kind in kinds} | endpoint.others.keys()):
+        yield str(status), _refusal(status, endpoint, kinds)
 
 
-def _refusal(status: int, operation: Operation, kinds: Problems) -> Schema:
+def _refusal(status: int, endpoint: Endpoint, kinds: Problems) -> Schema:
     meant = {kind.code: kind.title for kind in kinds if kind.status == status}
     content: Schema = {}
-    if status in operation.others:
-        content |= _content(operation.others[status])
+    if status in endpoint.others:
+        content |= _content(endpoint.others[status])
     if meant:
         one_of = {"properties": {"code": {"enum": list(meant)}}}
         content[_PROBLEM] = {"schema": reference(Problem.__name__) | one_of}
@@ -251,12 +238,11 @@ def _described(what: Content | Mapping[str, Any]) -> Schema:
     return dict(reference(what if isinstance(what, str) else what.__name__))
 
 
-def _codes() -> Iterator[Schema]:
+def _codes(endpoints: Iterable[Endpoint]) -> Iterator[Schema]:
     """Yield every code that a problem document can have, with its meaning."""
     kinds = dict.fromkeys((*problems.NO_PATH, *problems.OF_PROTOCOLS))
-    for requests in OPERATIONS.values():
-        for request, operation in requests.items():
-            kinds |= dict.fromkeys(refused(operation, *request.split()))
+    for endpoint in endpoints:
+        kinds |= dict.fromkeys(_refused(endpoint))
     for kind in sorted(kinds, key=lambda kind: (kind.status, kind.code)):
         yield {
             "code": kind.code,
@@ -266,19 +252,18 @@ def _codes() -> Iterator[Schema]:
         }
 
 
-def _answered() -> Iterator[type | GenericAlias]:
+def _answered(endpoints: Iterable[Endpoint]) -> Iterator[type | GenericAlias]:
     """Yield the types that whole answers have."""
     yield Problem
-    for requests in OPERATIONS.values():
-        for operation in requests.values():
-            for answer in (operation.answer, *operation.others.values()):
-                if not isinstance(answer, str):
-                    yield from answer if isinstance(answer, tuple) else (answer,)
+    for endpoint in endpoints:
+        for answer in (endpoint.answer, *endpoint.others.values()):
+            if not isinstance(answer, str):
+                yield from answer if isinstance(answer, tuple) else (answer,)
 
 
-def _schemas() -> dict[str, Schema]:
+def _schemas(endpoints: Iterable[Endpoint]) -> dict[str, Schema]:
     """Return the schemas of answers, by name."""
-    types = dict.fromkeys(_answered())
+    types = dict.fromkeys(_answered(endpoints))
     _, schemas = msgspec.json.schema_components(
         [*types, HealthCounts], ref_template=TEMPLATE
     )

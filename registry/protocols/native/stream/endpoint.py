@@ -19,22 +19,28 @@ from registry.callers.lookups import WATCH
 from registry.catalog.outages.callers import EVERYTHING
 from registry.errors import Overloaded, RegistryError
 from registry.http.access.gate import Gate
+from registry.http.access.grants import Right
 from registry.http.access.judged import judge_again
+from registry.http.access.rules import Rule
 from registry.http.access.token_file import Tokens
 from registry.http.answers import NODE_HEADER, pieces_response, read_headers
 from registry.http.callers import note
+from registry.http.connections.request_queue import Priority
 from registry.http.connections.sockets import limit_unsent, reset_at_close
 from registry.http.guard import judged_grant
 from registry.http.problems import unexpected
 from registry.http.warnings import header_of, warn, warnings_of
 from registry.http.watchers import Watchers
 from registry.protocols.frontend import Context
-from registry.protocols.native.endpoints import Endpoints, handles
+from registry.protocols.native import problems
+from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import datacenters, options, parameters
 from registry.protocols.native.messages.permitted import part_headers, part_of
+from registry.protocols.native.rules import READ, watched
 from registry.protocols.native.stream.catch_up import OTHER_HISTORY, START, Feed
 from registry.protocols.native.stream.client_stream import FAILED, LOST, Stream
 from registry.protocols.native.stream.event_text import Block, end_event, retry
+from registry.wire.instances import Routing
 
 LIFETIME_S = 600.0
 # The lifetime varies by this share, so that clients do not all reconnect together.
@@ -123,6 +129,8 @@ class HttpWire:
 class EventsApi(Endpoints):
     """The handlers, and their places in the URL space."""
 
+    subject = "Finding"
+
     def __init__(self, context: Context) -> None:
         super().__init__(context)
         # All streams get the same events, so they name only what every client may know.
@@ -149,7 +157,24 @@ class EventsApi(Endpoints):
             "registry_watch_cut_off_total": self._feed.slow,
         }
 
-    @handles("GET /events")
+    @Endpoint(
+        "GET /events",
+        "A stream of changes as server-sent events. It resumes after the last id",
+        rule=Rule(Right.DISCOVER, watched),
+        priority=Priority.WATCH,
+        allows_head=False,
+        takes=(
+            options.WATCHED,
+            *options.OF_ALL,
+            options.USES,
+            options.MEMBERS,
+            options.POLICIES,
+            *options.RESUMED,
+            *options.NEVER_STALE,
+        ),
+        answer="text/event-stream",
+        refused=problems.WATCH,
+    )
     async def events(self, request: web.Request) -> web.StreamResponse:
         names, wanted = options.watched_options(request.rel_url)
         deadline_s = self._context.deadline_s()
@@ -191,7 +216,16 @@ class EventsApi(Endpoints):
             wire.write(end_event(stream.reason), is_last=True)
         return response
 
-    @handles("GET /services/{service_name}/routing")
+    @Endpoint(
+        "GET /services/{service_name}/routing",
+        "The policy and all instances, for a client that picks by itself",
+        rule=READ,
+        takes=options.CONSISTENCY,
+        answer=Routing,
+        headers=datacenters.LINK_HEADERS,
+        refused=problems.READ,
+        after="GET /services/{service_name}/policy",
+    )
     async def routing(self, request: web.Request) -> web.Response:
         """It follows a read of the list, so it does not note the caller again."""
         context, name = self._context, parameters.ANY_NAME.read(request)

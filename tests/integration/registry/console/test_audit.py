@@ -5,7 +5,7 @@ import json
 import pytest
 
 from bench.launchers.browser import browsing
-from registry.protocols.native.rules import RULES
+from registry.protocols.native.api import ENDPOINTS
 from tests.support.api.crowds import serving
 from tests.support.api.tokens import SHOP, TOKENS, by, gate_of
 
@@ -44,11 +44,11 @@ async def test_every_request_has_plain_words() -> None:
         "POST /eureka/apps/{app}": "Register an instance",
         "DELETE /eureka/apps/{app}/{instance_id}/status": "Change an instance",
     }
-    requests = [*RULES, *expected]
+    requests = [*ENDPOINTS, *expected]
     async with serving() as api, browsing() as page:
         await page.open(api.url)
         of_all = f"({{ actionOf }}) => {json.dumps(requests)}.map(actionOf)"
         found = await page.tell(f"import('./page/audit.js').then({of_all})")
 
     assert [words for words in found if "/" in words] == []
-    assert found[len(RULES) :] == list(expected.values())
+    assert found[len(ENDPOINTS) :] == list(expected.values())

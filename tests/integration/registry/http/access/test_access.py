@@ -13,15 +13,11 @@ from msgspec.structs import asdict
 from registry.http.access.rules import OPEN
 from registry.http.guard import caller_of
 from registry.http.request import ConnectionPeer
-from registry.protocols.native.rules import RULES
+from registry.protocols.native.api import ENDPOINTS
 from registry.wire.cluster import PartlyReachable
 from tests.support.api.harness import Answer, Harness, running
 from tests.support.api.routes import paths
 from tests.support.api.tokens import BILLING, SHOP, by, gate_of
-
-
-async def test_every_path_has_its_rule() -> None:
-    assert {f"{method} {path}" for method, path in await paths()} == RULES.keys()
 
 
 async def test_only_probes_and_the_page_answer_without_a_token() -> None:
@@ -29,7 +25,7 @@ async def test_only_probes_and_the_page_answer_without_a_token() -> None:
         for method, path in await paths():
             concrete = path.replace("{", "").replace("}", "")
             answer = await harness.request(method, concrete)
-            is_open = RULES[f"{method} {path}"] is OPEN
+            is_open = ENDPOINTS[f"{method} {path}"].rule is OPEN
             assert (answer.status != 401) == is_open, (method, path)
             if not is_open:
                 assert answer.code == "token_required"

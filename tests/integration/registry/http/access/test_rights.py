@@ -11,7 +11,7 @@ import pytest
 from aiohttp import ClientSession
 
 from registry.http.access import token_file
-from registry.protocols.native.rules import RULES
+from registry.protocols.native.api import ENDPOINTS
 from tests.support.api.harness import Harness, running
 from tests.support.api.tokens import ENTRIES, TOKENS, by, gate_of
 
@@ -131,7 +131,7 @@ async def test_each_right_permits_what_the_manual_says(token_kind) -> None:
     rows = {needs: ROUTE.findall(routes) for needs, routes in ROW.findall(MANUAL)}
     assert rows.keys() == PERMITTED.keys()
     documented = {route.partition("?")[0] for some in rows.values() for route in some}
-    assert documented == RULES.keys()
+    assert documented == ENDPOINTS.keys()
     wrong = []
     async with client() as shop:
         for role, entry in ROLES.items():
@@ -155,7 +155,7 @@ async def test_a_refusal_names_the_line_that_permits_the_request(
 ) -> None:
     home = "the tokens file" if token_kind == "file" else "the cluster's tokens"
     async with client() as shop:
-        for route in RULES:
+        for route in ENDPOINTS:
             entry: Entry = {"discover": ["other", "else-*"]}
             shop.entry(entry)
             while refused := await shop.send(route, name):

@@ -12,8 +12,8 @@ import pytest
 from aiohttp import ClientSession
 
 from registry.protocols import PROTOCOLS
+from registry.protocols.native.api import ENDPOINTS
 from registry.protocols.native.frontend import NativeFrontend
-from registry.protocols.native.openapi.operations import OPERATIONS
 from tests.support.api.eureka import instance_body
 from tests.support.api.harness import running
 from tests.support.api.key_tokens import entry, gate_with
@@ -45,7 +45,7 @@ PARTS = {
 QUERIES = {
     "GET /why": ["q=shop", "q=gone", "q=shop-1", "q=10.0.0.1", "q=shop@west"],
 }
-EXAMPLES = {k: v.example for part in OPERATIONS.values() for k, v in part.items()}
+EXAMPLES = {k: v.example for k, v in ENDPOINTS.items()}
 SYNC = {"kind": "files", "holder": "test", "ttl_seconds": 600}
 SHARED = {
     "GET /history",

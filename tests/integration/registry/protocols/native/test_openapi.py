@@ -8,21 +8,21 @@ import schemathesis
 
 from registry.discovery.hidden_names import HIDDEN_TOKEN
 from registry.errors import BadRequest, RegistryError
-from registry.protocols.native.openapi.document import document, text
-from registry.protocols.native.openapi.problems import leaves
+from registry.protocols.native.api import description, document_text
+from registry.protocols.native.problems import leaves
 from tests.support.api.harness import running
 from tests.support.api.routes import paths
 
 
 @pytest.mark.slow
 def test_the_document_is_openapi() -> None:
-    schemathesis.openapi.from_dict(orjson.loads(text())).validate()
+    schemathesis.openapi.from_dict(orjson.loads(document_text())).validate()
 
 
 async def test_every_path_is_described() -> None:
     described = {
         (method.upper(), path)
-        for path, methods in document()["paths"].items()
+        for path, methods in description()["paths"].items()
         for method in methods
     }
 
@@ -30,7 +30,7 @@ async def test_every_path_is_described() -> None:
 
 
 def test_every_code_is_described() -> None:
-    known = {problem["code"] for problem in document()["x-problems"]}
+    known = {problem["code"] for problem in description()["x-problems"]}
 
     known.add("not_offered")  # Only Consul's paths answer with it.
     # Of the kinds above the leaves only one is raised itself.
@@ -45,7 +45,7 @@ async def test_the_document_is_served_as_json() -> None:
         )
 
     assert answer.headers["Content-Type"] == "application/json"
-    assert answer.body == text()
+    assert answer.body == document_text()
     assert again.status == 304
 
 
@@ -58,7 +58,7 @@ async def test_the_page_shows_the_whole_document() -> None:
     assert answer.headers["Content-Security-Policy"].startswith("default-src 'none'")
     assert re.findall(r'<link rel="stylesheet" href="([^"]+)">', page) == ["page.css"]
     assert not re.search(r"<script|<style|style=|src=|https?://", page)
-    for path in document()["paths"]:
+    for path in description()["paths"]:
         assert f"<b>{path}</b>" in page
     anchors = set(re.findall(r' id="([^"]+)"', page))
     assert set(re.findall(r'href="#([^"]+)"', page)) <= anchors
@@ -66,4 +66,4 @@ async def test_the_page_shows_the_whole_document() -> None:
 
 @pytest.mark.parametrize("name", ["KeySession", "Lock", "ChangeOfPolicy"])
 def test_the_document_says_where_a_tokens_name_is_hidden(name: str) -> None:
-    assert HIDDEN_TOKEN in document()["components"]["schemas"][name]["description"]
+    assert HIDDEN_TOKEN in description()["components"]["schemas"][name]["description"]

@@ -18,8 +18,7 @@ from schemathesis.core.result import Ok
 from schemathesis.generation import GenerationMode
 from schemathesis.specs.openapi import checks
 
-from registry.protocols.native.openapi.document import text
-from registry.protocols.native.openapi.operations import OPERATIONS
+from registry.protocols.native.api import document_text, subjects
 from tests.support.api.harness import running
 from tests.support.examples import examples
 
@@ -57,7 +56,7 @@ KNOWN = {
 }
 
 
-@pytest.mark.parametrize("tag", OPERATIONS)
+@pytest.mark.parametrize("tag", subjects())
 async def test_every_answer_matches_its_description(tag: str) -> None:
     async with running(request_deadline_s=0.05) as harness:
         await asyncio.to_thread(_ask, harness.url, tag)
@@ -119,7 +118,7 @@ def _ask_one(
 
 def _closed() -> dict[str, Any]:
     """Return the document, with no room for fields that it does not name."""
-    document: dict[str, Any] = orjson.loads(text())
+    document: dict[str, Any] = orjson.loads(document_text())
     for schema in document["components"]["schemas"].values():
         if "properties" in schema:
             schema["additionalProperties"] = False

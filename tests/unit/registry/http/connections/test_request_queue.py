@@ -7,7 +7,6 @@ from aiohttp import web
 from aiohttp.test_utils import make_mocked_request
 
 from registry.http.connections.request_queue import SHARES, Priority
-from registry.protocols.native.rules import PRIORITIES, RULES
 from tests.support.api.surface import Api, context_of
 from tests.support.api.use_cases import UseCases
 
@@ -18,10 +17,6 @@ def test_listings_are_refused_before_registrations_and_discovery_never() -> None
     assert max_wait_s[Priority.COSTLY] < max_wait_s[Priority.REGISTRATION]
     assert max_wait_s[Priority.REGISTRATION] < max_wait_s[Priority.FIRST]
     assert max_wait_s[Priority.FIRST] == float("inf")
-
-
-def test_only_paths_of_the_api_have_a_priority() -> None:
-    assert RULES.keys() >= PRIORITIES.keys()
 
 
 @pytest.mark.parametrize(

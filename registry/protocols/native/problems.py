@@ -5,6 +5,7 @@ from math import inf
 
 from registry.errors import (
     AddressDenied,
+    AmbiguousId,
     BadRequest,
     BodyTimeout,
     BodyTooLarge,
@@ -28,8 +29,10 @@ from registry.errors import (
     NotReplicated,
     OutcomeUnknown,
     Overloaded,
+    PolicyChanged,
     RegistrationChanged,
     RegistryError,
+    RemoteInstance,
     SelfRegistered,
     SentByPage,
     ServiceIdTaken,
@@ -46,12 +49,12 @@ from registry.errors import (
     TooManySessions,
     TooManyWatchers,
     UnknownCheck,
+    UnknownServiceId,
     UnknownSession,
     UnknownToken,
 )
-from registry.http.access.rules import OPEN
+from registry.http.access.rules import OPEN, Rule
 from registry.http.connections.request_queue import SHARES, Priority
-from registry.protocols.native.rules import PRIORITIES, RULES
 
 Problem = type[RegistryError]
 Problems = tuple[Problem, ...]
@@ -88,6 +91,8 @@ CLUSTER: Problems = tuple(leaves(NotReplicated))
 READ: Problems = (InvalidField, NotCaughtUp, IndexNotReached, *CLUSTER)
 WRITE: Problems = (*CLUSTER, NotCaughtUp, OutcomeUnknown, InternalRefusal)
 WATCH: Problems = (*READ, IndexUnknownHistory, TooManyWatchers)
+WRITE_BY_ID: Problems = (UnknownServiceId, AmbiguousId, RemoteInstance, *WRITE)
+SET_POLICY: Problems = (*WRITE, InvalidField, PolicyChanged)
 REGISTER: Problems = (
     *BODY,
     *WRITE,
@@ -101,14 +106,13 @@ REGISTER: Problems = (
 )
 
 
-def of_path(path: str) -> Problems:
+def of_path(operation: str) -> Problems:
     """Return the errors for a name that fits no path: it is blank, or has braces."""
-    return (NotFound,) if "{" in path else ()
+    return (NotFound,) if "{" in operation else ()
 
 
-def of_access(method: str, path: str) -> Problems:
+def of_access(operation: str, rule: Rule) -> Problems:
     """Return the errors for clients without the needed permission."""
-    rule = RULES[f"{method} {path}"]
     if rule is OPEN:
         return ()
     needed: Problems = (
@@ -119,12 +123,11 @@ def of_access(method: str, path: str) -> Problems:
         NotPermitted,
         TooManyRequests,
     )
-    if method != "GET" or rule.is_secret:
+    if not operation.startswith("GET ") or rule.is_secret:
         needed += (SentByPage,)
     return (*needed, LocalOnly) if rule.is_local else needed
 
 
-def of_overload(method: str, path: str) -> Problems:
+def of_overload(priority: Priority) -> Problems:
     """Return the errors when too many requests come at once."""
-    priority = PRIORITIES.get(f"{method} {path}", Priority.FIRST)
     return (Overloaded,) if SHARES[priority].max_wait_s < inf else ()

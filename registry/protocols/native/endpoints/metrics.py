@@ -1,0 +1,36 @@
+"""`GET /metrics`: the metrics of this replica, and of the services."""
+
+from aiohttp import web
+
+from registry.protocols.frontend import Context
+from registry.protocols.native.endpoints import Endpoint, Endpoints
+from registry.protocols.native.rules import METRICS
+from registry.service_states.series import ServiceSeries
+from registry.telemetry.metrics import CONTENT_TYPE, services_text
+
+
+class MetricsApi(Endpoints):
+    """The handler for Prometheus' scrapes."""
+
+    subject = "Running"
+
+    def __init__(self, context: Context) -> None:
+        super().__init__(context)
+        max_services = context.config.metrics.max_services
+        self._series = ServiceSeries(context, context.versions, max_services)
+
+    @Endpoint(
+        "GET /metrics", "Metrics for Prometheus", rule=METRICS, answer="text/plain"
+    )
+    async def metrics(self, request: web.Request) -> web.Response:
+        """In the Prometheus text format."""
+        context, config = self._context, self._context.config
+        # `auth.open_metrics` opens neither the list of services nor their metadata.
+        may_discover = not config.auth.open_metrics or context.gate.is_open
+        with_details = may_discover or config.metrics.open_details
+        samples = await self._series.samples(with_details=with_details)
+        of_services = await services_text(samples, context.pacer.lane("metrics"))
+        return web.Response(
+            body=context.metrics.exposition() + of_services,
+            headers={"Content-Type": CONTENT_TYPE},
+        )

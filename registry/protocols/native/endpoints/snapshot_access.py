@@ -1,0 +1,66 @@
+"""`GET /access/snapshot`, for the doctor.
+
+It tells whether snapshots show secrets to more clients than those that make backups,
+and whether backups lack the keys.
+"""
+
+import re
+
+from aiohttp import web
+
+from registry.discovery import reads as discovery
+from registry.http.answers import struct_response
+from registry.model import Instance
+from registry.protocols.hidden_values import may_hold_secret
+from registry.protocols.native.endpoints import Endpoint, Endpoints
+from registry.protocols.native.rules import ALL
+from registry.wire.cluster import SnapshotAccess, SnapshotReaders
+from registry.wording.redaction import redact_url
+
+# A URL in the JSON of an annotation.
+_URL = re.compile(r'"(https?://[^"]*)')
+MAX_EXPOSED = 10
+
+
+class SnapshotAccessApi(Endpoints):
+    """The handler that shows who gets snapshots."""
+
+    subject = "Running"
+
+    @Endpoint(
+        "GET /access/snapshot",
+        "Which clients get snapshots, and which secrets of checks these expose",
+        rule=ALL,
+        answer=SnapshotAccess,
+    )
+    async def snapshot(self, request: web.Request) -> web.Response:
+        tokens = self._context.gate.tokens
+        readers: SnapshotReaders
+        if tokens is not None and tokens.has_backup_entry:
+            readers, exposed = "backup", []
+        else:
+            readers = "anyone" if tokens is None else "discover"
+            exposed = await self._services_with_secrets()
+        left_out = len(self._context.keys.store.pairs) if readers == "discover" else 0
+        return struct_response(SnapshotAccess(readers, exposed, left_out))
+
+    async def _services_with_secrets(self) -> list[str]:
+        """Return the first few such services."""
+        found: list[str] = []
+        lane = self._context.pacer.lane("exposed secrets")
+        async for name in lane.paced(self._context.discovery.names()):
+            candidates = self._context.discovery.candidates(name, discovery.EVERY)
+            if any(map(_has_secrets, candidates.instances)):
+                found.append(name)
+                if len(found) == MAX_EXPOSED:
+                    break
+        return found
+
+
+def _has_secrets(instance: Instance) -> bool:
+    """True if a check or a URL has a part that lists leave out."""
+    r = instance.registration
+    checks, own = r.checks, r.check
+    urls = [r.health_endpoint, *(p.path for p in (own, own and own.other) if p)]
+    urls += [url for _, value in r.annotations for url in _URL.findall(value)]
+    return any(redact_url(u) != u for u in urls) or any(map(may_hold_secret, checks))
