@@ -18,8 +18,8 @@ from registry.catalog.policies.policy import (
     ZoneUse,
 )
 from registry.client import Instance, View
-from registry.client.calling.picking import BY_POLICY, key_of
-from registry.client.watching.listing import Entry, Routing
+from registry.client.listing import Entry, Routing
+from registry.client.picking.picks import BY_POLICY, key_of
 from registry.client.watching.view import Freshness
 
 # The target for each ratio.

@@ -94,7 +94,7 @@ def test_a_circle_is_found_also_through_a_third_module() -> None:
 
 
 PLANTED: dict[str, list[tuple[str, str]]] = {
-    "rooms_import_downwards": [
+    "imports_point_downwards": [
         ("registry/copying/x.py", "from registry.commands import failures"),
         ("registry/catalog/x.py", "import registry.replication.proposals"),
         ("registry/health/x.py", "from registry.http import server"),
@@ -102,11 +102,13 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
         ("registry/discovery/x.py", "from registry.telemetry.metrics import Metrics"),
         ("registry/http/x.py", "def f():\n import registry.commands.operate.serve"),
         ("registry/http/x.py", "from registry.protocols.native import rules"),
-    ],
-    "inner_rooms_import_downwards": [
         ("registry/http/reading/x.py", "from registry.http.access import rules"),
         ("registry/http/access/x.py", "from registry.http.connections import limits"),
         ("registry/http/x.py", ""),
+        ("registry/consul/x.py", ""),
+        ("registry/client/watching/x.py", "import registry.client.calling.calls"),
+        ("registry/client/locking/x.py", "from registry.client import presence"),
+        ("registry/client/presence/x.py", "import registry.client.presence.helper"),
         (
             "registry/protocols/native/rules.py",
             "import registry.protocols.native.hints",
@@ -117,7 +119,6 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
         ("registry/protocols/native/x.py", "from registry.protocols import xds"),
         ("registry/protocols/writes.py", "from registry.protocols.native import rules"),
     ],
-    "every_room_has_a_line": [("registry/consul/x.py", "")],
     "pure_rooms_stay_pure": [
         ("registry/model.py", "import time"),
         ("registry/catalog/machine.py", "import os.path"),

@@ -12,9 +12,9 @@ from typing import Any, get_args
 import msgspec
 
 from registry.client import AsyncRegistry, Registered, View
-from registry.client.calling.picking import BY_POLICY
 from registry.client.integrations import gunicorn, starlette
 from registry.client.integrations.requests import ServiceSession
+from registry.client.picking.picks import BY_POLICY
 from registry.client.presence.claim import Claim, Details
 from registry.client.presence.registrations import TTL_S
 

@@ -41,9 +41,9 @@ from registry.client.presence.claim import Details, claim_of
 from registry.client.presence.crashes import crash_of
 from registry.client.presence.keeper import Keeper, Kept, Registered
 from registry.client.presence.registrations import DRAIN_S, Registrations
-from registry.client.presence.signals import DEPARTURES
 from registry.client.presence.switch import is_off, warn_of_off
-from registry.client.presence.unentered import warns_unless_entered
+from registry.client.signals import DEPARTURES
+from registry.client.unentered import warns_unless_entered
 from registry.client.watching.disk_cache import MAX_AGE_S, files_for
 from registry.client.watching.polling import InstanceList
 from registry.client.watching.source import ServicePage, ViewSource

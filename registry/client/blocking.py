@@ -38,7 +38,6 @@ from registry.client.aio import TIMEOUT_S, AsyncRegistry
 from registry.client.asking.queries import Words
 from registry.client.calling.calls import Call, Calls, Choice
 from registry.client.calling.names import UrlName
-from registry.client.calling.picking import BY_POLICY, Headers
 from registry.client.errors import ClientClosed
 from registry.client.instance import Instance
 from registry.client.locking.block import LockBlock
@@ -51,14 +50,15 @@ from registry.client.loop_thread import (
     shared,
     wait_for,
 )
+from registry.client.picking.picks import BY_POLICY, Headers
 from registry.client.presence.claim import Details
 from registry.client.presence.crashes import crash_of
 from registry.client.presence.deputy import Deputy, NoDeputy
 from registry.client.presence.keeper import Keeper, Kept, Registered
 from registry.client.presence.registrations import DRAIN_S
-from registry.client.presence.signals import DEPARTURES
 from registry.client.presence.switch import is_off
-from registry.client.presence.unentered import warns_unless_entered
+from registry.client.signals import DEPARTURES
+from registry.client.unentered import warns_unless_entered
 from registry.client.watching.disk_cache import MAX_AGE_S
 from registry.client.watching.source import REFRESH_WITHIN_S
 from registry.client.watching.view import HAND_OVER_S, Change, View

@@ -1,16 +1,33 @@
-"""Warns of options that a method does not have.
-
-Released versions accepted any keyword, so an unknown one is no error.
-"""
+"""Converts the options of methods, and warns of those that a method does not have."""
 
 import logging
 from functools import lru_cache
+from typing import TypeVar
+
+import msgspec
+
+from registry.client.errors import InvalidRequest
+
+N = TypeVar("N", int, float)
 
 _log = logging.getLogger("registry.client")
 
 
 @lru_cache(100)
 def warn_of_unknown(method: str, option: str) -> None:
-    """Log once that an option is ignored."""
+    """Log once that an option is ignored.
+
+    Released versions accepted any keyword, so an unknown one is no error.
+    """
     advice = ": to choose by tags, write tag=..." if option == "tags" else ""
     _log.warning("%s() has no option %r, and ignores it%s", method, option, advice)
+
+
+def number(value: object, kind: type[N], field: str) -> N:
+    """Convert a setting, which may be a string, to a number. Raises InvalidRequest."""
+    try:
+        return msgspec.convert(value, kind, strict=False)
+    except msgspec.ValidationError:
+        raise InvalidRequest.of(
+            field, f"{field} must be a number, not {value!r}"
+        ) from None

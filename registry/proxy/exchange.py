@@ -15,10 +15,10 @@ from aiohttp import StreamReader, web
 from aiohttp.connector import Connection
 from aiohttp.http import HttpProcessingError, RawResponseMessage, StreamWriter
 
+from registry.client.calling.attempts import TIMEOUT
 from registry.client.calling.calls import Call
-from registry.client.calling.outcomes import RESET
-from registry.client.integrations.progress import HeadersTimer, pieces
-from registry.client.integrations.target import TIMEOUT
+from registry.client.calling.progress import HeadersTimer, pieces
+from registry.client.picking.outcomes import RESET
 from registry.http.connections.sockets import LINGER_S
 from registry.proxy.buffers import BUFFER_BYTES
 from registry.proxy.errors import ProxyError, StaleConnection

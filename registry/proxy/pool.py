@@ -19,9 +19,9 @@ import aiohttp
 from aiohttp.connector import Connection
 from yarl import URL
 
-from registry.client.calling.outcomes import NOT_CONNECTED
 from registry.client.instance import Instance
 from registry.client.integrations.target import host_header
+from registry.client.picking.outcomes import NOT_CONNECTED
 from registry.http.connections.sockets import detect_dead_peers, kernel_unsent_bytes
 from registry.outbound import client_tls
 from registry.private_apis.response_handler import Connector, RepairedResponseHandler

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Protocol, Self
 from aiohttp import web
 
 from registry.client.calling.calls import Call
-from registry.client.calling.outcomes import CANCELLED, RESET
+from registry.client.picking.outcomes import CANCELLED, RESET
 from registry.client.watching.view import View
 from registry.names.remote_names import is_remote
 from registry.proxy.counters import ServiceCounters

@@ -11,11 +11,11 @@ from typing import Protocol, TypeVar
 from aiohttp import ClientPayloadError, web
 from aiohttp.connector import Connection
 
+from registry.client.calling.attempts import TIMEOUT, Attempts, Options
 from registry.client.calling.bodies import EVENT_STREAM
 from registry.client.calling.calls import Call
-from registry.client.calling.outcomes import CANCELLED, NOT_CONNECTED, RESET
 from registry.client.errors import NoInstance
-from registry.client.integrations.target import TIMEOUT, Attempts, Options
+from registry.client.picking.outcomes import CANCELLED, NOT_CONNECTED, RESET
 from registry.client.watching.view import View
 from registry.http.connections.sockets import has_hung_up, reset_at_close
 from registry.proxy.addressing import Target

@@ -13,8 +13,8 @@ import structlog
 from aiohttp import web
 
 from registry.client import AsyncRegistry
+from registry.client.calling.attempts import Options
 from registry.client.calling.names import UrlName
-from registry.client.integrations.target import Options
 from registry.http.connections.sockets import detect_dead_peers
 from registry.names.addresses import host_port, is_loopback
 from registry.proxy.access_log import AccessLog

@@ -19,8 +19,8 @@ from typing import Protocol, cast
 
 from aiohttp.connector import Connection
 
+from registry.client.calling.attempts import Attempts
 from registry.client.calling.names import UrlName
-from registry.client.integrations.target import Attempts
 from registry.proxy.addressing import OWN_PREFIX, Target, plain_target
 from registry.proxy.buffers import BUFFER_BYTES
 from registry.proxy.errors import ProxyError

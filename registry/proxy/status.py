@@ -9,7 +9,7 @@ from itertools import accumulate
 
 from aiohttp import web
 
-from registry.client.calling.outcomes import GIVEN_UP, HUNG
+from registry.client.picking.outcomes import GIVEN_UP, HUNG
 from registry.http.connections.sockets import detect_dead_peers
 from registry.proxy.connections import CallerConnections
 from registry.proxy.counters import BUCKETS_S, ProxyCounters, ServiceCounters

@@ -12,12 +12,12 @@ from functools import cache, partial
 from typing import Any, NamedTuple, cast
 
 from registry.catalog.policies.policy import DEFAULT
+from registry.client.calling.attempts import Attempts, Options
 from registry.client.calling.calls import Call
 from registry.client.calling.names import UrlName
-from registry.client.calling.picking import Tags, key_of
 from registry.client.errors import NoInstance
 from registry.client.instance import Instance
-from registry.client.integrations.target import Attempts, Options
+from registry.client.picking.picks import Tags, key_of
 from registry.client.watching.view import View
 from registry.http.connections.sockets import (
     detect_dead_peers,

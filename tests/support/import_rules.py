@@ -13,42 +13,58 @@ from functools import cache
 OWN = ("registry", "cluster", "tests", "bench", "docs")
 STDLIB = frozenset(sys.stdlib_module_names)
 
-# The rooms of registry/, from the outside to the inside. A room imports only rooms of
-# lower lines. The client library stands beside them: see `client_stands_alone`.
-ROOMS = (
-    ("__main__",),
-    ("cli",),
-    ("commands",),
-    ("copying", "proxy"),
-    ("node",),
-    ("protocols",),
-    ("console",),
-    ("http",),
-    ("config",),
-    ("diagnosis", "telemetry"),
-    ("service_states",),
-    ("canaries",),
-    ("routing",),
-    ("traffic",),
-    ("callers", "locks", "machines", "syncs"),
-    ("discovery", "keys", "registration"),
-    ("health",),
-    ("leases",),
-    ("replication",),
-    ("quotas",),
-    ("advice", "budgets", "fields", "selection"),
-    ("wire",),
-    ("locks.state",),
-    ("keys.state",),
-    ("catalog",),
-    ("certificates", "kubernetes", "names", "ports"),
-    ("balancing", "errors", "model", "outbound", "parsing", "wording"),
-    ("backoff", "bounded_map", "private_apis", "version"),
-)
-LINE = {room: number for number, rooms in enumerate(ROOMS) for room in rooms}
-
-# The same for the folders and files inside two rooms.
-INNER_ROOMS = {
+# The parts of some packages, from the outside to the inside. A part imports only itself
+# and parts of lower lines. A dotted name takes a file or folder out of its parent, and
+# REST stands for everything that is not listed.
+REST = "*"
+ORDERS = {
+    "registry": (
+        ("__main__",),
+        ("cli",),
+        ("commands",),
+        ("copying", "proxy"),
+        ("client", "node"),
+        ("protocols",),
+        ("console",),
+        ("http",),
+        ("config",),
+        ("diagnosis", "telemetry"),
+        ("service_states",),
+        ("canaries",),
+        ("routing",),
+        ("traffic",),
+        ("callers", "locks", "machines", "syncs"),
+        ("discovery", "keys", "registration"),
+        ("health",),
+        ("leases",),
+        ("replication",),
+        ("quotas",),
+        ("advice", "budgets", "fields", "selection"),
+        ("wire",),
+        ("locks.state",),
+        ("keys.state",),
+        ("catalog",),
+        ("certificates", "kubernetes", "names", "ports"),
+        ("balancing", "errors", "model", "outbound", "parsing", "wording"),
+        ("backoff", "bounded_map", "private_apis", "version"),
+    ),
+    "registry.client": (
+        ("seed",),
+        ("integrations",),
+        ("private_apis.aiohttp_calls",),
+        ("integrations.aiohttp_hops",),
+        ("blocking",),
+        # A program of its own. A running gunicorn of an older version knows this name.
+        ("loop_thread", "presence.helper"),
+        ("aio",),
+        ("calling", "presence"),
+        ("locking", "watching"),
+        ("asking", "picking"),
+        ("authorities", "listing", "lookups", "options", "signals", "unentered"),
+        ("credentials", "errors", "instance"),
+        ("decoding",),
+        ("file_options", "forks", "private_apis", "switches", "uwsgi"),
+    ),
     "registry.http": (
         ("server",),
         ("fast",),
@@ -71,6 +87,10 @@ INNER_ROOMS = {
         ("problems", "rules"),
         ("messages",),
     ),
+}
+_LINES = {
+    package: {part: number for number, parts in enumerate(order) for part in parts}
+    for package, order in ORDERS.items()
 }
 PROTOCOLS = ("consul", "dns", "eureka", "native", "xds")
 
@@ -224,44 +244,33 @@ def under(name: str, packages: Iterable[str]) -> bool:
     return any(name == p or name.startswith(f"{p}.") for p in packages)
 
 
-def rooms_import_downwards(module: Module) -> list[str]:
-    """A room of registry/ imports itself and rooms of lower lines."""
-    room = _room(module.name)
-    if room not in LINE:
-        return []
-    return [
-        f"{module.path}: {room} must not import {name}"
-        for name in imports(module)
-        if (other := _room(name)) in LINE
-        and other != room
-        and LINE[other] <= LINE[room]
-    ]
+def imports_point_downwards(module: Module) -> list[str]:
+    """In each package of ``ORDERS``, a part imports itself and parts of lower lines."""
+    found = []
+    for package, line in _LINES.items():
+        part = _ordered_part(module.name, package)
+        if part and part not in line:
+            found.append(
+                f"{module.path}: {part} has no place in the order of {package}"
+            )
+        elif part:
+            found += [
+                f"{module.path}: {part} must not import {name}"
+                for name in imports(module)
+                if (other := _ordered_part(name, package)) in line
+                and other != part
+                and line[other] <= line[part]
+            ]
+    return found
 
 
-def _room(name: str) -> str:
-    top, _, rest = name.partition(".")
-    if top != "registry":
-        return ""
-    inner = ".".join(rest.split(".")[:2])
-    return inner if inner in LINE else rest.partition(".")[0]
-
-
-def inner_rooms_import_downwards(module: Module) -> list[str]:
-    """A part of an ``INNER_ROOMS`` package imports itself and parts of lower lines."""
-    package = next((p for p in INNER_ROOMS if _part(module.name, p)), "")
-    if not package:
-        return []
-    line = {part: n for n, parts in enumerate(INNER_ROOMS[package]) for part in parts}
-    part = _part(module.name, package)
-    if part not in line:
-        return [f"{module.path}: {part} has no place in the order of {package}"]
-    return [
-        f"{module.path}: {part} must not import {name}"
-        for name in imports(module)
-        if (other := _part(name, package)) in line
-        and other != part
-        and line[other] <= line[part]
-    ]
+def _ordered_part(name: str, package: str) -> str:
+    """Return the name under which the order of a package lists a module, or should."""
+    line, first = _LINES[package], _part(name, package)
+    second = f"{first}.{_part(name, f'{package}.{first}')}"
+    if second in line:
+        return second
+    return REST if first and first not in line and REST in line else first
 
 
 def protocols_stand_apart(module: Module) -> list[str]:
@@ -278,16 +287,6 @@ def _part(name: str, package: str) -> str:
     """Return the folder or file of a package that a name is in; empty: none."""
     inside = name.removeprefix(f"{package}.")
     return "" if inside == name else inside.partition(".")[0]
-
-
-def every_room_has_a_line(module: Module) -> list[str]:
-    """A new room of registry/ is entered into the order of rooms."""
-    if not module.within(("registry/",)) or module.path == "registry/__init__.py":
-        return []
-    room = _room(module.name)
-    if room in LINE or module.within((CLIENT,)):
-        return []
-    return [f"{module.path}: {room} has no place in the order of rooms"]
 
 
 def pure_rooms_stay_pure(module: Module) -> list[str]:
@@ -451,10 +450,8 @@ def _module_of(name: str, known: dict[str, Module]) -> str:
 
 Rule = Callable[[Module], list[str]]
 RULES: tuple[Rule, ...] = (
-    rooms_import_downwards,
-    inner_rooms_import_downwards,
+    imports_point_downwards,
     protocols_stand_apart,
-    every_room_has_a_line,
     pure_rooms_stay_pure,
     cluster_is_used_through_few_rooms,
     client_stands_alone,

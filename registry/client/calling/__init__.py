@@ -1,1 +1,1 @@
-"""Picks instances for calls, and reports the outcomes."""
+"""Makes calls to other services: their tries and retries, and their reports."""

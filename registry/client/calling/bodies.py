@@ -7,7 +7,7 @@ only a comparison with the other instances can tell: see ``Avoidance.hangs``.
 
 from collections.abc import Hashable, Mapping
 
-from registry.client.calling.call_state import STALLED_S, CallState
+from registry.client.picking.call_state import STALLED_S, CallState
 
 EVENT_STREAM = "text/event-stream"
 STREAM_TYPES = (

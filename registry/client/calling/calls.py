@@ -17,9 +17,15 @@ from typing import Any, TypedDict, TypeVar, Unpack
 from registry.bounded_map import BoundedMap
 from registry.client.asking.queries import Words, tags_of
 from registry.client.calling.bodies import Bodies
-from registry.client.calling.call_state import CallState
 from registry.client.calling.names import UrlName, alike, check_name, choose
-from registry.client.calling.outcomes import (
+from registry.client.calling.reporter import FirstTry, Reporter, name_of
+from registry.client.calling.spans import begin_span, end_span
+from registry.client.calling.trials import Permit, Trials
+from registry.client.errors import NoInstance, Refused, Unavailable
+from registry.client.instance import Instance
+from registry.client.options import warn_of_unknown
+from registry.client.picking.call_state import CallState
+from registry.client.picking.outcomes import (
     CANCELLED,
     GIVEN_UP,
     HUNG,
@@ -32,19 +38,13 @@ from registry.client.calling.outcomes import (
     outcome_of,
     status_in,
 )
-from registry.client.calling.picking import (
+from registry.client.picking.picks import (
     BY_POLICY,
     Headers,
     Tags,
     Tried,
     addresses_of,
 )
-from registry.client.calling.reporter import FirstTry, Reporter, name_of
-from registry.client.calling.spans import begin_span, end_span
-from registry.client.calling.trials import Permit, Trials
-from registry.client.errors import NoInstance, Refused, Unavailable
-from registry.client.instance import Instance
-from registry.client.options import warn_of_unknown
 from registry.client.watching.list_files import SavedList
 from registry.client.watching.source import ViewSource
 from registry.client.watching.view import View

@@ -20,7 +20,9 @@ from dataclasses import dataclass, field
 import msgspec
 
 from registry.client.asking.asker import Asker
-from registry.client.calling.outcomes import (
+from registry.client.errors import Refused, RegistryError
+from registry.client.instance import Instance
+from registry.client.picking.outcomes import (
     GIVEN_UP,
     HUNG,
     HUNG_TIMEOUT,
@@ -28,9 +30,7 @@ from registry.client.calling.outcomes import (
     RESET,
     SUCCESS,
 )
-from registry.client.calling.picking import key_of
-from registry.client.errors import Refused, RegistryError
-from registry.client.instance import Instance
+from registry.client.picking.picks import key_of
 from registry.names.addresses import NO_INSTANCE
 from registry.selection.results import Meaning, key_hash_of
 

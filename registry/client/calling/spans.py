@@ -9,8 +9,8 @@ import sys
 from functools import cache
 from typing import Any
 
-from registry.client.calling.call_state import CallState
-from registry.client.calling.outcomes import SUCCESS
+from registry.client.picking.call_state import CallState
+from registry.client.picking.outcomes import SUCCESS
 
 _API = "opentelemetry.trace"
 

@@ -30,11 +30,11 @@ from weakref import WeakKeyDictionary
 import msgspec
 
 from registry.client.asking.asker import Asker, decoded
-from registry.client.calling.outcomes import CANCELLED, GIVEN_UP, HUNG, SUCCESS
-from registry.client.calling.picking import key_of
 from registry.client.calling.reporter import FirstTry, Reporter
 from registry.client.errors import Refused, RegistryError
 from registry.client.instance import Instance
+from registry.client.picking.outcomes import CANCELLED, GIVEN_UP, HUNG, SUCCESS
+from registry.client.picking.picks import key_of
 from registry.client.watching.view import View
 
 # The pause after each request about trial calls. It limits the extra load that a client

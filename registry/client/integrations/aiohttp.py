@@ -22,21 +22,14 @@ from yarl import URL
 
 from registry.client.aio import AsyncRegistry
 from registry.client.blocking import Registry
+from registry.client.calling.attempts import Attempts, Options, checked, lookup_limit_s
 from registry.client.calling.calls import Call
 from registry.client.calling.names import UrlName, url_name
-from registry.client.calling.outcomes import CANCELLED, outcome_of
 from registry.client.instance import Instance
 from registry.client.integrations.aiohttp_bodies import Body
 from registry.client.integrations.aiohttp_hops import HOP, TRACE, Hop
-from registry.client.integrations.target import (
-    SERVICE_URL,
-    Attempts,
-    Options,
-    checked,
-    host_header,
-    lookup_limit_s,
-    refuse,
-)
+from registry.client.integrations.target import SERVICE_URL, host_header, refuse
+from registry.client.picking.outcomes import CANCELLED, outcome_of
 from registry.client.private_apis import uvloop_repair
 from registry.client.private_apis.aiohttp_calls import session_for_calls, watch_body
 from registry.outbound.resolver import HostResolver

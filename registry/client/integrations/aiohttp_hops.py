@@ -14,7 +14,7 @@ import aiohttp
 from yarl import URL
 
 from registry.client.calling.calls import Call
-from registry.client.integrations.progress import HeadersTimer
+from registry.client.calling.progress import HeadersTimer
 
 
 class Hop:

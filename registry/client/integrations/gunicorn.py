@@ -26,7 +26,8 @@ from typing import Any, Unpack
 import msgspec
 
 from registry.client.asking.caller import CALLER_SETTING
-from registry.client.presence.claim import Details, claim_of, number
+from registry.client.options import number
+from registry.client.presence.claim import Details, claim_of
 from registry.client.presence.crashes import crash_of
 from registry.client.presence.switch import is_off, off_notice
 from registry.names.addresses import is_loopback

@@ -18,20 +18,13 @@ import httpx
 
 from registry.client.aio import AsyncRegistry
 from registry.client.blocking import Registry
+from registry.client.calling.attempts import Attempts, Options, checked, lookup_limit_s
 from registry.client.calling.calls import Call, Calls
 from registry.client.calling.names import UrlName, url_name
-from registry.client.calling.outcomes import outcome_of
+from registry.client.calling.progress import PIECE_BYTES, pieces, uploaded
 from registry.client.integrations.cookies import ServiceCookies
-from registry.client.integrations.progress import PIECE_BYTES, pieces, uploaded
-from registry.client.integrations.target import (
-    SCHEME,
-    Attempts,
-    Options,
-    checked,
-    host_header,
-    lookup_limit_s,
-    refuse,
-)
+from registry.client.integrations.target import SCHEME, host_header, refuse
+from registry.client.picking.outcomes import outcome_of
 from registry.client.watching.view import View
 
 

@@ -32,27 +32,24 @@ from urllib3.exceptions import ProtocolError, ReadTimeoutError, SSLError
 
 from registry.client.aio import AsyncRegistry
 from registry.client.blocking import Registry
+from registry.client.calling.attempts import (
+    TIMEOUT,
+    Attempts,
+    Options,
+    checked,
+    lookup_limit_s,
+)
 from registry.client.calling.calls import Call
 from registry.client.calling.names import url_name
-from registry.client.calling.outcomes import (
+from registry.client.calling.progress import uploaded
+from registry.client.integrations.cookies import ServiceCookies
+from registry.client.integrations.target import SCHEME, SERVICE_URL, host_header, refuse
+from registry.client.picking.outcomes import (
     CANCELLED,
     NOT_CONNECTED,
     RESET,
     ends_a_wait,
     outcome_of,
-)
-from registry.client.integrations.cookies import ServiceCookies
-from registry.client.integrations.progress import uploaded
-from registry.client.integrations.target import (
-    SCHEME,
-    SERVICE_URL,
-    TIMEOUT,
-    Attempts,
-    Options,
-    checked,
-    host_header,
-    lookup_limit_s,
-    refuse,
 )
 
 # A body of this size fits into a socket's buffer, so sending it does not wait.

@@ -31,8 +31,8 @@ from registry.client.errors import ClientClosed, LockLost, Refused
 from registry.client.locking.contender import STOP_S, Contender
 from registry.client.locking.lock import LAST_SHARE, Lock
 from registry.client.locking.locks import Locks, Run
-from registry.client.presence.signals import DEPARTURES
-from registry.client.presence.unentered import Reminder
+from registry.client.signals import DEPARTURES
+from registry.client.unentered import Reminder
 
 # A block may keep running after the loss of its lock has cancelled it. It is then
 # cancelled again after this share of the TTL, or shortly before the registry can give

@@ -47,7 +47,7 @@ from registry.client.locking.requests import (
     path_of,
     pause,
 )
-from registry.client.presence.claim import number
+from registry.client.options import number
 
 TTL_S = 15.0
 ELECTION_PREFIX = "leader:"

@@ -1,14 +1,12 @@
 """The fields of a registration. Pure."""
 
 from collections.abc import Mapping, Sequence
-from typing import Literal, TypedDict, TypeVar
+from typing import Literal, TypedDict
 
 import msgspec
 
-from registry.client.errors import InvalidRequest
 from registry.client.instance import MetadataValue
-
-N = TypeVar("N", int, float)
+from registry.client.options import number
 
 
 class Details(TypedDict, total=False):
@@ -87,13 +85,3 @@ def claim_of(
         service_id=str(fields.pop("service_id", "") or new_id),
         **fields,  # type: ignore[arg-type]
     )
-
-
-def number(value: object, kind: type[N], field: str) -> N:
-    """Convert a setting, which may be a string, to a number. Raises InvalidRequest."""
-    try:
-        return msgspec.convert(value, kind, strict=False)
-    except msgspec.ValidationError:
-        raise InvalidRequest.of(
-            field, f"{field} must be a number, not {value!r}"
-        ) from None

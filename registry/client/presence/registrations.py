@@ -11,7 +11,8 @@ from registry.client.asking.asker import Asker
 from registry.client.asking.caller import CallerName
 from registry.client.errors import ClientClosed
 from registry.client.locking.locks import Locks
-from registry.client.presence.claim import Details, claim_of, number
+from registry.client.options import number
+from registry.client.presence.claim import Details, claim_of
 from registry.client.presence.hosts import OwnHost
 from registry.client.presence.keeper import Keeper
 from registry.client.presence.switch import is_off, warn_of_off

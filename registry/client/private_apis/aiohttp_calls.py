@@ -9,9 +9,9 @@ from typing import Any, cast
 
 import aiohttp
 
-from registry.client.calling.call_state import CallState
+from registry.client.calling.progress import HeadersTimer, pieces
 from registry.client.integrations.aiohttp_hops import HOP
-from registry.client.integrations.progress import HeadersTimer, pieces
+from registry.client.picking.call_state import CallState
 
 
 def session_for_calls(original: aiohttp.ClientSession) -> aiohttp.ClientSession:

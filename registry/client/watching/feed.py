@@ -30,10 +30,10 @@ from registry.client.asking.caller import FOLLOWS_POLICIES, unnoted
 from registry.client.asking.reasons import reason
 from registry.client.asking.transport import FAILURES, HttpTransport
 from registry.client.errors import ClientClosed, Refused, problem_of
+from registry.client.listing import Listing, listed_in
 from registry.client.watching.disk_cache import DiskCache
 from registry.client.watching.event_stream import Event, EventParser, Garbage
 from registry.client.watching.list_files import SavedList
-from registry.client.watching.listing import Listing, listed_in
 from registry.client.watching.mirror import HELD_S, Mirror
 from registry.client.watching.polling import GENTLE_READS_PER_S, Polling
 from registry.client.watching.view import SIGN_S, Freshness, View

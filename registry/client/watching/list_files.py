@@ -25,7 +25,7 @@ import msgspec
 from msgspec.structs import replace
 
 from registry.catalog.policies.policy import DEFAULT, Policy
-from registry.client.watching.listing import Entry, Listing, PolicyEvent
+from registry.client.listing import Entry, Listing, PolicyEvent
 from registry.selection.defaults import USUAL, Defaults
 
 # Files of another format count as missing.

@@ -22,14 +22,14 @@ import msgspec
 
 from registry.catalog.policies.policy import Policy
 from registry.client.instance import Instance
-from registry.client.watching.event_stream import Event, Garbage
-from registry.client.watching.listing import (
+from registry.client.listing import (
     Entry,
     InstanceEvent,
     Listing,
     PolicyEvent,
     Routing,
 )
+from registry.client.watching.event_stream import Event, Garbage
 from registry.names.addresses import canonical_host
 from registry.selection.defaults import USUAL, Defaults
 

@@ -23,7 +23,7 @@ from registry.client.asking.transport import MAX_CONNECTIONS, ReplicaResponse
 from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import Refused, RegistryError
 from registry.client.instance import Instance
-from registry.client.watching.listing import Listing, RoutingAnswer
+from registry.client.listing import Listing, RoutingAnswer
 from registry.names.leader_tag import LEADER
 from registry.selection.defaults import Defaults
 

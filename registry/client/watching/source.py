@@ -17,12 +17,12 @@ from registry.client.asking.queries import service_path
 from registry.client.asking.transport import HttpTransport, ReplicaResponse
 from registry.client.errors import Refused, RegistryError
 from registry.client.instance import Instance, ServiceSummary
+from registry.client.listing import Listing
 from registry.client.watching.disk_cache import DiskCache
 from registry.client.watching.failovers import Failovers
 from registry.client.watching.fallback import Fallback
 from registry.client.watching.feed import Feed
 from registry.client.watching.list_files import ListFiles, SavedList
-from registry.client.watching.listing import Listing
 from registry.client.watching.polling import InstanceList, listing_of
 from registry.client.watching.rechecks import Rechecks
 from registry.client.watching.view import View

@@ -16,13 +16,13 @@ from msgspec.structs import replace
 
 from registry.catalog.policies.policy import DEFAULT, Policy, Retry
 from registry.client.asking.queries import Words, tags_of
-from registry.client.calling.call_state import CallState
-from registry.client.calling.picking import BY_POLICY, Headers, Tags, Tried
-from registry.client.calling.retry_budget import RetryBudget
-from registry.client.calling.router import Router, attributes_of
 from registry.client.errors import NoInstance
 from registry.client.instance import Instance
-from registry.client.watching.listing import Entry, Routing
+from registry.client.listing import Entry, Routing
+from registry.client.picking.call_state import CallState
+from registry.client.picking.picks import BY_POLICY, Headers, Tags, Tried
+from registry.client.picking.retry_budget import RetryBudget
+from registry.client.picking.router import Router, attributes_of
 from registry.model import Status
 from registry.names.leader_tag import LEADER
 from registry.names.remote_names import is_remote

@@ -9,13 +9,13 @@ from types import SimpleNamespace
 import msgspec
 
 from registry.client.asking.transport import ReplicaResponse
+from registry.client.calling.attempts import Attempts
 from registry.client.calling.calls import Calls
-from registry.client.calling.outcomes import outcome_of
 from registry.client.calling.reporter import Reporter
 from registry.client.calling.trials import Trials
 from registry.client.errors import NoInstance
-from registry.client.integrations.target import Attempts
-from registry.client.watching.listing import listed_in
+from registry.client.listing import listed_in
+from registry.client.picking.outcomes import outcome_of
 from registry.client.watching.mirror import Mirror
 from registry.client.watching.view import Freshness, View
 from registry.errors import NoAvailableInstance, UnknownService

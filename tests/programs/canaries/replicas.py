@@ -17,7 +17,7 @@ from registry.canaries.keeper import planner_of
 from registry.canaries.versions import Versions
 from registry.catalog.commands import Deregister
 from registry.catalog.machine import Listener
-from registry.client.watching.listing import Listing, RoutingAnswer
+from registry.client.listing import Listing, RoutingAnswer
 from registry.discovery.reads import Discovery
 from registry.discovery.watch import Watch
 from registry.leases.apply_times import ApplyTimes

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Any
 
 from registry.client.errors import RegistryError
 from registry.client.locking.lock import Lock
-from registry.client.presence.signals import DEPARTURES
+from registry.client.signals import DEPARTURES
 from registry.commands.connect.supervising.guarded import GuardedProgram, why_lost
 from registry.commands.connect.supervising.program import tell
 from registry.commands.connect.supervising.role_file import RoleFile

@@ -32,7 +32,7 @@ def each_feed(request, monkeypatch):
 @pytest.fixture
 def patient(monkeypatch):
     """A slow machine must not end the wait for a hand-over."""
-    for module in ("watching.view", "aio", "blocking", "integrations.target"):
+    for module in ("watching.view", "aio", "blocking", "calling.attempts"):
         monkeypatch.setattr(f"registry.client.{module}.HAND_OVER_S", 600.0)
 
 

@@ -12,8 +12,8 @@ from bench.launchers.deadlines import expect_within
 from bench.launchers.ports import LOOPBACK, refusing_port
 from registry.client import AsyncRegistry, InvalidRequest, NoInstance, Unavailable
 from registry.client.calling import calls
+from registry.client.calling.attempts import Attempts
 from registry.client.calling.names import UrlName
-from registry.client.integrations.target import Attempts
 from tests.integration.registry.client.bed import bed
 from tests.support.fakes.scripted_registry import scripted_registry
 from tests.support.services.calling import CALLERS, lists

@@ -16,10 +16,11 @@ import requests
 from bench.launchers.deadlines import MissedDeadline, expect_within
 from bench.launchers.ports import LOOPBACK
 from registry.client import AsyncRegistry, Registry, Unavailable
-from registry.client.calling import call_state, calls
+from registry.client.calling import calls
 from registry.client.integrations.aiohttp import ServiceSession
 from registry.client.integrations.httpx import AsyncRegistryTransport, RegistryTransport
 from registry.client.integrations.requests import ServiceSession as RequestsSession
+from registry.client.picking import call_state
 from registry.http.connections.sockets import reset_at_close
 from tests.integration.registry.proxy.bed import (
     END_OF_HEAD,

@@ -362,7 +362,7 @@ async def test_registered_without_a_block_warns_with_the_line() -> None:
 Registry(sys.argv[1]).registered("dropped", port=80)
 AsyncRegistry(sys.argv[1]).registered("dropped", port=80)
 last = Registry(sys.argv[1]).registered("kept until the end", port=80)
-sys.modules["registry.client.presence.unentered"].ENTER_WITHIN_S = 0
+sys.modules["registry.client.unentered"].ENTER_WITHIN_S = 0
 kept = Registry(sys.argv[1]).registered("kept for long", port=80)
 while kept._reminder._timer.is_alive(): time.sleep(0.01)
 say("end")

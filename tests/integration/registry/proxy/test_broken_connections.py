@@ -12,8 +12,8 @@ from types import SimpleNamespace
 import pytest
 
 from bench.launchers.ports import LOOPBACK
-from registry.client.calling import call_state
 from registry.client.calling.names import UrlName
+from registry.client.picking import call_state
 from registry.http.connections.sockets import reset_at_close
 from registry.node.event_loop import new_event_loop
 from registry.proxy import connections

@@ -10,7 +10,7 @@ from structlog.testing import capture_logs
 from bench.launchers.ports import LOOPBACK, ReservedPorts
 from registry.client.calling.names import url_name
 from registry.client.instance import Instance
-from registry.client.watching.listing import Entry, Routing, listed_in
+from registry.client.listing import Entry, Routing, listed_in
 from registry.http.connections.sockets import reset_at_close
 from registry.proxy import tcp
 from registry.proxy.access_log import AccessLog

@@ -13,8 +13,8 @@ import pytest
 
 from registry.catalog.outages.setbacks import LOOKS_OF_A_MISS
 from registry.client import NoInstance
+from registry.client.calling.attempts import Attempts
 from registry.client.calling.calls import Calls
-from registry.client.integrations.target import Attempts
 from registry.discovery.reads import EVERY
 from registry.errors import NoAvailableInstance, UnknownService
 from registry.routing.picks.request import PickRequest

@@ -114,7 +114,7 @@ DEFECTS = {
         situations.a_route_waits_for_the_next_leader,
     ),
     "library calls held-back versions": (
-        "registry.client.calling.router._Registration.is_held_back",
+        "registry.client.picking.router._Registration.is_held_back",
         False,
         situations.the_west_has_rolled_back,
     ),

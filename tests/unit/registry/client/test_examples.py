@@ -14,7 +14,7 @@ MODULES = (
     "asking.reasons",
     "presence.claim",
     "calling.names",
-    "calling.outcomes",
+    "picking.outcomes",
     "integrations.target",
     "watching.event_stream",
 )

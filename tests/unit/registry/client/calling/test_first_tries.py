@@ -15,7 +15,7 @@ from registry.catalog.policies.policy import BreakerSettings, Policy
 from registry.client.calling.calls import HANGS_S, Calls
 from registry.client.calling.reporter import MAX_INSTANCES, FirstTry, Reporter
 from registry.client.calling.trials import Permit, Trials
-from registry.client.watching.listing import Routing
+from registry.client.listing import Routing
 from registry.client.watching.view import Freshness, View
 from registry.protocols.native.endpoints.report import MAX_BODY_BYTES
 from registry.protocols.native.messages import report_rules

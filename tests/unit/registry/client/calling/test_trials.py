@@ -12,7 +12,7 @@ from registry.catalog.policies.policy import DEFAULT, Policy, Route, Share, Subs
 from registry.client import Instance, Refused
 from registry.client.calling.calls import Calls
 from registry.client.calling.trials import Trials
-from registry.client.watching.listing import Entry, Routing
+from registry.client.listing import Entry, Routing
 from registry.client.watching.view import Freshness, View
 from registry.routing.outcomes.counting import OK, counts_of
 

@@ -6,10 +6,10 @@ import pytest
 
 from registry.catalog.policies.policy import Policy
 from registry.client.calling.calls import Calls
-from registry.client.calling.picking import AVOIDED_S, MAX_AVOIDED, Unreachable
 from registry.client.calling.reporter import Reporter
 from registry.client.instance import Instance
-from registry.client.watching.listing import Routing
+from registry.client.listing import Routing
+from registry.client.picking.picks import AVOIDED_S, MAX_AVOIDED, Unreachable
 from registry.client.watching.view import Freshness, View
 from tests.unit.registry.client.instances import instances, view_of
 
@@ -35,7 +35,7 @@ def refused_by(*dead):
 
 def test_an_instance_that_refused_is_avoided_for_some_seconds(monkeypatch) -> None:
     clock = Mock(monotonic=lambda: 100.0)
-    monkeypatch.setattr("registry.client.calling.router.time", clock)
+    monkeypatch.setattr("registry.client.picking.router.time", clock)
     view = refused_by(DEAD)
     assert picked(view) == {"10.0.0.2"}
 
@@ -46,7 +46,7 @@ def test_an_instance_that_refused_is_avoided_for_some_seconds(monkeypatch) -> No
 @pytest.mark.parametrize("leaves_after_s", [0, AVOIDED_S])
 def test_an_instance_that_has_left_is_forgotten(monkeypatch, leaves_after_s) -> None:
     clock = Mock(monotonic=lambda: 100.0)
-    monkeypatch.setattr("registry.client.calling.router.time", clock)
+    monkeypatch.setattr("registry.client.picking.router.time", clock)
     view = refused_by(DEAD)
     clock.monotonic = lambda: 100.0 + leaves_after_s
     view.pick()

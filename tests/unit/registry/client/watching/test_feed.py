@@ -14,8 +14,8 @@ from registry.client.asking.asker import Asker
 from registry.client.asking.transport import HttpTransport, ReplicaResponse
 from registry.client.errors import ClientClosed
 from registry.client.instance import Instance
+from registry.client.listing import Listing
 from registry.client.watching.feed import Feed
-from registry.client.watching.listing import Listing
 from tests.support.simulation.virtual import virtually
 
 URL = "http://registry"

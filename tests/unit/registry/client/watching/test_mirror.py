@@ -4,13 +4,13 @@ import json
 
 import pytest
 
+from registry.client.listing import Listing, listed_in
 from registry.client.watching.event_stream import (
     MAX_LINE_BYTES,
     Event,
     EventParser,
     Garbage,
 )
-from registry.client.watching.listing import Listing, listed_in
 from registry.client.watching.mirror import HELD_S, Mirror
 from tests.support.fakes.scripted_registry import gone, instance, reset
 

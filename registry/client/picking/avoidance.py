@@ -26,9 +26,9 @@ from registry.catalog.policies.policy import (
     BreakerSettings,
     max_ejected,
 )
-from registry.client.calling.call_state import CallState
 from registry.client.instance import Instance
-from registry.client.watching.listing import Entry
+from registry.client.listing import Entry
+from registry.client.picking.call_state import CallState
 from registry.model import CUT_OFF, BreakerState, Status
 from registry.selection.bad_keys import BadKeys, ServiceKeys
 from registry.selection.hung_calls import HungCalls

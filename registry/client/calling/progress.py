@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Iterable, Iterator
 
-from registry.client.calling.call_state import CallState
+from registry.client.picking.call_state import CallState
 
 # HTTP libraries apply a timeout to each whole write, so larger writes are split into
 # pieces of this size.

@@ -7,8 +7,8 @@ import pytest
 from registry.balancing import NAMES
 from registry.balancing.consistent_hash import ConsistentHash
 from registry.balancing.policy import Candidate, Pool
-from registry.client.calling.picking import key_of
-from registry.client.calling.router import MAX_LANES
+from registry.client.picking.picks import key_of
+from registry.client.picking.router import MAX_LANES
 from tests.unit.registry.client.instances import instances, view_of
 
 

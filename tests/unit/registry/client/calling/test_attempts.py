@@ -8,11 +8,11 @@ from msgspec.structs import replace
 
 from registry.catalog.policies.policy import Policy, Retry, Route, Share, Subset
 from registry.client import Instance, NoInstance
+from registry.client.calling.attempts import Attempts, checked
 from registry.client.calling.calls import Calls
-from registry.client.calling.picking import AVOIDED_S, Tried
-from registry.client.calling.retry_budget import RESERVE
-from registry.client.integrations.target import Attempts, checked
-from registry.client.watching.listing import Routing
+from registry.client.listing import Routing
+from registry.client.picking.picks import AVOIDED_S, Tried
+from registry.client.picking.retry_budget import RESERVE
 from registry.client.watching.view import Freshness, View
 
 FIVE = tuple(
@@ -140,7 +140,7 @@ def test_a_retry_avoids_an_unreachable_stand_in_in_the_failover_service_too():
 
 def test_instances_that_stay_dead_do_not_use_up_the_tries_of_a_call(monkeypatch):
     clock = Mock(monotonic=lambda: 100.0)
-    monkeypatch.setattr("registry.client.calling.router.time", clock)
+    monkeypatch.setattr("registry.client.picking.router.time", clock)
     view, spare = (View(name, Freshness(), lambda _: None) for name in ("a", "spare"))
     view.update(FIVE[:4], Routing.of(FIVE[:4], Policy(failover=("spare",))))
     spare.update(FIVE[4:])

@@ -10,8 +10,8 @@ Only the time in which a call waits for its instance counts against that instanc
 import time
 from typing import Any
 
-from registry.client.calling.outcomes import NOT_CONNECTED, SUCCESS
 from registry.client.instance import Instance
+from registry.client.picking.outcomes import NOT_CONNECTED, SUCCESS
 from registry.selection.results import Meaning
 
 # If the caller stops sending or reading for this long, the server may close the

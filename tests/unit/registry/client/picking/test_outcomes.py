@@ -16,7 +16,7 @@ import urllib3
 from urllib3.exceptions import MaxRetryError
 
 from bench.launchers.ports import LOOPBACK, refusing_port
-from registry.client.calling.outcomes import outcome_of
+from registry.client.picking.outcomes import outcome_of
 
 REQUEST = httpx.Request("GET", "http://a/")
 KEY = aiohttp.client_reqrep.ConnectionKey("a", 80, False, True, None, None, None)

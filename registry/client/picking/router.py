@@ -33,9 +33,11 @@ from registry.catalog.policies.policy import (
     for_picks,
 )
 from registry.catalog.records import ServiceView, view_of
-from registry.client.calling.avoidance import Avoidance
-from registry.client.calling.call_state import CallState
-from registry.client.calling.picking import (
+from registry.client.instance import Instance
+from registry.client.listing import Entry, Routing
+from registry.client.picking.avoidance import Avoidance
+from registry.client.picking.call_state import CallState
+from registry.client.picking.picks import (
     BY_POLICY,
     ROUND_ROBIN,
     Headers,
@@ -48,8 +50,6 @@ from registry.client.calling.picking import (
     check_policy,
     key_of,
 )
-from registry.client.instance import Instance
-from registry.client.watching.listing import Entry, Routing
 from registry.selection.choosing import NEED_KEYS, Chooser
 from registry.selection.defaults import USUAL, Defaults
 from registry.selection.destinations import (

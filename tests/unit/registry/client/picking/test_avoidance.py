@@ -3,10 +3,10 @@
 import pytest
 
 from registry.catalog.policies.policy import BreakerMode, BreakerSettings
-from registry.client.calling.avoidance import Avoidance
-from registry.client.calling.call_state import CallState
 from registry.client.instance import Instance
-from registry.client.watching.listing import Entry
+from registry.client.listing import Entry
+from registry.client.picking.avoidance import Avoidance
+from registry.client.picking.call_state import CallState
 from registry.model import BreakerState
 
 
