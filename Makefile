@@ -131,7 +131,7 @@ NEEDS_SERVER := tests/unit/registry/client/calling/test_first_tries.py
 test-lowest: install-lowest
 	$(VENV)/lowest-client/bin/python -m pytest -q tests/unit/registry/client --ignore $(NEEDS_SERVER) $(ARGS)
 	$(VENV)/lowest-server/bin/python -m pytest -q $(NEEDS_SERVER) \
-	  tests/unit/registry/private_apis/test_required_names.py \
+	  tests/unit/registry/support/private_apis/test_required_names.py \
 	  tests/integration/registry/http/fast/test_fast_path.py \
 	  tests/integration/registry/health/probes/test_resolver.py \
 	  tests/e2e/client/test_client_examples.py \

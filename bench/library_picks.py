@@ -9,7 +9,11 @@ import time
 from statistics import median
 from typing import Any
 
-from registry.catalog.policies.policy import (
+from registry.client import Instance, View
+from registry.client.listing import Entry, Routing
+from registry.client.picking.picks import BY_POLICY, key_of
+from registry.client.watching.view import Freshness
+from registry.state.catalog.policies.policy import (
     Balancing,
     Policy,
     Route,
@@ -17,10 +21,6 @@ from registry.catalog.policies.policy import (
     Subset,
     ZoneUse,
 )
-from registry.client import Instance, View
-from registry.client.listing import Entry, Routing
-from registry.client.picking.picks import BY_POLICY, key_of
-from registry.client.watching.view import Freshness
 
 # The target for each ratio.
 LIMIT = 2.0

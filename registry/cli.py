@@ -6,7 +6,7 @@ import os
 import signal
 import sys
 
-from registry.wording.shadowed_modules import hiding_files
+from registry.support.wording.shadowed_modules import hiding_files
 
 EXIT_FAILED = 1
 EXIT_USAGE = 2
@@ -36,7 +36,7 @@ def main() -> None:
             raise
         if (error.name or "").partition(".")[0] in ("registry", "cluster"):
             raise
-        from registry.wording.extras import install_advice
+        from registry.support.wording.extras import install_advice
 
         sys.stderr.write(
             f"registry: {error.name} is missing; for the command line,"

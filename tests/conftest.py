@@ -16,7 +16,7 @@ from functools import cache, partial
 import hypothesis
 import pytest
 
-from registry.budgets.memory_budget import CACHES
+from registry.limits.budgets.memory_budget import CACHES
 from tests.support.examples import ALL_EXAMPLES, examples
 from tests.support.figures import FIGURE, Tell
 

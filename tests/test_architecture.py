@@ -1,5 +1,6 @@
 """Every file keeps the import rules, and each rule finds its violation."""
 
+import re
 from functools import cache
 from pathlib import Path
 
@@ -49,6 +50,14 @@ def test_no_modules_of_the_product_import_each_other_in_a_circle() -> None:
     assert circles(product) == []
 
 
+def test_the_architecture_page_opens_with_every_folder() -> None:
+    page = (TOP / "docs/internals/architecture.md").read_text()
+    named = re.findall(r"^\| `registry/(\w+)/` \|", page.split("\n## ")[1], re.M)
+    folders = [file.parent.name for file in TOP.glob("registry/*/__init__.py")]
+
+    assert sorted(named) == sorted(folders)
+
+
 @pytest.mark.parametrize("kind", ["unit", "integration"])
 def test_tests_are_in_the_folders_of_the_product(kind: str) -> None:
     tests = TOP / "tests" / kind
@@ -95,8 +104,8 @@ def test_a_circle_is_found_also_through_a_third_module() -> None:
 
 PLANTED: dict[str, list[tuple[str, str]]] = {
     "imports_point_downwards": [
-        ("registry/copying/x.py", "from registry.commands import failures"),
-        ("registry/catalog/x.py", "import registry.replication.proposals"),
+        ("registry/sync/x.py", "from registry.commands import failures"),
+        ("registry/state/catalog/x.py", "import registry.replication.proposals"),
         ("registry/health/x.py", "from registry.http import server"),
         ("registry/discovery/x.py", "from registry import node"),
         ("registry/discovery/x.py", "from registry.telemetry.metrics import Metrics"),
@@ -106,6 +115,10 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
         ("registry/http/access/x.py", "from registry.http.connections import limits"),
         ("registry/http/x.py", ""),
         ("registry/consul/x.py", ""),
+        ("registry/support/x.py", ""),
+        ("registry/state/catalog/x.py", "import registry.state.keys.store"),
+        ("registry/health/leases/x.py", "from registry.health import monitor"),
+        ("registry/routing/picks/x.py", "import registry.routing.canaries.plans"),
         ("registry/client/watching/x.py", "import registry.client.calling.calls"),
         ("registry/client/locking/x.py", "from registry.client import presence"),
         ("registry/client/presence/x.py", "import registry.client.presence.helper"),
@@ -121,13 +134,13 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
     ],
     "pure_rooms_stay_pure": [
         ("registry/model.py", "import time"),
-        ("registry/catalog/machine.py", "import os.path"),
-        ("registry/catalog/x.py", "from random import random"),
-        ("registry/catalog/x.py", "import registry.ports"),
-        ("registry/catalog/x.py", "from sys import argv"),
-        ("registry/balancing/p2c.py", "def f():\n import asyncio"),
-        ("registry/catalog/x.py", "open('x')"),
-        ("registry/catalog/x.py", "import sys\nsys.stdout"),
+        ("registry/state/catalog/machine.py", "import os.path"),
+        ("registry/state/catalog/x.py", "from random import random"),
+        ("registry/state/catalog/x.py", "import registry.ports"),
+        ("registry/state/catalog/x.py", "from sys import argv"),
+        ("registry/selection/balancing/p2c.py", "def f():\n import asyncio"),
+        ("registry/state/catalog/x.py", "open('x')"),
+        ("registry/state/catalog/x.py", "import sys\nsys.stdout"),
     ],
     "cluster_is_used_through_few_rooms": [
         ("cluster/replica.py", "from registry import model"),
@@ -142,7 +155,7 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
         ("registry/http/x.py", "from registry.client import Registry"),
     ],
     "libraries_have_one_owner": [
-        ("registry/copying/x.py", "import click"),
+        ("registry/sync/x.py", "import click"),
         ("cluster/raft/core.py", "import pysyncobj"),
         ("cluster/batcher.py", "importlib.import_module('pysyncobj')"),
         ("registry/config/x.py", "from hdbcli import dbapi"),
@@ -159,7 +172,7 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
         ("registry/client/x.py", "session._retry_connection = False"),
         (
             "registry/proxy/x.py",
-            "from registry.private_apis.request_handler import RequestHandler\n"
+            "from registry.support.private_apis.request_handler import RequestHandler\n"
             "class A(RequestHandler):\n def f(self): self._waiter = None",
         ),
         (
@@ -193,8 +206,8 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
         ("registry/commands/x.py", "str(one.get('cause')).partition(':')"),
         ("registry/commands/x.py", "'slow' in one['breaker_cause']"),
         (
-            "registry/catalog/x.py",
-            "from registry.catalog.causes.cause_texts import CRASHED\n"
+            "registry/state/catalog/x.py",
+            "from registry.state.catalog.causes.cause_texts import CRASHED\n"
             "x.startswith(CRASHED)",
         ),
     ],
@@ -229,15 +242,18 @@ PLANTED: dict[str, list[tuple[str, str]]] = {
         ("tests/unit/test_a.py", "import random\nrandom.choice(faults)"),
     ],
     "prefix_patterns_are_matched_in_one_file": [
-        ("registry/catalog/x.py", 'right[-1:] == "*" and name.startswith(right[:-1])'),
+        (
+            "registry/state/catalog/x.py",
+            'right[-1:] == "*" and name.startswith(right[:-1])',
+        ),
         ("registry/http/x.py", "pattern.endswith(EVERY)"),
     ],
     "remote_names_are_read_in_one_file": [
         ("registry/commands/x.py", "MARK in name"),
-        ("registry/catalog/x.py", "name.partition(model.MARK)"),
-        ("registry/catalog/x.py", '"@" in one.service_id'),
-        ("registry/syncs/x.py", 'name.split("@")'),
-        ("registry/syncs/x.py", 'f"{name}@{datacenter}"'),
+        ("registry/state/catalog/x.py", "name.partition(model.MARK)"),
+        ("registry/state/catalog/x.py", '"@" in one.service_id'),
+        ("registry/discovery/copies/x.py", 'name.split("@")'),
+        ("registry/discovery/copies/x.py", 'f"{name}@{datacenter}"'),
     ],
     "commands_define_no_structs": [
         ("registry/commands/look/x.py", "class Answer(Struct, frozen=True): pass"),
@@ -275,11 +291,11 @@ def test_every_rule_has_a_planted_violation() -> None:
 
 
 ALLOWED = [
-    ("registry/catalog/x.py", 'MARK in name or "@" in url.netloc or name == "*"'),
+    ("registry/state/catalog/x.py", 'MARK in name or "@" in url.netloc or name == "*"'),
     ("registry/health/x.py", "kind_of(slot.cause) in SAID or slot.cause != cause"),
-    ("registry/catalog/x.py", "import msgspec\nfrom sys import intern"),
-    ("registry/catalog/x.py", "import sys\nsys.intern('x')"),
-    ("registry/catalog/x.py", "from registry.model import Status"),
+    ("registry/state/catalog/x.py", "import msgspec\nfrom sys import intern"),
+    ("registry/state/catalog/x.py", "import sys\nsys.intern('x')"),
+    ("registry/state/catalog/x.py", "from registry.model import Status"),
     ("registry/discovery/x.py", "import asyncio\nfrom registry.ports import Consensus"),
     ("registry/health/probes/http.py", "import aiohttp"),
     (
@@ -291,7 +307,10 @@ ALLOWED = [
         "from cluster.transport.keys import generate_key",
     ),
     ("cluster/raft/library.py", "import pysyncobj"),
-    ("registry/client/aio.py", "import aiohttp\nfrom registry.balancing import NAMES"),
+    (
+        "registry/client/aio.py",
+        "import aiohttp\nfrom registry.selection.balancing import NAMES",
+    ),
     ("registry/client/integrations/httpx.py", "import httpx"),
     ("registry/commands/look/watch.py", "from registry.client import AsyncRegistry"),
     ("registry/node/x.py", "aiohttp.TCPConnector(ssl=tls or client_tls.verifying())"),

@@ -2,10 +2,10 @@
 
 from collections.abc import Iterator
 
-from registry.catalog.commands import SCHEMA
-from registry.catalog.limits import LIMITS, Limits
-from registry.keys.state.limits import KEY_LIMITS, KeyLimits
 from registry.replication.state_machine import ReplicatedCatalog
+from registry.state.catalog.commands import SCHEMA
+from registry.state.catalog.limits import LIMITS, Limits
+from registry.state.keys.limits import KEY_LIMITS, KeyLimits
 
 
 class AgreedMachine(ReplicatedCatalog):

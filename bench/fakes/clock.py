@@ -6,7 +6,7 @@ import time
 from contextlib import AbstractContextManager
 from unittest.mock import patch
 
-from registry.budgets.pacer import Pacer
+from registry.limits.budgets.pacer import Pacer
 
 # 2026-01-22T23:54:00Z, the seed's example.
 START_WALL_MS = 1_769_126_040_000
@@ -55,4 +55,4 @@ def stepping_pacer(step_s: float = 0.00005) -> Pacer:
 
 def tiny_budget() -> AbstractContextManager[object]:
     """Let a ``stepping_pacer`` allow only a step or two in each turn, and no grace."""
-    return patch.multiple("registry.budgets.pacer", TURN_S=0.00013, GRACE_S=0.0)
+    return patch.multiple("registry.limits.budgets.pacer", TURN_S=0.00013, GRACE_S=0.0)

@@ -14,7 +14,6 @@ from bench.fakes.catalog import AgreedMachine
 from cluster.ledger import Ledger
 from cluster.state_machine import ChunkEdit
 from cluster.storage.snapshot_file import SavedMeta, encoded
-from registry.catalog.commands import SCHEMA
 from registry.errors import (
     NoLeader,
     OutcomeUnknown,
@@ -33,6 +32,7 @@ from registry.ports import (
     Roster,
     Withdrawn,
 )
+from registry.state.catalog.commands import SCHEMA
 
 WELL = Condition("1.0.0", 0.001)
 SLOW = Condition("1.0.0", 0.25, ("disk_low",))

@@ -3,13 +3,13 @@
 from typing import Any
 
 from bench.fakes.clock import stepping_pacer
-from registry.catalog.machine import CatalogMachine
-from registry.keys.state.machine import KeysMachine
-from registry.locks.state.machine import LocksMachine
+from registry.limits.quotas.quotas import Quotas
 from registry.ports import Clock, Consensus
-from registry.quotas.quotas import Quotas
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import Proposals
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.keys.machine import KeysMachine
+from registry.state.locks.machine import LocksMachine
 
 
 def replica_context(

@@ -5,10 +5,10 @@ from types import SimpleNamespace
 from bench.fakes.catalog import AgreedMachine
 from bench.fakes.clock import LoopClock, stepping_pacer
 from bench.fakes.consensus import FakeConsensus
-from registry.catalog.commands import Key
 from registry.discovery.reads import Discovery
 from registry.discovery.watch import Watch
 from registry.protocols.native.stream.catch_up import Feed
+from registry.state.catalog.commands import Key
 
 
 class WatchedCatalog:

@@ -16,8 +16,8 @@ from bench.launchers.http import TIMEOUT_S
 from bench.launchers.ports import LOOPBACK, reserved_port
 from bench.launchers.programs import INSTALLED, Program
 from bench.launchers.waiting import wait_until
-from registry.kubernetes.pod import Pod
-from registry.outbound import client_tls
+from registry.support.kubernetes.pod import Pod
+from registry.support.outbound import client_tls
 
 ISSUER = "https://kubernetes.default.svc.cluster.local"
 

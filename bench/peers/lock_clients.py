@@ -16,7 +16,7 @@ import orjson
 from bench.load.sockets import RequestFailed
 from bench.peers.peer import LONG_TTL_S
 from registry.client import AsyncRegistry
-from registry.locks.state.limits import MAX_TTL_S
+from registry.state.locks.limits import MAX_TTL_S
 
 # Its block runs while it holds the lock.
 Hold = Callable[[], AbstractAsyncContextManager[object]]

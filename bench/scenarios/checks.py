@@ -17,12 +17,12 @@ from bench.runs.results import Outcome, cost, figure
 from bench.scenarios.large_catalog import command
 from bench.scenarios.stage import Stage
 from bench.scenarios.stall import Stopwatch
-from registry.catalog.machine import CatalogMachine
+from registry.health.leases.check_plan import CheckSettings
 from registry.health.monitor import HealthMonitor
-from registry.leases.check_plan import CheckSettings
 from registry.node import garbage
 from registry.node.event_loop import LoopClock
 from registry.ports import Applied, ClusterView, ProbeResult, ProbeTarget
+from registry.state.catalog.machine import CatalogMachine
 
 WORKLOAD = (
     "The health monitor checks 10,000 instances every 30 s with a prober that does "

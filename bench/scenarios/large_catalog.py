@@ -11,7 +11,7 @@ import msgspec
 import orjson
 
 from bench.load.stream import request
-from registry.catalog.commands import Register
+from registry.state.catalog.commands import Register
 
 PER_SERVICE = 10
 

@@ -24,7 +24,7 @@ from bench.scenarios.filling import PER_SERVICE
 from bench.scenarios.growth import rss_bytes
 from bench.scenarios.sides import ALL_CORES, setting
 from bench.scenarios.stage import Stage
-from registry.keys.state.limits import MAX_VALUE_BYTES, MIB
+from registry.state.keys.limits import MAX_VALUE_BYTES, MIB
 
 NAME = "large-values"
 WORKLOAD = (

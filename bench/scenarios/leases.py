@@ -17,15 +17,15 @@ from bench.runs.results import Outcome, figure, percentile
 from bench.scenarios.checks import AtOnce, Deaf
 from bench.scenarios.large_catalog import command
 from bench.scenarios.stage import Stage
-from registry.catalog.commands import Key, Register
-from registry.catalog.machine import CatalogMachine, Listener
-from registry.leases.apply_times import ApplyTimes
-from registry.leases.check_plan import CheckSettings
-from registry.leases.clock import LeaseClock
-from registry.leases.clock_feed import LeaseClockFeed
-from registry.leases.expiry import LeaseExpiry
+from registry.health.leases.apply_times import ApplyTimes
+from registry.health.leases.check_plan import CheckSettings
+from registry.health.leases.clock import LeaseClock
+from registry.health.leases.clock_feed import LeaseClockFeed
+from registry.health.leases.expiry import LeaseExpiry
 from registry.node import garbage
 from registry.node.event_loop import LoopClock
+from registry.state.catalog.commands import Key, Register
+from registry.state.catalog.machine import CatalogMachine, Listener
 
 WORKLOAD = (
     "Lease expiry and lease clock of a leader without log or HTTP: 100,000 leases of "

@@ -16,7 +16,7 @@ from bench.peers.ours import starting
 from bench.runs.results import Figure, Outcome, cost, figure
 from bench.scenarios import filling
 from bench.scenarios.stage import Stage
-from registry.catalog.syncs.syncs import REPORT_EACH_S
+from registry.state.catalog.syncs.syncs import REPORT_EACH_S
 
 NAME = "link"
 WORKLOAD = (

@@ -15,8 +15,8 @@ from random import Random
 
 from bench.runs.results import Figure, Outcome, figure
 from bench.scenarios.stage import Stage
-from registry.balancing import POLICIES
-from registry.balancing.policy import Candidate, Pool
+from registry.selection.balancing import POLICIES
+from registry.selection.balancing.policy import Candidate, Pool
 
 WORKLOAD = "Each policy picks among 10 and among 1,000 candidates, in process."
 CANDIDATES = (10, 1_000)

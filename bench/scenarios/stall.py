@@ -18,8 +18,8 @@ from bench.scenarios.members import flood, member, until
 from bench.scenarios.stage import Stage
 from cluster.replica import Replica
 from cluster.transport.settings import Address
-from registry.catalog.machine import CatalogMachine
 from registry.node import garbage
+from registry.state.catalog.machine import CatalogMachine
 
 WORKLOAD = (
     "A cluster of one with 100,000 registrations makes snapshots under a light load "

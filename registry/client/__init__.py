@@ -11,7 +11,7 @@ this package without waiting for the import of aiohttp.
 from importlib import import_module
 from importlib.util import find_spec
 
-from registry.wording.shadowed_modules import hiding_files
+from registry.support.wording.shadowed_modules import hiding_files
 
 # Not imported from `typing`, because a user's own typing.py would break that import.
 TYPE_CHECKING = False

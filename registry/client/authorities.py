@@ -10,8 +10,8 @@ from collections.abc import Iterable
 
 from registry.client import file_options
 from registry.client.credentials import file_name, shown_name
-from registry.outbound import client_tls
-from registry.parsing.pem_files import CERTIFICATE, require_pem
+from registry.support.outbound import client_tls
+from registry.support.parsing.pem_files import CERTIFICATE, require_pem
 
 CA_SETTING = "SERVICE_REGISTRY_CA_FILE"
 

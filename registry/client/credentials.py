@@ -14,8 +14,8 @@ from typing import Self
 from urllib.parse import unquote, urlsplit
 
 from registry.client import file_options
-from registry.parsing.text_files import decode
-from registry.wording.redaction import redact_path
+from registry.support.parsing.text_files import decode
+from registry.support.wording.redaction import redact_path
 
 # A token file holds one token and white space, so a larger file is the wrong one.
 MAX_FILE_BYTES = 16 * 1024

@@ -25,7 +25,7 @@ from urllib.parse import urlsplit
 import msgspec
 
 from registry.client.decoding import UNREADABLE, decode
-from registry.wording.redaction import redact
+from registry.support.wording.redaction import redact
 
 
 class RegistryError(Exception):

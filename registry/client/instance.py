@@ -5,7 +5,7 @@ from urllib.parse import quote
 
 import msgspec
 
-from registry.names.addresses import canonical_host, host_port, scheme_at
+from registry.support.names.addresses import canonical_host, host_port, scheme_at
 
 MetadataValue = str | int | float | bool
 

@@ -6,11 +6,11 @@ from typing import Self
 import msgspec
 from msgspec.structs import replace
 
-from registry.catalog.policies.policy import DEFAULT, BreakerSettings, Policy
 from registry.client.instance import Instance
 from registry.model import CUT_OFF, BreakerState, Status
-from registry.names.leader_tag import without_leader_tag
 from registry.selection.defaults import USUAL, Defaults
+from registry.state.catalog.policies.policy import DEFAULT, BreakerSettings, Policy
+from registry.support.names.leader_tag import without_leader_tag
 
 # The instance fields that a view keeps. Events lack the other fields, and reads and
 # events must give equal lists.

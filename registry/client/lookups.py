@@ -1,6 +1,7 @@
 """Resolves host names with the system's resolver, in threads of our own.
 
-``registry.outbound.resolver`` says why we avoid aiodns. A client has two more reasons:
+``registry.support.outbound.resolver`` says why we avoid aiodns. A client has two more
+reasons:
 
 - aiodns's threads cannot be paused for a fork.
 - It blocks the whole process if gevent patches threads after its import.
@@ -18,7 +19,7 @@ from typing import Any, TypeVar
 from aiohttp.abc import ResolveResult
 
 from registry.client.private_apis.greenlets import are_threads_green
-from registry.outbound.resolver import HostResolver, result
+from registry.support.outbound.resolver import HostResolver, result
 
 T = TypeVar("T")
 

@@ -5,7 +5,7 @@ This module imports neither ssl nor asyncio, as gunicorn's master uses it.
 
 import os
 
-from registry.parsing.scalars import flag
+from registry.support.parsing.scalars import flag
 
 
 def is_on(setting: str) -> bool:

@@ -17,8 +17,8 @@ from typing import IO, Self
 import click
 
 from registry.commands.printing.output import json_text, say
-from registry.wording.redaction import redact, redact_all
-from registry.wording.visible import visible
+from registry.support.wording.redaction import redact, redact_all
+from registry.support.wording.visible import visible
 
 
 class Silence(StrEnum):

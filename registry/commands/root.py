@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import click
 
-from registry.wording.redaction import redact
+from registry.support.wording.redaction import redact
 
 # The name of each command, and its ``module:variable`` in this package.
 COMMANDS = {

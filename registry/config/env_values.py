@@ -6,7 +6,7 @@ behind a value, and none of them replaces variables in it.
 
 import re
 
-from registry.parsing.placeholders import placeholder_in
+from registry.support.parsing.placeholders import placeholder_in
 
 # Python's strip() takes no-break spaces, but none of these.
 _INVISIBLE = "\u200b\u200e\u200f\u2060\ufeff"

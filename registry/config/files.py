@@ -2,7 +2,7 @@
 
 from pathlib import Path
 
-from registry.parsing.text_files import decode, parse_json
+from registry.support.parsing.text_files import decode, parse_json
 
 MAX_FILE_BYTES = 1024 * 1024
 MAX_PASSWORD_BYTES = 4096

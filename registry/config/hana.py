@@ -4,7 +4,7 @@ import re
 from urllib.parse import urlsplit
 
 from registry.config.settings import HanaConfig
-from registry.names.addresses import is_loopback
+from registry.support.names.addresses import is_loopback
 
 _BY_SCHEME = {"file": "jsonl", "hana": "hdbcli", "hdbsql": "hdbcli"}
 # Databases of SAP HANA Cloud, which speak SQL and not OData.

@@ -28,8 +28,8 @@ from registry.config.parsers import NO_LOGIN, in_home, parse_path, parse_text
 from registry.config.rules import complete, find_doubts, find_mistakes
 from registry.config.settings import Config, ConfigMistakes, Loaded
 from registry.config.table import BY_ENV, SECTIONS, SETTINGS, Setting, default_of
-from registry.parsing.text_files import parse_json
-from registry.wording.redaction import (
+from registry.support.parsing.text_files import parse_json
+from registry.support.wording.redaction import (
     HIDDEN,
     is_secret_name,
     redact_address,

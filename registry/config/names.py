@@ -15,7 +15,7 @@ import re
 from collections.abc import Iterator, Mapping
 
 from registry.config.table import BY_ALIAS, BY_ENV, BY_NAME, SECTIONS, SETTINGS, Setting
-from registry.parsing.spelling import Names
+from registry.support.parsing.spelling import Names
 
 ENV_PREFIX = "SERVICE_REGISTRY_"
 # Settings of clients, which a replica ignores.

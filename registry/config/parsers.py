@@ -13,9 +13,9 @@ from urllib.parse import urlsplit
 from registry.config.settings import Address
 from registry.health.networks import parse_network
 from registry.health.workers.count import MAX_WORKERS
-from registry.names.remote_names import DATACENTER_PATTERN
-from registry.parsing import scalars
-from registry.parsing.spelling import Names
+from registry.support.names.remote_names import DATACENTER_PATTERN
+from registry.support.parsing import scalars
+from registry.support.parsing.spelling import Names
 
 Parser = Callable[[object], object]
 

@@ -17,8 +17,8 @@ from registry.config import hana
 from registry.config.env_values import is_quoted
 from registry.config.settings import Address, ClusterSettings, Config, TlsConfig
 from registry.config.table import BY_NAME, default_of, value_of
-from registry.names.addresses import canonical_host, is_loopback, is_wildcard
-from registry.parsing.placeholders import placeholder_in
+from registry.support.names.addresses import canonical_host, is_loopback, is_wildcard
+from registry.support.parsing.placeholders import placeholder_in
 
 LONE_NODE_ID = "registry"
 # As in `cluster.members`, which the command line must not load.

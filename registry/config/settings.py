@@ -12,8 +12,8 @@ from typing import Literal, NamedTuple
 
 import msgspec
 
-from registry.names.remote_names import UNNAMED
 from registry.selection.defaults import Defaults
+from registry.support.names.remote_names import UNNAMED
 
 
 class Address(NamedTuple):

@@ -8,8 +8,6 @@ SERVICE_TTL, are those of the earlier registry.
 
 from dataclasses import dataclass
 
-from registry.balancing import NAMES as STRATEGIES
-from registry.catalog.limits import MAX_TTL_SECONDS, MIN_TTL_SECONDS
 from registry.config.parsers import (
     Parser,
     address,
@@ -32,6 +30,8 @@ from registry.config.parsers import (
     whole_seconds,
 )
 from registry.config.settings import Address, Config
+from registry.selection.balancing import NAMES as STRATEGIES
+from registry.state.catalog.limits import MAX_TTL_SECONDS, MIN_TTL_SECONDS
 from registry.telemetry.sinks import SINKS
 
 

@@ -13,15 +13,15 @@ from pathlib import PurePath
 import orjson
 from aiohttp import web
 
-from registry.catalog.causes.cause_texts import BEFORE
-from registry.catalog.causes.cause_wording import IN_THE_PAST, REWORDINGS
-from registry.catalog.policies.policy import DEFAULT
 from registry.diagnosis.replica_rules import BEHIND_ENTRIES, HEARD_WITHIN_MS
 from registry.errors import NotFound
 from registry.http.answers import is_unchanged
-from registry.locks.state.limits import ELECTION_PREFIX, MAX_TTL_S
-from registry.names.labels import LABEL_NAMES
 from registry.routing.policies.document import full
+from registry.state.catalog.causes.cause_texts import BEFORE
+from registry.state.catalog.causes.cause_wording import IN_THE_PAST, REWORDINGS
+from registry.state.catalog.policies.policy import DEFAULT
+from registry.state.locks.limits import ELECTION_PREFIX, MAX_TTL_S
+from registry.support.names.labels import LABEL_NAMES
 from registry.wire.states import MAX_NAMED_CALLERS
 
 POLICY = (

@@ -1,1 +1,1 @@
-"""What a replica finds wrong with itself, its clients and the instances."""
+"""Finds what is wrong with a replica, its clients, a service or an instance."""

@@ -3,10 +3,15 @@
 from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 
-from registry.advice import finding
-from registry.catalog.instances.name_claims import SPELLING, WHOLE, WITH_PORT, dns_name
-from registry.catalog.views import Catalog
 from registry.model import Bar, Instance, Registration
+from registry.state.catalog.instances.name_claims import (
+    SPELLING,
+    WHOLE,
+    WITH_PORT,
+    dns_name,
+)
+from registry.state.catalog.views import Catalog
+from registry.wire.advice import finding
 from registry.wire.findings import Finding
 
 MAX_FINDINGS = 5

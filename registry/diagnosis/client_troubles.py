@@ -10,11 +10,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from registry.advice import ADVICE, finding
-from registry.bounded_map import BoundedMap
+from registry.support.bounded_map import BoundedMap
+from registry.support.wording.enumerations import listed
+from registry.wire.advice import ADVICE, finding
 from registry.wire.explanations import ClientTrouble, TroubleCode
 from registry.wire.findings import Finding
-from registry.wording.enumerations import listed
 
 # A write to a feature that the registry lacks, or does not offer to this client.
 NOT_OFFERED: Final = "not_offered"

@@ -6,14 +6,14 @@ every replica, and so finds more.
 
 from collections.abc import Collection, Iterator
 
-from registry.advice import finding
 from registry.diagnosis import replica_rules as rules
 from registry.diagnosis.vitals import Vitals
 from registry.ports import ClusterView, MemberView
 from registry.replication.readiness import is_leader_silent
+from registry.support.wording.enumerations import listed
+from registry.wire.advice import finding
 from registry.wire.cluster import ClusterFinding, WaitingCode
 from registry.wire.findings import Finding
-from registry.wording.enumerations import listed
 
 
 def cluster_findings(

@@ -25,9 +25,9 @@ from registry.diagnosis.client_troubles import (
     trouble_of,
 )
 from registry.diagnosis.refusals import cut
-from registry.names.addresses import canonical_host
 from registry.replication.context import ReplicaContext
 from registry.replication.readiness import is_new_cluster
+from registry.support.names.addresses import canonical_host
 
 _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 

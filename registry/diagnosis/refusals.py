@@ -12,11 +12,11 @@ from typing import TypeVar
 
 import msgspec
 
-from registry.bounded_map import BoundedMap
 from registry.diagnosis.client_troubles import ClientTroubles
 from registry.diagnosis.refused_tokens import TokenRefusals
-from registry.names.addresses import canonical_host
-from registry.wording.redaction import redact
+from registry.support.bounded_map import BoundedMap
+from registry.support.names.addresses import canonical_host
+from registry.support.wording.redaction import redact
 
 KEPT = 1_000
 MAX_TEXT_CHARS = 300

@@ -8,12 +8,12 @@ asks all replicas. Unknown tokens never get here, so strangers can push nothing 
 from collections.abc import Iterable, Iterator, Mapping
 from typing import NamedTuple, get_args
 
-from registry.advice import finding
-from registry.bounded_map import BoundedMap
 from registry.discovery.hidden_names import Sees
+from registry.support.bounded_map import BoundedMap
+from registry.support.wording.enumerations import listed
+from registry.wire.advice import finding
 from registry.wire.explanations import EndReason, RefusedToken, RefusedTokens
 from registry.wire.findings import Finding
-from registry.wording.enumerations import listed
 
 TOKEN_REFUSED = "token_refused"
 # Longer than clients wait between two tries: Envoy up to 30 s, and gRPC up to 144 s.

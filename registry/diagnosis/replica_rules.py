@@ -9,9 +9,9 @@ The command line loads this module, so it imports nothing of the server.
 
 from collections.abc import Collection, Iterator, Mapping
 
-from registry.advice import COMPLAINTS, finding
+from registry.support.wording.enumerations import listed
+from registry.wire.advice import COMPLAINTS, finding
 from registry.wire.findings import Finding
-from registry.wording.enumerations import listed
 
 OTHER_HISTORY = "other_history"
 LAGGING = "lagging"

@@ -1,1 +1,1 @@
-"""Reads and watches the lists of services, for every protocol."""
+"""Registers, lists and watches instances and their machines, for every protocol."""

@@ -6,12 +6,12 @@ healthy, or because the failover has ended or has moved to another datacenter.
 
 from collections.abc import Iterator, Sequence
 
-from registry.catalog.causes import cause_texts
-from registry.catalog.commands import Key
-from registry.catalog.failovers.failovers import AT_HOME, FAILED_OVER
-from registry.catalog.views import Catalog
 from registry.model import Status, Transition
-from registry.names.remote_names import remote_name
+from registry.state.catalog.causes import cause_texts
+from registry.state.catalog.commands import Key
+from registry.state.catalog.failovers.failovers import AT_HOME, FAILED_OVER
+from registry.state.catalog.views import Catalog
+from registry.support.names.remote_names import remote_name
 
 
 def departure(catalog: Catalog, key: Key) -> str:

@@ -4,9 +4,9 @@ from collections.abc import Callable
 
 import msgspec
 
-from registry.catalog.causes import cause_kinds, cause_texts
-from registry.catalog.causes.cause_texts import by_author
 from registry.model import Transition
+from registry.state.catalog.causes import cause_kinds, cause_texts
+from registry.state.catalog.causes.cause_texts import by_author
 
 HIDDEN_TOKEN = "another client"
 

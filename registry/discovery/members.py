@@ -2,8 +2,8 @@
 
 import math
 
-from registry.names.member_list import member_list, tag_of
 from registry.replication.context import ReplicaContext
+from registry.support.names.member_list import member_list, tag_of
 
 FRESH_S = 0.25
 

@@ -9,7 +9,7 @@ from collections.abc import Iterable
 from difflib import SequenceMatcher
 from heapq import heappush, heappushpop
 
-from registry.budgets.pacer import Lane
+from registry.limits.budgets.pacer import Lane
 
 # How many names are compared letter by letter.
 CANDIDATES = 200

@@ -8,12 +8,7 @@ from weakref import WeakKeyDictionary
 from msgspec import Struct
 from msgspec.structs import replace
 
-from registry.budgets.cache import Cache
-from registry.catalog.policies.policy import Policy, Route
-from registry.catalog.policies.policy_history import ReleasePhase
-from registry.catalog.policies.subsets import labels_for, subsets_of
-from registry.catalog.records import view_of
-from registry.catalog.views import Catalog
+from registry.limits.budgets.cache import Cache
 from registry.model import Instance
 from registry.selection.destinations import (
     ORDINARY,
@@ -23,6 +18,11 @@ from registry.selection.destinations import (
     taker,
 )
 from registry.selection.lookups import callee_in
+from registry.state.catalog.policies.policy import Policy, Route
+from registry.state.catalog.policies.policy_history import ReleasePhase
+from registry.state.catalog.policies.subsets import labels_for, subsets_of
+from registry.state.catalog.records import view_of
+from registry.state.catalog.views import Catalog
 
 # The results of so many services are kept, and each takes about so much memory.
 MAX_KEPT, KEPT_BYTES = 50_000, 600

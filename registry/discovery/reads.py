@@ -15,18 +15,18 @@ from dataclasses import dataclass
 import orjson
 from msgspec import UNSET
 
-from registry.catalog.commands import Key
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.policies.policy import Policy, for_callers
-from registry.catalog.records import ServiceView, key_of
 from registry.discovery.departures import departure
 from registry.errors import IndexNotReached
 from registry.model import Drain, Instance, MetadataValue, Status
-from registry.names.parts import Part
-from registry.names.remote_names import datacenter_of, is_among
 from registry.ports import Consensus
 from registry.replication.readiness import answer_age_ms, not_caught_up
 from registry.selection.subsets import has_tags
+from registry.state.catalog.commands import Key
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.policies.policy import Policy, for_callers
+from registry.state.catalog.records import ServiceView, key_of
+from registry.support.names.parts import Part
+from registry.support.names.remote_names import datacenter_of, is_among
 from registry.wire.instances import ServiceCounts, Services
 
 

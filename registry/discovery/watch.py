@@ -14,12 +14,12 @@ from collections import deque
 from collections.abc import Collection
 from contextlib import suppress
 
-from registry.catalog.commands import Key
-from registry.catalog.machine import CatalogMachine, Listener
 from registry.errors import IndexUnknownHistory
 from registry.model import MARK, ServiceName
-from registry.names.remote_names import ALL_DATACENTERS, datacenter_of
 from registry.ports import Clock, Consensus
+from registry.state.catalog.commands import Key
+from registry.state.catalog.machine import CatalogMachine, Listener
+from registry.support.names.remote_names import ALL_DATACENTERS, datacenter_of
 
 MAX_REMEMBERED = 50_000
 # Watchers to wake in one turn of the loop. They do their work in the next turn, where

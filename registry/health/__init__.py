@@ -1,1 +1,1 @@
-"""Health checks: the leader probes instances and proposes what follows from it."""
+"""Decides on the leader which instances are alive, by their checks and their leases."""

@@ -6,14 +6,8 @@ Each object belongs to one leadership.
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
 
-from registry.catalog.causes import cause_texts
-from registry.catalog.causes.cause_kinds import FOUND_UNHEALTHY, kind_of
-from registry.catalog.commands import InstanceKey, SetStatus
-from registry.catalog.instances.named_checks import Bodies, failing_probes, is_change
-from registry.catalog.limits import MAX_CAUSE_LENGTH
-from registry.catalog.records import Slot
-from registry.catalog.views import Catalog
 from registry.errors import RegistryError
+from registry.health.leases.heartbeats import HeartbeatBatcher, Renewed
 from registry.health.running_check import (
     CheckStatus,
     Failing,
@@ -21,10 +15,20 @@ from registry.health.running_check import (
     combined,
     stored_status,
 )
-from registry.leases.heartbeats import HeartbeatBatcher, Renewed
 from registry.model import Registration, Status
 from registry.replication.context import ReplicaContext
 from registry.replication.work_queue import WorkQueue
+from registry.state.catalog.causes import cause_texts
+from registry.state.catalog.causes.cause_kinds import FOUND_UNHEALTHY, kind_of
+from registry.state.catalog.commands import InstanceKey, SetStatus
+from registry.state.catalog.instances.named_checks import (
+    Bodies,
+    failing_probes,
+    is_change,
+)
+from registry.state.catalog.limits import MAX_CAUSE_LENGTH
+from registry.state.catalog.records import Slot
+from registry.state.catalog.views import Catalog
 
 # Commands in flight.
 MAX_STATUS_CHANGES = 256

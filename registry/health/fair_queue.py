@@ -20,10 +20,10 @@ from math import inf
 from operator import attrgetter
 from typing import Generic, TypeVar
 
-from registry.budgets.fair_share import is_refused
-from registry.catalog.limits import with_reserve
+from registry.limits.budgets.fair_share import is_refused
+from registry.limits.quotas.census import Census, Family
 from registry.ports import Clock
-from registry.quotas.census import Census, Family
+from registry.state.catalog.limits import with_reserve
 
 CENSUS_EACH_S = 1.0
 MAX_LARGE = 16

@@ -14,9 +14,9 @@ from collections.abc import Coroutine
 import structlog
 from msgspec.structs import replace
 
-from registry.catalog.limits import MAX_CAUSE_LENGTH
 from registry.health.deadlines import Deadline, Deadlines
 from registry.ports import Clock, Prober, ProbeResult, ProbeTarget
+from registry.state.catalog.limits import MAX_CAUSE_LENGTH
 
 # A probe that exceeds its own time-out by this is stopped from outside.
 GRACE_S = 1.0

@@ -9,10 +9,10 @@ Otherwise the end of the lease does. A new leader must learn both facts again.
 from dataclasses import dataclass
 from math import inf
 
-from registry.catalog.records import Slot
 from registry.health.running_check import RunningCheck
 from registry.model import ServiceId
 from registry.ports import Clock
+from registry.state.catalog.records import Slot
 
 
 @dataclass(slots=True)

@@ -29,39 +29,39 @@ from itertools import islice
 import structlog
 from msgspec.structs import replace
 
-from registry.budgets.fair_share import WARNING_SHARE
-from registry.catalog.causes import cause_texts
-from registry.catalog.causes.cause_kinds import (
-    FOUND_UNHEALTHY,
-    SAID_UNHEALTHY,
-    CauseKind,
-    is_unreachable_from,
-    kind_of,
-)
-from registry.catalog.causes.cause_texts import CHECK_PASSED, with_check_id
-from registry.catalog.commands import InstanceKey, Key, Opinion, Renew, Suspect
-from registry.catalog.instances.named_checks import is_change
-from registry.catalog.machine import Listener
-from registry.catalog.records import Lease, Slot
-from registry.catalog.syncs.syncs import START_S
 from registry.health.check_writes import (
     CheckRenewals,
     StaleStatuses,
     StatusChanges,
     failing_of,
 )
+from registry.health.leases.check_plan import OPINIONS_S, CheckSettings, Plan, plans_of
+from registry.health.leases.heartbeats import HeartbeatBatcher
 from registry.health.lenient_checks import LenientChecks
 from registry.health.running_check import CheckStatus, RunningCheck, stored_status
 from registry.health.scheduler import BASE_AT_ONCE, MAX_AT_ONCE, Scheduler
 from registry.health.second_opinion import SecondOpinion
 from registry.health.thresholds import SOON_S, Judgement, ProbeAction, Step
-from registry.leases.check_plan import OPINIONS_S, CheckSettings, Plan, plans_of
-from registry.leases.heartbeats import HeartbeatBatcher
+from registry.limits.budgets.fair_share import WARNING_SHARE
 from registry.model import Registration, Status
-from registry.names.addresses import host_port
 from registry.ports import Prober, ProbeResult, ProbeTarget
 from registry.replication.context import ReplicaContext
 from registry.replication.supervise import supervise
+from registry.state.catalog.causes import cause_texts
+from registry.state.catalog.causes.cause_kinds import (
+    FOUND_UNHEALTHY,
+    SAID_UNHEALTHY,
+    CauseKind,
+    is_unreachable_from,
+    kind_of,
+)
+from registry.state.catalog.causes.cause_texts import CHECK_PASSED, with_check_id
+from registry.state.catalog.commands import InstanceKey, Key, Opinion, Renew, Suspect
+from registry.state.catalog.instances.named_checks import is_change
+from registry.state.catalog.machine import Listener
+from registry.state.catalog.records import Lease, Slot
+from registry.state.catalog.syncs.syncs import START_S
+from registry.support.names.addresses import host_port
 from registry.wire.cluster import PartlyReachable
 from registry.wire.limits import LimitUse
 
@@ -71,7 +71,7 @@ JITTER = 0.05
 # Checks that begin later than this are reported. The alert RegistryChecksLate has the
 # same limit.
 LATE_S = 5.0
-# As in COMPLAINTS of ``registry.advice``.
+# As in COMPLAINTS of ``registry.wire.advice``.
 CHECKS_LATE = "checks_late"
 CHECKS_INCONCLUSIVE = "checks_inconclusive"
 # A failing check stores another body at most so often: many bodies hold the time.

@@ -16,14 +16,14 @@ from itertools import chain
 
 from msgspec.structs import replace
 
-from registry.catalog.commands import InstanceKey
-from registry.catalog.machine import Listener
+from registry.health.leases.check_plan import Plan
 from registry.health.scheduler import Scheduler
-from registry.leases.check_plan import Plan
 from registry.model import Registration
 from registry.ports import Prober, ProbeResult, ProbeTarget
 from registry.replication.context import ReplicaContext
 from registry.replication.supervise import supervise
+from registry.state.catalog.commands import InstanceKey
+from registry.state.catalog.machine import Listener
 
 # The time-out allows for one lost packet. It also decides how many hanging ports are
 # judged within a minute: about 2,000.

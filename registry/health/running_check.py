@@ -9,17 +9,21 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
-from registry.catalog.causes import cause_texts
-from registry.catalog.causes.cause_kinds import SAID_UNHEALTHY, kind_of, names_check
-from registry.catalog.commands import InstanceKey
-from registry.catalog.instances.named_checks import awaits_probe
-from registry.catalog.limits import MAX_OUTPUT_LENGTH
-from registry.catalog.records import Lease, Slot, is_machine
 from registry.health.fair_queue import counted_as
+from registry.health.leases.check_plan import Plan
 from registry.health.thresholds import Judgement
-from registry.leases.check_plan import Plan
 from registry.model import CheckFinding, CheckResult, CheckState, ServiceId, Status
 from registry.ports import ProbeResult
+from registry.state.catalog.causes import cause_texts
+from registry.state.catalog.causes.cause_kinds import (
+    SAID_UNHEALTHY,
+    kind_of,
+    names_check,
+)
+from registry.state.catalog.commands import InstanceKey
+from registry.state.catalog.instances.named_checks import awaits_probe
+from registry.state.catalog.limits import MAX_OUTPUT_LENGTH
+from registry.state.catalog.records import Lease, Slot, is_machine
 
 # The results of an instance's probed checks that fail or have not passed yet, by id.
 Failing = Mapping[str, CheckResult]

@@ -37,17 +37,17 @@ from typing import Protocol
 
 import structlog
 
-from registry.catalog.commands import Opinion, ProbeOpinion, Suspect, Suspicion
-from registry.catalog.machine import Listener
 from registry.errors import RegistryError
 from registry.health.fair_queue import CENSUS_EACH_S, FairQueue, Places, counted_as
+from registry.health.leases.check_plan import CheckSettings, plans_of
 from registry.health.open_ports import OpenPorts, needs_port_probe, port_plan
 from registry.health.running_check import RunningCheck
-from registry.leases.check_plan import CheckSettings, plans_of
 from registry.ports import Prober, ProbeResult
 from registry.replication.context import ReplicaContext
 from registry.replication.supervise import supervise
 from registry.replication.work_queue import WorkQueue, wait_for_event
+from registry.state.catalog.commands import Opinion, ProbeOpinion, Suspect, Suspicion
+from registry.state.catalog.machine import Listener
 
 GATHER_S = 0.02
 # The suspicions or opinions in one command.

@@ -22,23 +22,23 @@ from itertools import islice
 
 import structlog
 
-from registry.catalog.causes import cause_texts
-from registry.catalog.causes.cause_kinds import CauseKind, kind_of
-from registry.catalog.commands import InstanceKey, Opinion, Suspect
-from registry.catalog.machine import Listener
-from registry.catalog.records import Slot
-from registry.catalog.syncs.syncs import GONE_S, REPORT_EACH_S, SyncRecord
 from registry.health.check_writes import StatusChanges
+from registry.health.leases.expiry_queue import LEAST_AT_RISK
 from registry.health.open_ports import OpenPorts, port_plan
 from registry.health.running_check import RunningCheck
 from registry.health.scheduler import Scheduler
 from registry.health.second_opinion import SecondOpinion
 from registry.health.thresholds import Judgement, ProbeAction
-from registry.leases.expiry_queue import LEAST_AT_RISK
 from registry.model import Status
 from registry.ports import ProbeResult, ProbeTarget
 from registry.replication.context import ReplicaContext
 from registry.replication.supervise import supervise
+from registry.state.catalog.causes import cause_texts
+from registry.state.catalog.causes.cause_kinds import CauseKind, kind_of
+from registry.state.catalog.commands import InstanceKey, Opinion, Suspect
+from registry.state.catalog.machine import Listener
+from registry.state.catalog.records import Slot
+from registry.state.catalog.syncs.syncs import GONE_S, REPORT_EACH_S, SyncRecord
 
 LOOK_EACH_S = 1.0
 # How often the others are asked about a port that has never answered the leader.

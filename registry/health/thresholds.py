@@ -39,9 +39,9 @@ from typing import Protocol
 
 import msgspec
 
-from registry.catalog.causes import cause_texts
-from registry.leases.check_plan import Plan
+from registry.health.leases.check_plan import Plan
 from registry.model import Status
+from registry.state.catalog.causes import cause_texts
 
 SOON_S = 1.0
 # A new registration is probed at the quick pace for at most so long.

@@ -23,7 +23,7 @@ from registry.http.problems import MAX_BODY_BYTES, from_http, unexpected
 from registry.http.request import SENDER, Client, Request
 from registry.http.warnings import add_warnings, warnings_of
 from registry.http.watchers import WAS_HELD
-from registry.names.member_list import MEMBERS_HEADER
+from registry.support.names.member_list import MEMBERS_HEADER
 
 RequestHandling = Callable[[web.BaseRequest], Awaitable[web.StreamResponse]]
 

@@ -4,8 +4,7 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from registry.callers.lookups import Lookups, said_name
-from registry.callers.naming import Client
+from registry.health.leases.batch_delay import IN_A_ROW, Pace, Sender
 from registry.http.access.forwarded import named_address
 from registry.http.access.gate import LOCAL
 from registry.http.guard import is_forwarded, judged_grant
@@ -18,8 +17,9 @@ from registry.http.request import (
     Services,
     seen_in,
 )
-from registry.leases.batch_delay import IN_A_ROW, Pace, Sender
-from registry.names.addresses import is_loopback
+from registry.routing.callers.lookups import Lookups, said_name
+from registry.routing.callers.naming import Client
+from registry.support.names.addresses import is_loopback
 
 CALLER_HEADER = "X-Registry-Caller"
 # The user agents of programs that look at services, but do not depend on them.

@@ -4,11 +4,12 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from functools import cached_property, partial
 
-from registry.callers.lookups import Lookups
 from registry.config.settings import Config
 from registry.diagnosis.new_cluster import NewCluster
 from registry.diagnosis.refusals import Refusals
 from registry.discovery.reads import PLAIN, Consistency, Discovery, Provenance
+from registry.discovery.registration.registrar import Registrar
+from registry.discovery.registration.short_ids import ShortIds
 from registry.errors import BodyTooLarge
 from registry.http.access.admission import Admission
 from registry.http.access.audit import Audit
@@ -23,9 +24,8 @@ from registry.http.refusal_log import RefusalLog
 from registry.http.request import ConnectionPeer, PlainRequest, Request
 from registry.http.watchers import Watchers
 from registry.ports import AllMembers, Operated
-from registry.registration.registrar import Registrar
-from registry.registration.short_ids import ShortIds
 from registry.replication.context import ReplicaContext
+from registry.routing.callers.lookups import Lookups
 from registry.telemetry.metrics import Metrics
 
 # How long a read of keys waits once the leader was silent for a whole request deadline.

@@ -4,9 +4,9 @@ from collections import Counter
 from collections.abc import Callable
 from typing import TypeVar
 
-from registry.budgets.fair_share import WARNING_SHARE
-from registry.budgets.holdings import Holdings
-from registry.quotas.census import Census
+from registry.limits.budgets.fair_share import WARNING_SHARE
+from registry.limits.budgets.holdings import Holdings
+from registry.limits.quotas.census import Census
 from registry.wire.limits import FillerKind, LimitUse
 
 SAMPLE_SIZE = 200

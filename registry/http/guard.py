@@ -14,6 +14,7 @@ from math import ceil
 import msgspec
 from aiohttp import web
 
+from registry.discovery.copies.linked import refuse_copy
 from registry.discovery.hidden_names import Sees
 from registry.discovery.reads import CONSISTENT
 from registry.errors import (
@@ -38,7 +39,6 @@ from registry.http.mounts import Mount, Route, RouteHandler
 from registry.http.request import ConnectionPeer, PlainRequest, Request
 from registry.http.watchers import WAS_HELD
 from registry.model import ServiceId
-from registry.syncs.linked import refuse_copy
 
 _DENIED = frozenset((401, 403, 429))
 # For clients behind a proxy that wants a login of its own in Authorization.

@@ -20,8 +20,8 @@ from registry.errors import (
 from registry.http.answers import UNMATCHED, route_template
 from registry.http.reading import parse
 from registry.http.request import Request
-from registry.names.addresses import canonical_host
 from registry.ports import Clock
+from registry.support.names.addresses import canonical_host
 from registry.telemetry.metrics import Metrics
 
 _READS = frozenset(("GET", "HEAD", "OPTIONS"))

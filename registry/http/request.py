@@ -11,8 +11,8 @@ from aiohttp import web
 from multidict import CIMultiDictProxy, MultiDictProxy
 from yarl import URL
 
-from registry.callers.lookups import Seen
-from registry.leases.batch_delay import Pace, Sender
+from registry.health.leases.batch_delay import Pace, Sender
+from registry.routing.callers.lookups import Seen
 
 NO_QUERY = URL().query
 

@@ -35,7 +35,7 @@ from registry.http.fillers import use_of
 from registry.http.guard import Guard
 from registry.http.mounts import Mount, Mounts
 from registry.http.watchers import WATCHERS_SHARE
-from registry.private_apis.tls import ending_in_turn, tls_protocol
+from registry.support.private_apis.tls import ending_in_turn, tls_protocol
 from registry.wire.limits import LimitUse
 
 BACKLOG = 1024

@@ -12,8 +12,8 @@ import orjson
 from aiohttp import web
 
 from registry.http.request import Request
-from registry.wording.redaction import redact
-from registry.wording.visible import visible
+from registry.support.wording.redaction import redact
+from registry.support.wording.visible import visible
 
 HEADER = "X-Registry-Warning"
 # Limits for the warnings of one request.

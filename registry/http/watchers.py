@@ -15,10 +15,6 @@ from typing import NamedTuple, TypeVar, cast
 import msgspec
 from aiohttp import web
 
-from registry.budgets.holdings import Holdings
-from registry.budgets.pacer import Lane
-from registry.callers.lookups import Seen
-from registry.catalog.outages.callers import EVERYTHING
 from registry.discovery.watch import LATE_WAIT_S
 from registry.errors import RegistryError, TooManyWatchers
 from registry.http.access.forwarded import named_address
@@ -35,6 +31,10 @@ from registry.http.connections.request_queue import wait_for_turn
 from registry.http.connections.turn_queue import TurnQueue
 from registry.http.fillers import Filler, use_of
 from registry.http.request import ASKED, Request, seen_in
+from registry.limits.budgets.holdings import Holdings
+from registry.limits.budgets.pacer import Lane
+from registry.routing.callers.lookups import Seen
+from registry.state.catalog.outages.callers import EVERYTHING
 from registry.wire.limits import LimitUse
 
 # The share of a replica's connections that watchers may hold.

@@ -24,8 +24,8 @@ from registry.health.workers.process import Program
 from registry.health.workers.worker import Worker
 from registry.node import garbage, health_checks
 from registry.node.event_loop import LoopClock
-from registry.outbound import client_tls
-from registry.private_apis.uvloop_repair import RepairedUvloop
+from registry.support.outbound import client_tls
+from registry.support.private_apis.uvloop_repair import RepairedUvloop
 from registry.telemetry import logs
 
 # Prefixes of the variables that Python, OpenSSL, c-ares, gRPC and the C library read.

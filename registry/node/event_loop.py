@@ -15,7 +15,7 @@ from pathlib import Path
 
 import structlog
 
-from registry.private_apis.uvloop_repair import RepairedUvloop
+from registry.support.private_apis.uvloop_repair import RepairedUvloop
 
 TRIAL_S = 10
 # It ends itself in time, as a newer Python may wait for a child with a newer system

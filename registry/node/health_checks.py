@@ -3,11 +3,11 @@
 import ssl
 
 from registry.config.settings import HealthCheckConfig
+from registry.health.leases.check_plan import CheckSettings
 from registry.health.networks import NetworkRules
 from registry.health.probes.prober import MAX_KEPT, TableProber, tls_context
 from registry.health.scheduler import MAX_AT_ONCE
 from registry.http.connections.open_files import for_checks, read_limit
-from registry.leases.check_plan import CheckSettings
 
 
 def settings_of(health: HealthCheckConfig) -> CheckSettings:

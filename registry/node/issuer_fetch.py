@@ -10,9 +10,9 @@ import aiohttp
 import msgspec
 
 from registry.http.access.accounts import Issuer, is_https
-from registry.kubernetes.pod import Pod
-from registry.outbound import client_tls
-from registry.outbound.bounded_body import read_bounded
+from registry.support.kubernetes.pod import Pod
+from registry.support.outbound import client_tls
+from registry.support.outbound.bounded_body import read_bounded
 
 FETCH_WITHIN_S = 10.0
 MAX_DOCUMENT_BYTES = 1024 * 1024

@@ -23,7 +23,7 @@ from registry.http.access.accounts import Issuer, KeySource
 from registry.http.access.gate import Gate
 from registry.http.access.logins import usable_keys
 from registry.node.issuer_fetch import Published
-from registry.wording.redaction import redact
+from registry.support.wording.redaction import redact
 
 FILE_NAME = "issuer-keys.json"
 RENEW_EVERY_S = 300.0

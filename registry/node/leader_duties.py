@@ -13,28 +13,28 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
 
-from registry.catalog.event_log import CatalogEvent
-from registry.catalog.machine import Listener
+from registry.health.leases.apply_times import ApplyTimes
+from registry.health.leases.check_plan import CheckSettings
+from registry.health.leases.clock import LeaseClock
+from registry.health.leases.clock_feed import EACH_S, LeaseClockFeed
+from registry.health.leases.expiry import LeaseExpiry
+from registry.health.leases.heartbeats import HeartbeatBatcher
+from registry.health.leases.record_expiry import RecordExpiry
+from registry.health.leases.sessions.expiry import SessionExpiry
+from registry.health.leases.sessions.lock_expiry import LockExpiry
 from registry.health.monitor import HealthMonitor
 from registry.health.open_ports import OpenPorts
 from registry.health.scheduler import MAX_AT_ONCE
 from registry.health.second_opinion import OpinionGiver
 from registry.health.silent_syncs import SilentSyncs
-from registry.leases.apply_times import ApplyTimes
-from registry.leases.check_plan import CheckSettings
-from registry.leases.clock import LeaseClock
-from registry.leases.clock_feed import EACH_S, LeaseClockFeed
-from registry.leases.expiry import LeaseExpiry
-from registry.leases.heartbeats import HeartbeatBatcher
-from registry.leases.record_expiry import RecordExpiry
-from registry.leases.sessions.expiry import SessionExpiry
-from registry.leases.sessions.lock_expiry import LockExpiry
 from registry.ports import Prober
 from registry.protocols import machine_of
 from registry.replication.context import ReplicaContext
 from registry.replication.readiness import EVICTIONS_HELD
 from registry.replication.respelling import Respelling
 from registry.replication.separating import Separating
+from registry.state.catalog.event_log import CatalogEvent
+from registry.state.catalog.machine import Listener
 
 # The ports of new copies, and those of silent syncs, get one probe at a time for so
 # many of the health checks.

@@ -8,8 +8,8 @@ import os
 from pathlib import Path
 
 from cluster.config import Limits
-from registry.keys.state.limits import MIB
 from registry.node.cgroups import memory_high_bytes, memory_limits_bytes
+from registry.state.keys.limits import MIB
 
 # What a replica needs without keys, and what a full store adds:
 # docs/operations/sizing.md.

@@ -10,13 +10,13 @@ from pathlib import Path
 
 import structlog
 
-from registry.bounded_map import BoundedMap
-from registry.budgets.memory_budget import Figures, MemoryBudget, Worth
-from registry.canaries.verdicts.comparisons import is_running
+from registry.limits.budgets.memory_budget import Figures, MemoryBudget, Worth
 from registry.node.check_memory import CheckMemory
 from registry.node.quota_guard import QuotaGuard
 from registry.replication.context import ReplicaContext
-from registry.traffic.meter import TrafficMeter
+from registry.routing.canaries.verdicts.comparisons import is_running
+from registry.routing.traffic.meter import TrafficMeter
+from registry.support.bounded_map import BoundedMap
 
 # The reserve must take what a busy replica adds in this time.
 LOOK_EACH_S = 0.2

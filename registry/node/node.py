@@ -23,17 +23,22 @@ from uuid import uuid4
 import structlog
 
 from cluster.errors import DiskCorrupt, StartRefused
-from registry.budgets.pacer import Pacer
-from registry.callers.reporter import CallerReporter
-from registry.canaries.versions import Versions
-from registry.catalog.commands import SCHEMA
 from registry.config.rules import with_http_port
 from registry.config.settings import ADMIN_SOCKET, Config
 from registry.config.table import in_force
 from registry.diagnosis.refusals import Refusals
+from registry.diagnosis.service_states.charts.last_hour import LastHour
 from registry.diagnosis.vitals import Vitals
 from registry.diagnosis.why.explainer import Why
+from registry.discovery.machines.left_machines import LeftMachines
 from registry.discovery.reads import Discovery
+from registry.discovery.registration.drains import Drains
+from registry.discovery.registration.registrar import (
+    CheckRules,
+    Registrar,
+    RegistrationDefaults,
+    service_ids,
+)
 from registry.discovery.watch import Watch
 from registry.health.guarded_prober import GuardedProber
 from registry.health.probes import KINDS
@@ -43,8 +48,8 @@ from registry.health.workers.pool import WorkerPool
 from registry.http.access.last_use import UseReporter
 from registry.http.connections.open_files import connections_allowed, read_limit
 from registry.http.server import ApiServer
-from registry.kubernetes.pod import Pod
-from registry.machines.left_machines import LeftMachines
+from registry.limits.budgets.pacer import Pacer
+from registry.limits.quotas.quotas import Quotas
 from registry.model import Status
 from registry.node import (
     cgroups,
@@ -69,31 +74,26 @@ from registry.node.routing import Routing
 from registry.node.signals import Signals
 from registry.node.tls_and_tokens import CHECK_CA_INVALID, Protection
 from registry.ports import ClusterView
-from registry.private_apis.required_names import check_aiohttp
 from registry.protocols import PROTOCOLS, known_ids
 from registry.protocols.frontend import CannotListen, Context, MemoryPool
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.native.endpoints.status import all_degraded
-from registry.quotas.quotas import Quotas
-from registry.registration.drains import Drains
-from registry.registration.registrar import (
-    CheckRules,
-    Registrar,
-    RegistrationDefaults,
-    service_ids,
-)
 from registry.replication.consensus import ReplicaConsensus
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import Proposals
 from registry.replication.readiness import reasons
 from registry.replication.supervise import supervise
-from registry.service_states.charts.last_hour import LastHour
+from registry.routing.callers.reporter import CallerReporter
+from registry.routing.canaries.versions import Versions
+from registry.routing.traffic.meter import TrafficMeter
+from registry.state.catalog.commands import SCHEMA
+from registry.support.kubernetes.pod import Pod
+from registry.support.private_apis.required_names import check_aiohttp
 from registry.telemetry import logs
 from registry.telemetry.activity import Activity
 from registry.telemetry.catalog_events import CatalogEventLogger
 from registry.telemetry.metrics import Metrics
 from registry.telemetry.sinks.shipper import Shipper
-from registry.traffic.meter import TrafficMeter
 from registry.version import VERSION
 
 EXIT_OK = 0

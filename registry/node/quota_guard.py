@@ -12,7 +12,7 @@ from math import inf
 
 import structlog
 
-from registry.quotas.memory_model import MIB, state_bytes
+from registry.limits.quotas.memory_model import MIB, state_bytes
 from registry.replication.context import ReplicaContext
 
 # Shares of the memory limit, without caches, figures and connections, which give way.

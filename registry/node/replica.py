@@ -37,13 +37,13 @@ from cluster.transport.settings import (
 )
 from cluster.transport.tcp import TcpLinks
 from cluster.transport.verdicts import EXPIRED
-from registry.catalog.commands import SCHEMA
-from registry.catalog.rules import SchemaOf
 from registry.config.settings import ClusterSettings, Config
-from registry.names.addresses import canonical_host, is_loopback
 from registry.node import memory
 from registry.node.memory_keeper import lacks_room_for_snapshot
 from registry.replication.state_machine import ReplicatedCatalog, may_be_large
+from registry.state.catalog.commands import SCHEMA
+from registry.state.catalog.rules import SchemaOf
+from registry.support.names.addresses import canonical_host, is_loopback
 from registry.telemetry import logs
 from registry.telemetry.counters import SyncTimes
 from registry.version import VERSION
@@ -86,7 +86,7 @@ ERRORS = frozenset(
     }
 )
 
-# As in COMPLAINTS of ``registry.advice``.
+# As in COMPLAINTS of ``registry.wire.advice``.
 RAFT_FILES_INVALID = "raft_files_invalid"
 RAFT_FILES_UNCHECKED = "raft_files_unchecked"
 RAFT_CERTIFICATE_REFUSED = "raft_certificate_refused"

@@ -10,11 +10,10 @@ This module does not know the cluster, so the simulation uses it, too.
 import asyncio
 from collections.abc import Callable
 
-from registry.canaries.keeper import SplitKeeper
-from registry.catalog.commands import Key
 from registry.replication.context import ReplicaContext
 from registry.routing.breakers.control import BreakerControl
 from registry.routing.breakers.outlier_detection import OutlierDetection
+from registry.routing.canaries.keeper import SplitKeeper
 from registry.routing.outcomes.gatherer import OutcomeGatherer
 from registry.routing.outcomes.reports import Reports
 from registry.routing.picks.leases import PickLeases
@@ -22,7 +21,8 @@ from registry.routing.picks.picker import Picker
 from registry.routing.picks.slow_start import SlowStart
 from registry.routing.picks.trial_calls import TrialPermits
 from registry.routing.policies.policies import Policies
-from registry.traffic.counter import CallCounter
+from registry.routing.traffic.counter import CallCounter
+from registry.state.catalog.commands import Key
 
 
 class Routing:

@@ -21,8 +21,8 @@ from registry.http.access.as_a_client import NO_FLAWS
 from registry.http.access.certificates import Certificates, TlsFiles
 from registry.http.access.gate import Gate
 from registry.http.access.token_file import files_in, read_tokens
-from registry.names.addresses import is_loopback
 from registry.node.certificate_expiry import HTTP, CertificateExpiry
+from registry.support.names.addresses import is_loopback
 
 CHECK_EVERY_S = 1.0
 

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Sequence
 from typing import Generic, TypeVar
 
-from registry.budgets.pacer import SLICE, Lane
+from registry.limits.budgets.pacer import SLICE, Lane
 
 # The items that are visited at once, so that a small catalog is never half known.
 FIRST_ITEMS = 500

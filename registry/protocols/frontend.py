@@ -5,35 +5,35 @@ from dataclasses import dataclass
 from functools import cached_property, lru_cache, partial
 from typing import Any, Protocol
 
-from registry.budgets.holdings import Holdings
-from registry.callers.lookups import PICK
-from registry.callers.naming import Client
-from registry.canaries.versions import Versions
+from registry.coordination.keys.barriers import SharedBarriers
+from registry.coordination.keys.old_values import OldValues
+from registry.coordination.keys.usage import KeyMeter
+from registry.coordination.keys.watches import KeyWatches
+from registry.coordination.keys.writes import KeyWrites
+from registry.coordination.locks.requests import Locks
+from registry.coordination.locks.usage import LockMeter
+from registry.coordination.locks.watches import LockWatches
+from registry.diagnosis.service_states.charts.last_hour import LastHour
 from registry.diagnosis.vitals import Vitals
 from registry.diagnosis.why.explainer import Why
+from registry.discovery.registration.drains import Drains
 from registry.discovery.watch import Watch
 from registry.http.access.certificates import Certificates
 from registry.http.access.token_meter import TokenMeter
 from registry.http.context import ServerContext
 from registry.http.mounts import Mount
-from registry.keys.barriers import SharedBarriers
-from registry.keys.old_values import OldValues
-from registry.keys.usage import KeyMeter
-from registry.keys.watches import KeyWatches
-from registry.keys.writes import KeyWrites
-from registry.locks.requests import Locks
-from registry.locks.usage import LockMeter
-from registry.locks.watches import LockWatches
+from registry.limits.budgets.holdings import Holdings
 from registry.protocols.host_addresses import HostAddresses
-from registry.registration.drains import Drains
 from registry.routing.breakers.control import BreakerControl
+from registry.routing.callers.lookups import PICK
+from registry.routing.callers.naming import Client
+from registry.routing.canaries.versions import Versions
 from registry.routing.outcomes.reports import AddTraffic, Reports
 from registry.routing.picks.picker import Picker
 from registry.routing.picks.slow_start import SlowStart
 from registry.routing.policies.policies import Policies
-from registry.service_states.charts.last_hour import LastHour
+from registry.routing.traffic.meter import TrafficMeter
 from registry.telemetry.activity import Activity
-from registry.traffic.meter import TrafficMeter
 
 # For so many clients, the function that counts their traffic is cached.
 MAX_CLIENTS = 4_096

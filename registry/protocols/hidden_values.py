@@ -14,11 +14,8 @@ from typing import TypeVar
 import msgspec
 from msgspec.structs import replace
 
-from registry.catalog import limits
-from registry.catalog.views import Catalog
-from registry.fields import invalid
+from registry.health.leases.check_plan import is_hidden_header, lacks_secret
 from registry.http.warnings import Warn
-from registry.leases.check_plan import is_hidden_header, lacks_secret
 from registry.model import (
     PROBE_HEADER,
     Check,
@@ -28,14 +25,17 @@ from registry.model import (
     Registration,
     RegistrationRequest,
 )
-from registry.names.addresses import canonical_host
-from registry.wording.redaction import (
+from registry.state.catalog import limits
+from registry.state.catalog.views import Catalog
+from registry.support.names.addresses import canonical_host
+from registry.support.wording.redaction import (
     HIDDEN,
     has_hidden,
     is_secret_header,
     redact_url,
     restored_url,
 )
+from registry.wire.fields import invalid
 
 P = TypeVar("P", Check, OtherProbe)
 

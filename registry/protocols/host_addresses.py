@@ -23,16 +23,16 @@ from typing import Protocol
 
 import structlog
 
-from registry.budgets.pacer import Pacer
-from registry.catalog.commands import Key
-from registry.catalog.machine import Listener
-from registry.catalog.views import Catalog
 from registry.health.networks import NetworkRules
 from registry.health.probes.causes import NAME_NOT_FOUND, NotReached
 from registry.health.probes.resolver import Resolver
-from registry.names.addresses import canonical_host
-from registry.names.remote_names import remote_name
+from registry.limits.budgets.pacer import Pacer
 from registry.protocols.catalog_scan import CatalogScan
+from registry.state.catalog.commands import Key
+from registry.state.catalog.machine import Listener
+from registry.state.catalog.views import Catalog
+from registry.support.names.addresses import canonical_host
+from registry.support.names.remote_names import remote_name
 
 # The pause between two rounds of look-ups.
 REFRESH_S = 1.0

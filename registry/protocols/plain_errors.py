@@ -3,7 +3,7 @@
 from aiohttp import web
 
 from registry.errors import MethodNotAllowed, RegistryError
-from registry.wording.visible import visible
+from registry.support.wording.visible import visible
 
 # Our stable code of an error, which the plain text lacks.
 CODE_HEADER = "X-Registry-Code"

@@ -10,11 +10,16 @@ from urllib.parse import SplitResult, quote, unquote_to_bytes, urlsplit
 
 from msgspec.structs import replace
 
-from registry.catalog import limits
-from registry.fields import invalid
 from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.model import PROBE_HEADER, WRITTEN_AS, NamedCheck
-from registry.names.addresses import canonical_host, host_port, is_loopback, is_wildcard
+from registry.state.catalog import limits
+from registry.support.names.addresses import (
+    canonical_host,
+    host_port,
+    is_loopback,
+    is_wildcard,
+)
+from registry.wire.fields import invalid
 
 _DEFAULT_PORTS = {"http": 80, "https": 443}
 _THIS_MACHINE = frozenset(("", "localhost", "localhost.", "127.0.0.1", "::1"))

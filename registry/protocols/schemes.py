@@ -8,10 +8,15 @@ from collections.abc import Iterator
 
 import msgspec
 
-from registry.catalog.instances.name_claims import EUREKA
 from registry.model import Check, NamedCheck, Registration
-from registry.names.addresses import HTTPS_PORT, AppProtocol, canonical_host, scheme_at
 from registry.protocols.registrations.eureka_original import Original
+from registry.state.catalog.instances.name_claims import EUREKA
+from registry.support.names.addresses import (
+    HTTPS_PORT,
+    AppProtocol,
+    canonical_host,
+    scheme_at,
+)
 
 # As a tag, or as the value of ``protocol`` in the metadata.
 _HTTP2_WORDS = frozenset(("grpc", "http2", "h2c"))

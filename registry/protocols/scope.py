@@ -11,10 +11,10 @@ import hashlib
 import os
 from collections.abc import Callable
 
-from registry.catalog.indexes import STANDS_FOR, stands_for
-from registry.catalog.instances.tombstones import Gone
-from registry.catalog.views import Catalog
 from registry.model import Registration, ServiceId
+from registry.state.catalog.indexes import STANDS_FOR, stands_for
+from registry.state.catalog.instances.tombstones import Gone
+from registry.state.catalog.views import Catalog
 
 _READABLE_CHARS = 100
 _DIGEST_BYTES = 8

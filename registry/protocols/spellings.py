@@ -2,11 +2,11 @@
 
 from collections.abc import Callable, Sequence
 
-from registry.catalog.instances.name_claims import SPELLING
-from registry.catalog.views import Catalog
-from registry.fields import NAME
 from registry.model import MARK
-from registry.names.remote_names import is_remote, plain_name
+from registry.state.catalog.instances.name_claims import SPELLING
+from registry.state.catalog.views import Catalog
+from registry.support.names.remote_names import is_remote, plain_name
+from registry.wire.fields import NAME
 
 
 def absent(

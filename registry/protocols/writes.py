@@ -9,8 +9,8 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from registry.catalog import limits
 from registry.diagnosis.barred_names import barred_warnings
+from registry.discovery.machines.records import maintenance_warnings
 from registry.discovery.reads import CONSISTENT
 from registry.errors import (
     NotPermitted,
@@ -23,13 +23,13 @@ from registry.http.access.rules import Rule
 from registry.http.guard import caller_of, judged_grant, origin_of, permit, user_of
 from registry.http.request import Request
 from registry.http.warnings import Warn, ignore
-from registry.machines.records import maintenance_warnings
 from registry.model import FROM_ELSEWHERE, NamedCheck, Registration, RegistrationRequest
-from registry.names.labels import LABEL_NAMES
 from registry.protocols import hidden_values
 from registry.protocols.frontend import Context
 from registry.protocols.registrations import registration
 from registry.protocols.scope import Scope
+from registry.state.catalog import limits
+from registry.support.names.labels import LABEL_NAMES
 
 # Only one of several concurrent writes wins each round, and a service may add all its
 # checks at once.

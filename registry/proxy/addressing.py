@@ -21,9 +21,13 @@ from registry.http.access.pages import (
     is_localhost,
     may_be_browser,
 )
-from registry.names.addresses import canonical_host, is_loopback, split_host_port
-from registry.private_apis.request_handler import target_as_sent
 from registry.proxy.errors import ProxyError, TokenRefused
+from registry.support.names.addresses import (
+    canonical_host,
+    is_loopback,
+    split_host_port,
+)
+from registry.support.private_apis.request_handler import target_as_sent
 
 # The proxy's own routes. No service's name begins with a dash.
 OWN_PREFIX = "/-"

@@ -10,7 +10,6 @@ from aiohttp.http_exceptions import LineTooLong
 
 from registry.http.connections.sockets import hang_up, has_unread
 from registry.http.problems import PROBLEM_JSON
-from registry.private_apis.request_handler import RequestHandler
 from registry.proxy import http2
 from registry.proxy.buffers import BUFFER_BYTES, ReadBudget
 from registry.proxy.counters import ProxyCounters
@@ -18,6 +17,7 @@ from registry.proxy.errors import ERROR_HEADER, ProxyError
 from registry.proxy.exchange import MAX_HEADERS, MAX_LINE_BYTES
 from registry.proxy.plain import plain_request
 from registry.proxy.short_calls import ShortCall, ShortCalls
+from registry.support.private_apis.request_handler import RequestHandler
 
 # Longer than any usual client's, so that we close no connection that it reuses.
 IDLE_S = 3_600.0

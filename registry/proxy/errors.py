@@ -7,7 +7,7 @@ from aiohttp import web
 from registry.client.errors import Refused
 from registry.errors import RegistryError, TokenRequired
 from registry.http.problems import problem_response
-from registry.wording.visible import visible
+from registry.support.wording.visible import visible
 
 ERROR_HEADER = "X-Registry-Proxy-Error"
 STATUSES = {

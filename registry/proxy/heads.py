@@ -14,9 +14,9 @@ from multidict import CIMultiDictProxy
 
 from registry.client.instance import Instance
 from registry.client.integrations.target import host_header
-from registry.private_apis.parsers import SUFFIX, unhidden
 from registry.proxy.addressing import Target, is_forwarded
 from registry.proxy.errors import ERROR_HEADER
+from registry.support.private_apis.parsers import SUFFIX, unhidden
 
 CONTINUE = b"HTTP/1.1 100 Continue\r\n\r\n"
 UPGRADE = b"Connection: Upgrade\r\nUpgrade: websocket\r\n"

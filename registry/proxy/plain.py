@@ -14,8 +14,8 @@ from multidict import CIMultiDictProxy
 
 from registry.client.calling.bodies import EVENT_STREAM
 from registry.http.access.pages import may_be_browser
-from registry.private_apis.parsers import END_OF_HEADERS, SUFFIX, parse_headers
 from registry.proxy.heads import request_lines, response_lines
+from registry.support.private_apis.parsers import END_OF_HEADERS, SUFFIX, parse_headers
 
 _MAX_HEADER_BYTES, _MAX_CACHED = 4_096, 64
 _LINE = re.compile(

@@ -23,10 +23,13 @@ from registry.client.instance import Instance
 from registry.client.integrations.target import host_header
 from registry.client.picking.outcomes import NOT_CONNECTED
 from registry.http.connections.sockets import detect_dead_peers, kernel_unsent_bytes
-from registry.outbound import client_tls
-from registry.private_apis.response_handler import Connector, RepairedResponseHandler
 from registry.proxy.buffers import ReadBudget
 from registry.proxy.errors import ProxyError
+from registry.support.outbound import client_tls
+from registry.support.private_apis.response_handler import (
+    Connector,
+    RepairedResponseHandler,
+)
 
 # Shorter than any usual server's, so that none closes a connection that we reuse.
 IDLE_S = 1.0

@@ -12,10 +12,10 @@ from aiohttp import web
 from registry.client.calling.calls import Call
 from registry.client.picking.outcomes import CANCELLED, RESET
 from registry.client.watching.view import View
-from registry.names.remote_names import is_remote
 from registry.proxy.counters import ServiceCounters
 from registry.proxy.errors import STATUSES, ProxyError
 from registry.proxy.heads import Request
+from registry.support.names.remote_names import is_remote
 from registry.telemetry.log_format import safe_text
 
 if TYPE_CHECKING:

@@ -16,7 +16,6 @@ from registry.client import AsyncRegistry
 from registry.client.calling.attempts import Options
 from registry.client.calling.names import UrlName
 from registry.http.connections.sockets import detect_dead_peers
-from registry.names.addresses import host_port, is_loopback
 from registry.proxy.access_log import AccessLog
 from registry.proxy.addressing import OWN_PREFIX, target_of, with_advice
 from registry.proxy.buffers import BUFFER_BYTES
@@ -30,6 +29,7 @@ from registry.proxy.services import Services
 from registry.proxy.short_calls import ShortCalls
 from registry.proxy.status import ProxyStatus
 from registry.proxy.tcp import TcpRelay
+from registry.support.names.addresses import host_port, is_loopback
 
 if TYPE_CHECKING:
     from registry.proxy.tracing import Tracing

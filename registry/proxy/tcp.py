@@ -11,7 +11,6 @@ from contextlib import contextmanager, nullcontext, suppress
 from functools import cache, partial
 from typing import Any, NamedTuple, cast
 
-from registry.catalog.policies.policy import DEFAULT
 from registry.client.calling.attempts import Attempts, Options
 from registry.client.calling.calls import Call
 from registry.client.calling.names import UrlName
@@ -25,7 +24,6 @@ from registry.http.connections.sockets import (
     reset_at_close,
 )
 from registry.model import Status
-from registry.names.leader_tag import LEADER
 from registry.proxy.buffers import BUFFER_BYTES, MAX_READ_BYTES
 from registry.proxy.connections import CallerConnections
 from registry.proxy.errors import ProxyError
@@ -35,6 +33,8 @@ from registry.proxy.relay import CONNECT_S, connected, retry_or_raise
 from registry.proxy.services import Services
 from registry.selection.routes import ordinary_split
 from registry.selection.subsets import has_tags
+from registry.state.catalog.policies.policy import DEFAULT
+from registry.support.names.leader_tag import LEADER
 
 # How often to look for the error of a side that is not read, as after its half-close.
 LOOK_EVERY_S = 15.0

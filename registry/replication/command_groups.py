@@ -5,10 +5,10 @@ from collections.abc import Callable
 
 import msgspec
 
-from registry.catalog.outcomes import Code
 from registry.replication.proposals import Proposable, Proposals, encode
 from registry.replication.shared import Shared
 from registry.replication.write_queue import WriteQueue
+from registry.state.catalog.outcomes import Code
 
 # The commands of a group together stay below the largest entry that the log takes.
 MAX_IN_GROUP = 64

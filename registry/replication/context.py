@@ -6,25 +6,25 @@ from typing import Protocol
 
 from msgspec.structs import replace
 
-from registry.budgets.pacer import Pacer
-from registry.catalog.commands import SCHEMA, Drain, Expect, ReportSync, SetPolicy
-from registry.catalog.limits import MAX_SYNCS
-from registry.catalog.machine import Listener
-from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.rules import SchemaRules, rules_of
-from registry.catalog.views import Catalog
 from registry.errors import (
     TooManyDrains,
     TooManyExpectations,
     TooManyPolicies,
     TooManySyncs,
 )
-from registry.keys.state.machine import KeysMachine
-from registry.locks.state.machine import LocksMachine
+from registry.limits.budgets.pacer import Pacer
+from registry.limits.quotas.quotas import Quotas
+from registry.limits.quotas.shared_limits import Limit, Thing
 from registry.ports import Applied, Clock, ClusterView, DutyObserver, RoutingObserver
-from registry.quotas.quotas import Quotas
-from registry.quotas.shared_limits import Limit, Thing
 from registry.replication.proposals import Proposable, Proposals
+from registry.state.catalog.commands import SCHEMA, Drain, Expect, ReportSync, SetPolicy
+from registry.state.catalog.limits import MAX_SYNCS
+from registry.state.catalog.machine import Listener
+from registry.state.catalog.outcomes import Code, Outcome
+from registry.state.catalog.rules import SchemaRules, rules_of
+from registry.state.catalog.views import Catalog
+from registry.state.keys.machine import KeysMachine
+from registry.state.locks.machine import LocksMachine
 from registry.wire.versions import NONE_YET
 
 # The deadline of a command that no client waits for.

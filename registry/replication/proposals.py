@@ -10,14 +10,14 @@ from typing import Protocol, TypeVar
 
 import msgspec
 
-from registry.catalog.commands import SCHEMA, AnyCommand, needing
-from registry.catalog.outcomes import Code, Outcome, decode
-from registry.catalog.rules import SchemaRules, rules_of
 from registry.errors import RegistryError
-from registry.keys.state.commands import AnyKeyCommand
-from registry.locks.state.commands import AnyLockCommand
 from registry.ports import LEFT_OUT, Applied, Clock, Consensus, Withdrawn
 from registry.replication.readiness import is_leader_silent
+from registry.state.catalog.commands import SCHEMA, AnyCommand, needing
+from registry.state.catalog.outcomes import Code, Outcome, decode
+from registry.state.catalog.rules import SchemaRules, rules_of
+from registry.state.keys.commands import AnyKeyCommand
+from registry.state.locks.commands import AnyLockCommand
 from registry.wire.versions import NONE_YET
 
 TOOK_EFFECT = frozenset((Code.OK, Code.REVIVED, Code.UNCHANGED))

@@ -10,10 +10,10 @@ from itertools import chain
 
 import structlog
 
-from registry.catalog.commands import Key, Respell
-from registry.catalog.instances.merging import canonical
 from registry.errors import RegistryError
 from registry.replication.context import ReplicaContext
+from registry.state.catalog.commands import Key, Respell
+from registry.state.catalog.instances.merging import canonical
 
 # The keys in one command, which takes a few milliseconds to apply.
 KEYS_AT_ONCE = 100

@@ -9,10 +9,10 @@ from collections.abc import Callable
 
 import structlog
 
-from registry.catalog.commands import Separate, Separation
 from registry.errors import RegistryError
 from registry.model import Registration
 from registry.replication.context import ReplicaContext
+from registry.state.catalog.commands import Separate, Separation
 
 # The registrations in one command, which takes a few milliseconds to apply.
 ITEMS_AT_ONCE = 100

@@ -25,10 +25,10 @@ from cluster.storage.snapshot_file import (
     verify,
 )
 from cluster.storage.synced_writer import SyncedWriter
-from registry.catalog.commands import SCHEMA
-from registry.catalog.snapshots import snapshot
-from registry.catalog.tokens.store import LEFT_OUT
 from registry.replication.state_machine import ReplicatedCatalog
+from registry.state.catalog.commands import SCHEMA
+from registry.state.catalog.snapshots import snapshot
+from registry.state.catalog.tokens.store import LEFT_OUT
 
 USE_NEWER = "Use `registry` in the version of the replicas that it came from"
 VERIFIED = "verified"

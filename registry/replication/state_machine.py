@@ -9,18 +9,18 @@ from itertools import chain
 
 from cluster.offline import RESTORED_BEYOND
 from cluster.state_machine import POSITIONS_PER_INDEX, UnknownCommand
-from registry.catalog.commands import UnknownCommandError
-from registry.catalog.limits import LIMITS, Limits
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.rules import SchemaOf
-from registry.catalog.snapshots import snapshot as catalog_snapshot
-from registry.keys.state import snapshot as keys_snapshot
-from registry.keys.state.commands import TYPE_OFFSET, TYPE_PREFIX
-from registry.keys.state.limits import KEY_LIMITS, KeyLimits
-from registry.keys.state.machine import KeysMachine
-from registry.keys.state.store import Store
-from registry.locks.state.commands import TYPE_PREFIX as LOCKS_PREFIX
-from registry.locks.state.machine import LocksMachine, check_elections
+from registry.state.catalog.commands import UnknownCommandError
+from registry.state.catalog.limits import LIMITS, Limits
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.rules import SchemaOf
+from registry.state.catalog.snapshots import snapshot as catalog_snapshot
+from registry.state.keys import snapshot as keys_snapshot
+from registry.state.keys.commands import TYPE_OFFSET, TYPE_PREFIX
+from registry.state.keys.limits import KEY_LIMITS, KeyLimits
+from registry.state.keys.machine import KeysMachine
+from registry.state.keys.store import Store
+from registry.state.locks.commands import TYPE_PREFIX as LOCKS_PREFIX
+from registry.state.locks.machine import LocksMachine, check_elections
 
 
 def may_be_large(command: bytes, agreed_schema: int) -> bool:

@@ -1,8 +1,8 @@
 """The state of a rolling upgrade."""
 
 from cluster.upgrade import NONE_YET
-from registry.catalog.rules import BRINGS
 from registry.ports import ClusterView
+from registry.state.catalog.rules import BRINGS
 from registry.wire.cluster import Upgrade
 
 FINALIZE = "registry upgrade finalize"

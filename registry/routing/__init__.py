@@ -1,1 +1,1 @@
-"""Picks, reports on calls, circuit breakers and policies."""
+"""A replica's part in calls: picks, reports, breakers, policies, traffic, canaries."""

@@ -1,1 +1,1 @@
-"""Chooses an instance by a service's policy, in replicas and in the library. Pure."""
+"""Where a call goes and when it is retried, in replicas and in the library. Pure."""

@@ -9,12 +9,12 @@ from collections.abc import Callable, Iterator
 
 import msgspec
 
-from registry.balancing import POLICIES
-from registry.balancing.policy import Pool
-from registry.catalog.commands import Key
 from registry.model import Instance
+from registry.selection.balancing import POLICIES
+from registry.selection.balancing.policy import Pool
 from registry.selection.destinations import Destination, Group
 from registry.selection.pools import PickPool, ServicePools
+from registry.state.catalog.commands import Key
 
 # How often a policy chooses again, before the least loaded instance is taken.
 TRIES = 8

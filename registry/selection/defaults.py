@@ -7,7 +7,7 @@ from typing import NamedTuple, Self
 
 from msgspec.structs import replace
 
-from registry.catalog.policies.policy import BreakerMode, Policy
+from registry.state.catalog.policies.policy import BreakerMode, Policy
 
 DEFAULTS_HEADER = "X-Registry-Defaults"
 

@@ -30,12 +30,7 @@ from typing import Protocol
 
 from msgspec import Struct
 
-from registry.catalog.policies.policy import Policy, Subset, ZoneUse, attribute_name
-from registry.catalog.policies.subsets import is_in
-from registry.catalog.records import ServiceView, is_forced_open
 from registry.model import Instance, Registration, Status
-from registry.names.addresses import canonical_host
-from registry.names.remote_names import plain_name
 from registry.selection.routes import (
     UNNAMED,
     UNROUTED,
@@ -45,6 +40,16 @@ from registry.selection.routes import (
     asks_for_leader,
 )
 from registry.selection.subsets import has_tags
+from registry.state.catalog.policies.policy import (
+    Policy,
+    Subset,
+    ZoneUse,
+    attribute_name,
+)
+from registry.state.catalog.policies.subsets import is_in
+from registry.state.catalog.records import ServiceView, is_forced_open
+from registry.support.names.addresses import canonical_host
+from registry.support.names.remote_names import plain_name
 
 # The destinations that one service keeps. Beyond this number, it drops them all.
 MAX_KEPT = 192

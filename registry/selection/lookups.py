@@ -3,7 +3,6 @@
 from collections.abc import Iterator
 from functools import partial
 
-from registry.catalog.views import Catalog
 from registry.selection.destinations import (
     ORDINARY,
     Callee,
@@ -11,6 +10,7 @@ from registry.selection.destinations import (
     Destination,
     destinations,
 )
+from registry.state.catalog.views import Catalog
 
 
 def callee_in(catalog: Catalog, name: str) -> Callee:

@@ -22,9 +22,9 @@ from enum import Enum
 from math import inf, log
 from typing import NamedTuple
 
-from registry.catalog.causes.cause_texts import BreakerCause
-from registry.catalog.policies.policy import BreakerSettings, WindowType
 from registry.selection.sliding_window import SlidingWindow
+from registry.state.catalog.causes.cause_texts import BreakerCause
+from registry.state.catalog.policies.policy import BreakerSettings, WindowType
 
 # Callers of this rule pass a sample of at most so many peers.
 MAX_PEERS = 32

@@ -18,14 +18,14 @@ import math
 from collections import OrderedDict
 from collections.abc import Callable, Hashable
 
-from registry.balancing import POLICIES
-from registry.balancing.policy import BalancingPolicy, Candidate, Pool
-from registry.catalog.commands import InstanceKey, Key
-from registry.catalog.policies.policy import DEFAULT
-from registry.catalog.records import instance_key, key_of
 from registry.model import Instance
+from registry.selection.balancing import POLICIES
+from registry.selection.balancing.policy import BalancingPolicy, Candidate, Pool
 from registry.selection.destinations import Callee, Group
 from registry.selection.routes import is_releasing, points_of
+from registry.state.catalog.commands import InstanceKey, Key
+from registry.state.catalog.policies.policy import DEFAULT
+from registry.state.catalog.records import instance_key, key_of
 
 # Pools of one service. Beyond it, the one that was used longest ago is dropped.
 MAX_OF_SERVICE = 64

@@ -15,9 +15,9 @@ For error ratios and pages, only "failed" is an error.
 from functools import lru_cache
 from typing import Literal
 
-from registry.catalog.commands import Counts
-from registry.catalog.policies.policy import BreakerSettings
 from registry.selection.routes import points_of
+from registry.state.catalog.commands import Counts
+from registry.state.catalog.policies.policy import BreakerSettings
 
 Meaning = Literal["ok", "failed", "client_error", "rejected", "given_up", "ignored"]
 PASSED = ("ok", "client_error")

@@ -7,8 +7,8 @@ trouble in the old version would send all calls to the canary.
 
 from collections.abc import Callable, Iterable, Iterator
 
-from registry.catalog.policies.policy import OptIn, Policy, Retry, asks_for
 from registry.selection.destinations import Destination, Group, Rank
+from registry.state.catalog.policies.policy import OptIn, Policy, Retry, asks_for
 
 # The most addresses with expected retries, and the most retries for each address.
 MAX_ADDRESSES, MAX_EXPECTED = 10_000, 100

@@ -13,9 +13,9 @@ from struct import Struct
 
 from msgspec.structs import replace
 
-from registry.catalog.policies.policy import Route, attribute_name
-from registry.catalog.policies.subsets import subsets_of
-from registry.names.leader_tag import LEADER
+from registry.state.catalog.policies.policy import Route, attribute_name
+from registry.state.catalog.policies.subsets import subsets_of
+from registry.support.names.leader_tag import LEADER
 
 # Splits are exact to a thousandth of a percent.
 _POINTS = 100_000

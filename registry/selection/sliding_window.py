@@ -14,9 +14,9 @@ than half of the calls counts for no more than all others together.
 import math
 from dataclasses import dataclass
 
-from registry.catalog.commands import Counts
-from registry.catalog.policies.policy import Window, WindowType
 from registry.selection.results import OK
+from registry.state.catalog.commands import Counts
+from registry.state.catalog.policies.policy import Window, WindowType
 
 MAX_REPORTERS = 16
 # All further reporters together have this name.

@@ -1,1 +1,1 @@
-"""Logs, metrics and log shipping."""
+"""Writes a replica's logs and metrics, and ships the logs to SAP HANA or a file."""

@@ -16,16 +16,16 @@ from hashlib import sha1
 
 import structlog
 
-from registry.budgets.pacer import SLICE
-from registry.catalog import event_log
-from registry.catalog.commands import Shipped
-from registry.catalog.event_log import NEVER_SHIPPED, CatalogEvent
-from registry.catalog.machine import CatalogMachine, Listener
-from registry.catalog.records import POSITION_BITS
 from registry.errors import RegistryError
+from registry.limits.budgets.pacer import SLICE
 from registry.model import BreakerState, Status
-from registry.names.addresses import host_port
 from registry.replication.context import ReplicaContext
+from registry.state.catalog import event_log
+from registry.state.catalog.commands import Shipped
+from registry.state.catalog.event_log import NEVER_SHIPPED, CatalogEvent
+from registry.state.catalog.machine import CatalogMachine, Listener
+from registry.state.catalog.records import POSITION_BITS
+from registry.support.names.addresses import host_port
 from registry.telemetry import logs
 
 MESSAGES = {

@@ -15,8 +15,8 @@ import orjson
 import structlog
 from structlog.typing import EventDict
 
-from registry.wording.redaction import redact
-from registry.wording.visible import visible
+from registry.support.wording.redaction import redact
+from registry.support.wording.visible import visible
 
 SERVICE = "service-registry"
 MAX_TEXT_CHARS = 2048

@@ -19,13 +19,13 @@ from prometheus_client.core import (
 from prometheus_client.metrics_core import Metric
 from prometheus_client.registry import Collector
 
-from registry.budgets.pacer import Lane
-from registry.callers.protocols import ignores_policies
-from registry.catalog.outages.callers import EVERYTHING
-from registry.catalog.views import Catalog
 from registry.discovery.reach import is_replaced
+from registry.limits.budgets.pacer import Lane
 from registry.ports import ClusterView, MemberView
 from registry.replication.readiness import is_new_cluster
+from registry.routing.callers.protocols import ignores_policies
+from registry.state.catalog.outages.callers import EVERYTHING
+from registry.state.catalog.views import Catalog
 from registry.telemetry import logs
 from registry.telemetry.counters import Counters, Counts, Latencies
 from registry.telemetry.metric_table import COUNTER, GROUPS, SERVICES, labels_of, row_of

@@ -1,4 +1,4 @@
-"""The types of our own API's answers: one struct for each.
+"""What our own API sends and takes: a struct for each answer, fields, and advice.
 
 A handler builds the struct, the OpenAPI document describes it, and commands and syncs
 get it back through ``reading.read``. Only the answers of the discovery path have

@@ -4,9 +4,9 @@ from typing import Literal
 
 from msgspec import UNSET, Struct, UnsetType, field
 
-from registry.catalog.causes.cause_kinds import CauseKind
 from registry.model import Status
-from registry.names.addresses import AppProtocol
+from registry.state.catalog.causes.cause_kinds import CauseKind
+from registry.support.names.addresses import AppProtocol
 from registry.wire.findings import Finding
 from registry.wire.instances import Drain, Explained, Registered
 from registry.wire.machines import Machine

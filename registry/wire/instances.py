@@ -4,8 +4,8 @@ from typing import Annotated, Any, Literal
 
 from msgspec import UNSET, Meta, Struct, UnsetType
 
-from registry.catalog.causes.cause_kinds import CauseKind
 from registry.model import BreakerState, CheckState, MetadataValue, Status
+from registry.state.catalog.causes.cause_kinds import CauseKind
 from registry.wire.reading import Essential, if_missing
 from registry.wire.references import reference
 from registry.wire.times import Time

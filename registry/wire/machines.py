@@ -4,8 +4,8 @@ from typing import Literal
 
 from msgspec import UNSET, Struct, UnsetType
 
-from registry.catalog.causes.cause_kinds import CauseKind
 from registry.model import MetadataValue, Status
+from registry.state.catalog.causes.cause_kinds import CauseKind
 from registry.wire.instances import NamedCheck, Registered
 from registry.wire.reading import Essential
 from registry.wire.times import Time

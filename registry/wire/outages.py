@@ -5,8 +5,8 @@ from typing import Literal
 
 from msgspec import UNSET, Struct, UnsetType
 
-from registry.catalog.causes.cause_kinds import CauseKind
-from registry.catalog.outages.outage_kinds import Reason, ServiceState
+from registry.state.catalog.causes.cause_kinds import CauseKind
+from registry.state.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.wire.reading import Essential
 from registry.wire.states import Caller, HealthState, ProblemCode, Together
 from registry.wire.times import Time

@@ -4,9 +4,9 @@ from typing import Annotated
 
 from msgspec import UNSET, Meta, Struct, UnsetType
 
-from registry.catalog.causes.cause_kinds import CauseKind
-from registry.catalog.policies.policy import Retry
 from registry.model import BreakerState, MetadataValue
+from registry.state.catalog.causes.cause_kinds import CauseKind
+from registry.state.catalog.policies.policy import Retry
 from registry.wire.reading import Essential
 from registry.wire.references import reference
 from registry.wire.times import Time

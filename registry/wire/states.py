@@ -6,7 +6,7 @@ from typing import Literal
 
 from msgspec import Struct
 
-from registry.catalog.causes.cause_kinds import CauseKind
+from registry.state.catalog.causes.cause_kinds import CauseKind
 from registry.wire.reading import Essential
 from registry.wire.times import Time
 from registry.wire.traffic import Traffic

@@ -5,7 +5,7 @@ from typing import Annotated, Literal
 
 from msgspec import Struct
 
-from registry.catalog.policies.policy_history import ReleasePhase
+from registry.state.catalog.policies.policy_history import ReleasePhase
 from registry.wire.reading import Essential, if_missing, read
 from registry.wire.times import Time
 

@@ -9,7 +9,7 @@ import pytest
 
 from bench.launchers.programs import Program
 from bench.launchers.waiting import wait_until
-from registry.keys.state.limits import MAX_KEY_BYTES, MAX_OPERATIONS, MAX_VALUE_BYTES
+from registry.state.keys.limits import MAX_KEY_BYTES, MAX_OPERATIONS, MAX_VALUE_BYTES
 from tests.clients.consul_twins import (
     NO_SESSION,
     Sent,

@@ -18,10 +18,10 @@ from bench.launchers.deadlines import expect_within
 from bench.launchers.ports import LOOPBACK, ReservedPorts
 from bench.launchers.waiting import wait_until
 from registry.http.access import token_file
-from registry.names.addresses import NO_INSTANCE
 from registry.protocols.xds.grpc import access_logs
 from registry.protocols.xds.grpc.log_entries import call_in
 from registry.selection.results import key_hash_of
+from registry.support.names.addresses import NO_INSTANCE
 from tests.clients.xds_callers import FAILED, Envoy, Registry, reporting_config
 from tests.clients.xds_site import XdsSite
 from tests.integration.registry.protocols.xds.grpc.serving import serving

@@ -11,7 +11,7 @@ import orjson
 import pytest
 
 from bench.launchers.http import ask
-from registry.keys.state.limits import MAX_KEY_BYTES, MAX_VALUE_BYTES
+from registry.state.keys.limits import MAX_KEY_BYTES, MAX_VALUE_BYTES
 from tests.clients.configuration import rights_of, settings_of, start_with_tokens
 from tests.clients.consul_server import start_consul
 from tests.clients.running import installed

@@ -35,7 +35,7 @@ discover = ["*"]
 # Runs `registry` with another folder in place of /var/run/secrets/….
 IN_POD = """
 import functools, pathlib, runpy, sys
-from registry.kubernetes.pod import Pod
+from registry.support.kubernetes.pod import Pod
 folder = pathlib.Path(sys.argv.pop(1))
 Pod.__init__ = functools.partialmethod(Pod.__init__, folder=folder)
 runpy.run_module("registry", run_name="__main__")

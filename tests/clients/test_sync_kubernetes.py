@@ -1,7 +1,7 @@
 """`registry sync kubernetes` between a real API server and a real replica.
 
 Several tests cover failures of other products' syncs. Further ones are in
-tests/integration/registry/copying/sync/kubernetes/.
+tests/integration/registry/sync/kubernetes/.
 """
 
 import shutil

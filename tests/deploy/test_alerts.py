@@ -6,8 +6,8 @@ import subprocess
 import pytest
 import yaml
 
-from registry.advice import ADVICE, COMPLAINTS
 from registry.telemetry.metric_table import METRICS
+from registry.wire.advice import ADVICE, COMPLAINTS
 from tests.deploy.promtool import RULES, alerts
 from tests.support.pages import TOP, block_with
 

@@ -4,7 +4,9 @@ from functools import partial
 
 import pytest
 
-from registry.catalog.commands import (
+from registry.diagnosis.service_states.series import MAX_DOWN
+from registry.model import BreakerState
+from registry.state.catalog.commands import (
     CallCounts,
     Dependency,
     NoteCallers,
@@ -12,16 +14,14 @@ from registry.catalog.commands import (
     SetMaintenance,
     SetPolicy,
 )
-from registry.catalog.policies.policy import (
+from registry.state.catalog.policies.policy import (
     BreakerSettings,
     Policy,
     Route,
     Share,
     Subset,
 )
-from registry.catalog.policies.policy_history import Release, ReleasePhase
-from registry.model import BreakerState
-from registry.service_states.series import MAX_DOWN
+from registry.state.catalog.policies.policy_history import Release, ReleasePhase
 from tests.deploy.promtool import play
 from tests.support.service_metrics import Platform
 

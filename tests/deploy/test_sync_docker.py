@@ -17,7 +17,7 @@ from bench.launchers.http import ask, instances, try_ask
 from bench.launchers.ports import LOOPBACK
 from bench.launchers.sync import sync_process
 from bench.launchers.waiting import wait_until
-from registry.copying.sync.docker.engine import Address
+from registry.sync.docker.engine import Address
 from tests.programs.chaos.beds import container_engine as engine
 
 pytestmark = pytest.mark.docker

@@ -2,7 +2,7 @@
 
 import pytest
 
-from registry.catalog.commands import SCHEMA, SetMaintenance
+from registry.state.catalog.commands import SCHEMA, SetMaintenance
 from tests.deploy.promtool import alerts, play
 from tests.support.service_metrics import Platform
 

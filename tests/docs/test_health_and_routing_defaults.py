@@ -6,20 +6,20 @@ import msgspec
 import orjson
 import pytest
 
-from registry.canaries.verdicts import comparisons, judging, measures
-from registry.catalog.policies import policy
 from registry.client.locking.contender import TTL_S as LOCK_TTL_S
 from registry.client.presence.registrations import TTL_S as LIBRARY_TTL_S
 from registry.commands.change.canary.rollout import MAX_SILENCE_S
 from registry.config.settings import Config, HealthCheckConfig
+from registry.health.leases.check_plan import CheckSettings, Plan, plans_of
 from registry.health.thresholds import Judgement, ProbeAction
-from registry.leases.check_plan import CheckSettings, Plan, plans_of
-from registry.locks.state.limits import MAX_TTL_S
 from registry.model import Check, Registration, ServiceName, Status
 from registry.ports import ProbeResult
 from registry.protocols.eureka.writing.instances import DEFAULT_LEASE_S
 from registry.routing.breakers.transitions import TRANSITIONS
+from registry.routing.canaries.verdicts import comparisons, judging, measures
 from registry.routing.policies import rules
+from registry.state.catalog.policies import policy
+from registry.state.locks.limits import MAX_TTL_S
 from tests.support.pages import TOP, block_with
 
 HEALTH_GUIDE, HEALTH = "docs/guides/health.md", "docs/reference/health.md"

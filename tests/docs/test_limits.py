@@ -8,11 +8,6 @@ from opentelemetry.sdk.trace.export import _DEFAULT_MAX_QUEUE_SIZE
 from cluster.config import Limits
 from cluster.raft import compaction, disk_room, node
 from registry import errors
-from registry.callers import lookups
-from registry.canaries.verdicts import comparisons, crashes
-from registry.canaries.versions import MAX_SHOWN as MAX_SHOWN_VERSIONS
-from registry.catalog import limits
-from registry.catalog.policies.policy_history import MAX_UNDONE
 from registry.client.asking import transport
 from registry.client.asking.addresses import MAX_REPLICAS
 from registry.client.calling.bodies import MAX_REQUESTS
@@ -21,16 +16,22 @@ from registry.client.watching import disk_cache, list_files
 from registry.client.watching.view import HAND_OVER_S
 from registry.commands.connect.syncing.datacenter import MAX_SERVICES_CHARS
 from registry.config.settings import Config
-from registry.copying.importing import adapter, eureka
-from registry.copying.sync.datacenter.source import MAX_LOGGED
-from registry.copying.sync.docker.sharing import MAX_OWNERS
-from registry.copying.sync.kubernetes.lives import MAX_LOSSES
-from registry.copying.sync.kubernetes.pods import LABELS_S
+from registry.coordination.keys import old_values, trees
+from registry.coordination.keys import writes as key_writes
+from registry.coordination.keys.writes import MAX_DELETE_ROUNDS
+from registry.coordination.locks import watches as lock_watches
 from registry.diagnosis import client_troubles, refusals, refused_tokens
+from registry.diagnosis.service_states import likely_causes
+from registry.diagnosis.service_states.charts import last_hour, marks
+from registry.diagnosis.service_states.series import MAX_DOWN, MAX_VERSIONS
 from registry.discovery import reach
+from registry.discovery.copies.coordinator import MAX_RIGHTS_BYTES, MAX_WITH_METRICS
+from registry.discovery.machines import listing as machine_list
+from registry.discovery.machines.records import MAX_AT_AN_ADDRESS
 from registry.discovery.watch import MAX_REMEMBERED
 from registry.errors import CatalogFull, RegistryError, TooManyRequests, TooManyWatchers
 from registry.health import scheduler
+from registry.health.leases import heartbeats
 from registry.health.probes import bodies as probe_bodies
 from registry.health.probes import http, resolver
 from registry.http import server, watchers
@@ -48,20 +49,7 @@ from registry.http.fast.cached_answers import (
 from registry.http.fast.parser import MAX_KNOWN_BYTES
 from registry.http.problems import MAX_BODY_BYTES, MAX_EXPLAINED_BYTES
 from registry.http.reading import large_bodies
-from registry.keys import old_values, trees
-from registry.keys import writes as key_writes
-from registry.keys.state.limits import (
-    KEY_LIMITS,
-    MAX_KEY_BYTES,
-    MAX_OPERATIONS,
-    MAX_VALUE_BYTES,
-)
-from registry.keys.writes import MAX_DELETE_ROUNDS
-from registry.leases import heartbeats
-from registry.locks import watches as lock_watches
-from registry.locks.state import limits as lock_limits
-from registry.machines import listing as machine_list
-from registry.machines.records import MAX_AT_AN_ADDRESS
+from registry.limits.quotas.memory_model import quota_bytes
 from registry.node import health_checks, issuer_fetch
 from registry.node.leader_duties import NEW_SHARE, SILENT_SHARE
 from registry.protocols import host_addresses, writes
@@ -122,20 +110,32 @@ from registry.protocols.xds.grpc import server as grpc_server
 from registry.proxy import access_log, tracing
 from registry.proxy.counters import MAX_LABELED_SERVICES
 from registry.proxy.records import MAX_PATH_CHARS
-from registry.quotas.memory_model import quota_bytes
 from registry.replication import write_queue
+from registry.routing.callers import lookups
+from registry.routing.canaries.verdicts import comparisons, crashes
+from registry.routing.canaries.versions import MAX_SHOWN as MAX_SHOWN_VERSIONS
 from registry.routing.outcomes import attribution, pending
 from registry.routing.outcomes.reports import MAX_KEYED
 from registry.routing.picks import leases
 from registry.routing.picks.leases import ENDED_KEPT
 from registry.routing.policies import preview, rules
-from registry.service_states import likely_causes
-from registry.service_states.charts import last_hour, marks
-from registry.service_states.series import MAX_DOWN, MAX_VERSIONS
-from registry.syncs.coordinator import MAX_RIGHTS_BYTES, MAX_WITH_METRICS
+from registry.routing.traffic import counter, onsets
+from registry.state.catalog import limits
+from registry.state.catalog.policies.policy_history import MAX_UNDONE
+from registry.state.keys.limits import (
+    KEY_LIMITS,
+    MAX_KEY_BYTES,
+    MAX_OPERATIONS,
+    MAX_VALUE_BYTES,
+)
+from registry.state.locks import limits as lock_limits
+from registry.sync.datacenter.source import MAX_LOGGED
+from registry.sync.docker.sharing import MAX_OWNERS
+from registry.sync.importing import adapter, eureka
+from registry.sync.kubernetes.lives import MAX_LOSSES
+from registry.sync.kubernetes.pods import LABELS_S
 from registry.telemetry import log_writer
 from registry.telemetry.metric_table import METRICS
-from registry.traffic import counter, onsets
 from registry.wire.states import MAX_NAMED_CALLERS
 from tests.support.pages import TOP
 

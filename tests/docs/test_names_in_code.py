@@ -74,7 +74,7 @@ def test_named_code_exists(page: Path) -> None:
 def test_unknown_names_are_found() -> None:
     wrong = ["NoSuchClass", "no_such_helper", "nosuchcall()", "Registrar.nosuchmethod"]
     right = ["Registrar.register", "context.reach()", "anyword", "some_file.json"]
-    row = "| `registry/registration/registrar.py` | `prepare` or `register` |"
+    row = "| `registry/discovery/registration/registrar.py` | `prepare` or `register` |"
 
     assert unknown_names(" ".join(f"`{name}`" for name in wrong + right)) == wrong
     assert unknown_names(row) == ["prepare"]

@@ -2,9 +2,9 @@
 
 import pytest
 
-from registry.advice import ADVICE
 from registry.commands.get_started.manual.pages import CODE_BLOCK, Page
 from registry.protocols.native.api import description
+from registry.wire.advice import ADVICE
 from tests.docs.manual import PAGES
 from tests.support.pages import TOP
 from tests.support.version_notes import VERSION_NOTE

@@ -9,7 +9,8 @@ from pathlib import Path
 
 import msgspec
 
-from registry.catalog.commands import (
+from registry.model import ServiceId, ServiceName, Status
+from registry.state.catalog.commands import (
     AnyCommand,
     Deregister,
     Expire,
@@ -18,9 +19,8 @@ from registry.catalog.commands import (
     Renew,
     SetStatus,
 )
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.outcomes import Code, Outcome
-from registry.model import ServiceId, ServiceName, Status
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.outcomes import Code, Outcome
 
 FOLDER = Path(__file__).parent / "catalog_schema_1"
 

@@ -24,14 +24,14 @@ from typing import Any
 import msgspec
 
 from bench.launchers.releases import RELEASES, SCHEMAS
-from registry.catalog.limits import Limits
-from registry.keys.state.limits import KEY_LIMITS, KeyLimits
 from registry.replication.state_machine import ReplicatedCatalog
+from registry.state.catalog.limits import Limits
+from registry.state.keys.limits import KEY_LIMITS, KeyLimits
 from tests.formats.mixed_commands import MixedCommands
 from tests.support import random_commands
 from tests.support.one_by_one import apply_one
-from tests.unit.registry.catalog.histories import LIMITS
-from tests.unit.registry.keys.state.random_commands import SMALL
+from tests.unit.registry.state.catalog.histories import LIMITS
+from tests.unit.registry.state.keys.random_commands import SMALL
 
 SAMPLES = Path(__file__).parent
 HISTORIES = 36

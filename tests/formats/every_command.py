@@ -5,12 +5,12 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from registry.catalog import commands
-from registry.catalog.causes.cause_texts import POD_STARTS
-from registry.catalog.commands import AnyCommand, Fence
-from registry.catalog.indexes import STANDS_FOR
-from registry.catalog.machine import CatalogMachine
 from registry.model import Check, Copy, OtherProbe
+from registry.state.catalog import commands
+from registry.state.catalog.causes.cause_texts import POD_STARTS
+from registry.state.catalog.commands import AnyCommand, Fence
+from registry.state.catalog.indexes import STANDS_FOR
+from registry.state.catalog.machine import CatalogMachine
 from tests.support.random_commands import IDS, NAMES, RandomCommands
 
 # DNS, Consul and Eureka take these for "web", "db" or one of their tags.

@@ -6,17 +6,17 @@ from typing import Any
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from registry.catalog import commands
-from registry.catalog.commands import AnyCommand
-from registry.catalog.policies.policy_history import Release, ReleasePhase
-from registry.catalog.rules import SchemaOf
 from registry.model import HELD_BACK_MARK
 from registry.replication.state_machine import ReplicatedCatalog
+from registry.state.catalog import commands
+from registry.state.catalog.commands import AnyCommand
+from registry.state.catalog.policies.policy_history import Release, ReleasePhase
+from registry.state.catalog.rules import SchemaOf
 from tests.formats.every_command import EveryCommand
 from tests.support.random_links import WithLinks
 from tests.support.random_locks import WithLocks
-from tests.unit.registry.catalog.varied_commands import VariedCommands
-from tests.unit.registry.keys.state import random_commands as of_keys
+from tests.unit.registry.state.catalog.varied_commands import VariedCommands
+from tests.unit.registry.state.keys import random_commands as of_keys
 
 SHARE_OF_KEYS = 0.2
 

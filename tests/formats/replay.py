@@ -6,8 +6,8 @@ from cluster.ledger import Ledger
 from cluster.storage.files import DirectoryFiles
 from cluster.storage.recovery import replay
 from cluster.storage.snapshots import SnapshotStore
-from registry.catalog.commands import SCHEMA
 from registry.replication.state_machine import ReplicatedCatalog
+from registry.state.catalog.commands import SCHEMA
 
 
 def read_directory(

@@ -6,11 +6,11 @@ The files were made by ``python -m tests.formats.catalog_samples``.
 import msgspec
 import pytest
 
-from registry.catalog import outcomes
-from registry.catalog.commands import AnyCommand
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.outcomes import Code
 from registry.model import ServiceName
+from registry.state.catalog import outcomes
+from registry.state.catalog.commands import AnyCommand
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.outcomes import Code
 from tests.formats.catalog_samples import (
     FOLDER,
     HISTORY,

@@ -9,22 +9,22 @@ from typing import get_args
 
 import msgspec
 
-from registry.catalog import commands, outcomes
-from registry.catalog.expiring import Retention
-from registry.catalog.failovers.failovers import StoredFailover
-from registry.catalog.outages.declarations import Contact
-from registry.catalog.outcomes import Code
-from registry.catalog.policies.policy import Policy, Route, Share, Subset
-from registry.catalog.policies.policy_history import Release, ReleasePhase
-from registry.catalog.snapshots import snapshot
-from registry.keys.state import commands as key_commands
-from registry.keys.state.commands import Operation, Transact, Verb
-from registry.keys.state.records import LockDelay, Pair, Session, Terms, Tie
-from registry.locks.state import commands as lock_commands
-from registry.locks.state.limits import elected_service
 from registry.model import Bar, CheckFinding, CheckState, Copy, NamedCheck, Status
 from registry.replication.state_machine import ReplicatedCatalog
-from registry.traffic import instance_rows
+from registry.routing.traffic import instance_rows
+from registry.state.catalog import commands, outcomes
+from registry.state.catalog.expiring import Retention
+from registry.state.catalog.failovers.failovers import StoredFailover
+from registry.state.catalog.outages.declarations import Contact
+from registry.state.catalog.outcomes import Code
+from registry.state.catalog.policies.policy import Policy, Route, Share, Subset
+from registry.state.catalog.policies.policy_history import Release, ReleasePhase
+from registry.state.catalog.snapshots import snapshot
+from registry.state.keys import commands as key_commands
+from registry.state.keys.commands import Operation, Transact, Verb
+from registry.state.keys.records import LockDelay, Pair, Session, Terms, Tie
+from registry.state.locks import commands as lock_commands
+from registry.state.locks.limits import elected_service
 from tests.support.one_by_one import apply_one
 from tests.support.oracles import catalog_invariants, key_invariants, lock_invariants
 from tests.support.random_links import remote_copy

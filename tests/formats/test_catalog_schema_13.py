@@ -7,17 +7,17 @@ from pathlib import Path
 
 import msgspec
 
-from registry.catalog import commands, outcomes
-from registry.catalog.outcomes import Code
-from registry.catalog.policies.policy import Policy
-from registry.catalog.policies.policy_history import Release, ReleasePhase
-from registry.catalog.snapshots import snapshot
-from registry.catalog.tokens import store as token_store
-from registry.catalog.tokens.entries import StoredToken, TokenEntry
-from registry.keys.state import commands as key_commands
-from registry.keys.state.records import NodeSession, Session, Terms, Tie
-from registry.locks.state import commands as lock_commands
 from registry.replication.state_machine import ReplicatedCatalog
+from registry.state.catalog import commands, outcomes
+from registry.state.catalog.outcomes import Code
+from registry.state.catalog.policies.policy import Policy
+from registry.state.catalog.policies.policy_history import Release, ReleasePhase
+from registry.state.catalog.snapshots import snapshot
+from registry.state.catalog.tokens import store as token_store
+from registry.state.catalog.tokens.entries import StoredToken, TokenEntry
+from registry.state.keys import commands as key_commands
+from registry.state.keys.records import NodeSession, Session, Terms, Tie
+from registry.state.locks import commands as lock_commands
 from tests.support.one_by_one import apply_one
 from tests.support.oracles import catalog_invariants, key_invariants, lock_invariants
 from tests.support.registrations import register_command

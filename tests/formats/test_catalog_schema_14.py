@@ -7,9 +7,11 @@ from pathlib import Path
 
 import msgspec
 
-from registry.catalog import commands, outcomes, past
-from registry.catalog.outcomes import Code
-from registry.catalog.policies.policy import (
+from registry.replication.proposals import with_schema
+from registry.replication.state_machine import ReplicatedCatalog
+from registry.state.catalog import commands, outcomes, past
+from registry.state.catalog.outcomes import Code
+from registry.state.catalog.policies.policy import (
     Balancing,
     BreakerSettings,
     Policy,
@@ -17,9 +19,7 @@ from registry.catalog.policies.policy import (
     Route,
     Subset,
 )
-from registry.catalog.snapshots import snapshot
-from registry.replication.proposals import with_schema
-from registry.replication.state_machine import ReplicatedCatalog
+from registry.state.catalog.snapshots import snapshot
 from tests.support.one_by_one import apply_one
 from tests.support.oracles import catalog_invariants
 

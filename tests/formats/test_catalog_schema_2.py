@@ -10,8 +10,9 @@ import msgspec
 import pytest
 from msgspec.structs import replace
 
-from registry.catalog import outcomes
-from registry.catalog.commands import (
+from registry.model import Check, ServiceId, ServiceName, Status
+from registry.state.catalog import outcomes
+from registry.state.catalog.commands import (
     AnyCommand,
     Deregister,
     Drain,
@@ -28,10 +29,9 @@ from registry.catalog.commands import (
     Undrain,
     needing,
 )
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.records import Lease
-from registry.model import Check, ServiceId, ServiceName, Status
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.outcomes import Code, Outcome
+from registry.state.catalog.records import Lease
 from tests.formats.catalog_samples import as_released
 from tests.support.oracles import catalog_invariants
 

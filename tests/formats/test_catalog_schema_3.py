@@ -9,8 +9,9 @@ from pathlib import Path
 import msgspec
 import pytest
 
-from registry.catalog import outcomes
-from registry.catalog.commands import (
+from registry.model import Breaker, BreakerState, ServiceId, ServiceName
+from registry.state.catalog import outcomes
+from registry.state.catalog.commands import (
     AnyCommand,
     Counts,
     Heard,
@@ -22,9 +23,9 @@ from registry.catalog.commands import (
     SetPolicy,
     needing,
 )
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.policies.policy import (
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.outcomes import Code, Outcome
+from registry.state.catalog.policies.policy import (
     Balancing,
     BreakerMode,
     BreakerSettings,
@@ -37,9 +38,8 @@ from registry.catalog.policies.policy import (
     WindowType,
     ZoneUse,
 )
-from registry.catalog.records import PolicyRecord
-from registry.catalog.snapshots.snapshot import Header
-from registry.model import Breaker, BreakerState, ServiceId, ServiceName
+from registry.state.catalog.records import PolicyRecord
+from registry.state.catalog.snapshots.snapshot import Header
 from tests.formats.catalog_samples import as_released
 from tests.support.oracles import catalog_invariants
 

@@ -8,12 +8,12 @@ from pathlib import Path
 
 import msgspec
 
-from registry.catalog import outcomes
-from registry.catalog.commands import AnyCommand, Deregister, Shipped, needing
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.snapshots.snapshot import Header
 from registry.model import ServiceId
+from registry.state.catalog import outcomes
+from registry.state.catalog.commands import AnyCommand, Deregister, Shipped, needing
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.outcomes import Code, Outcome
+from registry.state.catalog.snapshots.snapshot import Header
 from tests.formats.catalog_samples import as_released
 from tests.support.oracles import catalog_invariants
 from tests.support.registrations import register_command

@@ -8,11 +8,11 @@ from pathlib import Path
 
 import msgspec
 
-from registry.catalog import outcomes
-from registry.catalog.commands import AnyCommand, Deregister, needing
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.outcomes import Code
 from registry.model import ServiceId, ServiceName
+from registry.state.catalog import outcomes
+from registry.state.catalog.commands import AnyCommand, Deregister, needing
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.outcomes import Code
 from tests.support.registrations import register_command
 
 SAMPLE = Path(__file__).parent / "catalog_schema_5" / "deregister.msgpack"

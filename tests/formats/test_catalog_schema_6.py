@@ -8,11 +8,11 @@ from pathlib import Path
 
 import msgspec
 
-from registry.catalog import outcomes
-from registry.catalog.commands import AnyCommand, Respell, needing
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.outcomes import Code, Outcome
 from registry.model import ServiceName
+from registry.state.catalog import outcomes
+from registry.state.catalog.commands import AnyCommand, Respell, needing
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.outcomes import Code, Outcome
 from tests.support.oracles import catalog_invariants
 from tests.support.registrations import register_command
 

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import msgspec
 
-from registry.catalog import commands, outcomes
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.outcomes import Code, Outcome
 from registry.model import REPORTED_KIND, CheckFinding, CheckState, NamedCheck, Status
+from registry.state.catalog import commands, outcomes
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.outcomes import Code, Outcome
 from tests.formats import catalog_samples
 from tests.support.oracles import catalog_invariants
 from tests.support.registrations import register_command

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import msgspec
 
-from registry.catalog import commands
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.snapshots import snapshot
 from registry.model import Check, OtherProbe
+from registry.state.catalog import commands
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.snapshots import snapshot
 from tests.support.oracles import catalog_invariants
 
 FOLDER = Path(__file__).parent / "catalog_schema_8"

@@ -7,10 +7,10 @@ from pathlib import Path
 
 import msgspec
 
-from registry.catalog import commands, outcomes
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.snapshots import snapshot
 from registry.model import CheckFinding, CheckState, NamedCheck, Status
+from registry.state.catalog import commands, outcomes
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.snapshots import snapshot
 from tests.support.one_by_one import apply_one
 from tests.support.oracles import catalog_invariants
 from tests.support.registrations import register_command

@@ -7,11 +7,11 @@ import msgspec
 import pytest
 
 from bench.launchers.releases import LAST_RELEASE, RELEASES, SCHEMAS
-from registry.catalog import commands, outcomes
-from registry.catalog.outcomes import Code
-from registry.keys.state.commands import AnyKeyCommand
-from registry.locks.state.commands import AnyLockCommand
 from registry.replication.state_machine import ReplicatedCatalog
+from registry.state.catalog import commands, outcomes
+from registry.state.catalog.outcomes import Code
+from registry.state.keys.commands import AnyKeyCommand
+from registry.state.locks.commands import AnyLockCommand
 from tests.formats.command_histories import SAMPLES, History, Step, content, read
 from tests.support.one_by_one import apply_one
 

@@ -15,13 +15,13 @@ from bench.launchers.releases import RELEASES
 from bench.launchers.waiting import wait_until
 from cluster.storage.files import DirectoryFiles
 from cluster.storage.recovery import EndMarker
-from registry.catalog.causes.cause_texts import CRASHED, REPLACED
-from registry.catalog.indexes import stands_for
-from registry.catalog.outages.outage_kinds import ServiceState
-from registry.catalog.snapshots.sections import sections_of
-from registry.catalog.state import State
-from registry.keys.state.records import NodeSession
 from registry.replication.state_machine import ReplicatedCatalog
+from registry.state.catalog.causes.cause_texts import CRASHED, REPLACED
+from registry.state.catalog.indexes import stands_for
+from registry.state.catalog.outages.outage_kinds import ServiceState
+from registry.state.catalog.snapshots.sections import sections_of
+from registry.state.catalog.state import State
+from registry.state.keys.records import NodeSession
 from tests.formats import features_of_0_4, features_of_0_5, later_features
 from tests.formats.asking import FIRST, SECOND, call, register, send
 from tests.formats.command_histories import content

@@ -7,12 +7,12 @@ from cluster.ledger import Batch, encode_batch
 from cluster.raft import appends, wire
 from cluster.raft.transport import MAX_UNSYNCED_BYTES
 from cluster.transport.settings import NODE_ID_BYTES, LinkLimits
-from registry.catalog.rules import SchemaOf
-from registry.keys.state.commands import Operation, Transact, Verb
-from registry.keys.state.limits import MAX_KEY_BYTES, MAX_OPERATIONS, MAX_VALUE_BYTES
 from registry.protocols.consul.keys import options, transactions
 from registry.replication.proposals import encode
 from registry.replication.state_machine import may_be_large
+from registry.state.catalog.rules import SchemaOf
+from registry.state.keys.commands import Operation, Transact, Verb
+from registry.state.keys.limits import MAX_KEY_BYTES, MAX_OPERATIONS, MAX_VALUE_BYTES
 from tests.scenarios.support_stage import Stage
 
 LIMITS = Limits()

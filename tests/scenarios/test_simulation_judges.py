@@ -14,7 +14,7 @@ from cluster.config import ClusterConfig
 from cluster.describe import before_start
 from cluster.status import ClusterView, MemberView, Role
 from cluster.upgrade import NONE_YET
-from registry.catalog.commands import Renew
+from registry.state.catalog.commands import Renew
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.lease_clients import CANARY, REQUEST_S, LeaseWorkload
 from tests.programs.simulation.lease_judge import LeaseJudge

@@ -5,7 +5,7 @@ from math import comb
 
 import pytest
 
-from registry.canaries.verdicts import measures
+from registry.routing.canaries.verdicts import measures
 from registry.selection import outliers
 from tests.programs.canaries.kinds import EQUAL, scenario_of
 from tests.programs.canaries.release import Ending, release

@@ -6,10 +6,10 @@ import msgspec
 import pytest
 
 from bench.fakes.clock import FakeClock
-from registry.catalog import outcomes
-from registry.catalog.commands import Deregister, SetBreaker
-from registry.catalog.policies.policy import BreakerSettings, Policy
 from registry.model import BreakerState, Check, NamedCheck
+from registry.state.catalog import outcomes
+from registry.state.catalog.commands import Deregister, SetBreaker
+from registry.state.catalog.policies.policy import BreakerSettings, Policy
 from tests.programs.simulation.call_judge import BY_HAND, CallJudge
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.lease_judge import LeaseJudge

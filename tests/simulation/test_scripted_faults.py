@@ -13,9 +13,9 @@ import pytest
 import structlog
 
 from cluster.raft import library
-from registry.catalog.commands import SCHEMA
 from registry.http.access.entries import TOKEN_PREFIX
 from registry.model import Check
+from registry.state.catalog.commands import SCHEMA
 from tests.programs.simulation.call_calm import CallCalm
 from tests.programs.simulation.call_stage import CallStage
 from tests.programs.simulation.lease_clients import LeaseWorkload

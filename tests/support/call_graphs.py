@@ -8,8 +8,13 @@ from dataclasses import dataclass
 from random import Random
 from typing import NamedTuple
 
-from registry.catalog.commands import CallCounts, Dependency, NoteCallers, NoteTraffic
-from registry.traffic.latencies import add_sample
+from registry.routing.traffic.latencies import add_sample
+from registry.state.catalog.commands import (
+    CallCounts,
+    Dependency,
+    NoteCallers,
+    NoteTraffic,
+)
 from tests.support.service_metrics import Platform
 
 KINDS = ("chain", "fan-out", "cycle", "hang", "two faults", "optional")

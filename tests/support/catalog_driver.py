@@ -5,8 +5,16 @@ from collections.abc import Callable, Iterable
 import msgspec
 
 from bench.fakes.catalog import AgreedMachine
-from registry.catalog import outcomes
-from registry.catalog.commands import (
+from registry.model import (
+    BreakerState,
+    Check,
+    Instance,
+    ServiceId,
+    ServiceName,
+    Status,
+)
+from registry.state.catalog import outcomes
+from registry.state.catalog.commands import (
     SCHEMA,
     AnyCommand,
     Deregister,
@@ -22,19 +30,11 @@ from registry.catalog.commands import (
     Undrain,
     needing,
 )
-from registry.catalog.event_log import CatalogEvent
-from registry.catalog.limits import LIMITS, Limits
-from registry.catalog.machine import CatalogMachine, Listener
-from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.policies.policy import Policy
-from registry.model import (
-    BreakerState,
-    Check,
-    Instance,
-    ServiceId,
-    ServiceName,
-    Status,
-)
+from registry.state.catalog.event_log import CatalogEvent
+from registry.state.catalog.limits import LIMITS, Limits
+from registry.state.catalog.machine import CatalogMachine, Listener
+from registry.state.catalog.outcomes import Code, Outcome
+from registry.state.catalog.policies.policy import Policy
 from tests.support.one_by_one import apply_one
 from tests.support.registrations import register_command
 

@@ -3,12 +3,12 @@
 import ast
 import re
 
-from registry.catalog.causes import cause_texts
-from registry.catalog.causes.cause_kinds import CauseKind, kind_of
+from registry.state.catalog.causes import cause_texts
+from registry.state.catalog.causes.cause_kinds import CauseKind, kind_of
 from tests.support.import_rules import Module
 
 # cause_texts.py writes causes, cause_kinds.py reads them, cause_wording.py shows them.
-OWNERS = ("registry/catalog/causes/",)
+OWNERS = ("registry/state/catalog/causes/",)
 SEARCHES = {
     *("startswith", "endswith", "find", "rfind", "index", "count", "lower", "casefold"),
     *("partition", "rpartition", "split", "rsplit", "removeprefix", "removesuffix"),

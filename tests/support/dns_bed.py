@@ -11,15 +11,15 @@ import dns.rcode
 import msgspec
 
 from bench.fakes.clock import stepping_pacer
-from registry.callers.lookups import Lookups
-from registry.catalog.commands import Key, Register, needing
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.outcomes import Code
 from registry.config.settings import Config, ConsulConfig, DnsConfig
 from registry.health.probes.causes import NotReached
 from registry.model import ServiceId, ServiceName
 from registry.protocols.dns.server import DnsServer
 from registry.protocols.host_addresses import HostAddresses
+from registry.routing.callers.lookups import Lookups
+from registry.state.catalog.commands import Key, Register, needing
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.outcomes import Code
 from tests.support.catalog_driver import T0_MS, CatalogDriver
 
 OWN_ADDRESS = bytes((192, 0, 2, 53))

@@ -22,32 +22,37 @@ ORDERS = {
         ("__main__",),
         ("cli",),
         ("commands",),
-        ("copying", "proxy"),
+        ("proxy", "sync"),
         ("client", "node"),
         ("protocols",),
         ("console",),
         ("http",),
         ("config",),
         ("diagnosis", "telemetry"),
-        ("service_states",),
-        ("canaries",),
         ("routing",),
-        ("traffic",),
-        ("callers", "locks", "machines", "syncs"),
-        ("discovery", "keys", "registration"),
+        ("coordination", "discovery"),
         ("health",),
-        ("leases",),
         ("replication",),
-        ("quotas",),
-        ("advice", "budgets", "fields", "selection"),
-        ("wire",),
-        ("locks.state",),
-        ("keys.state",),
-        ("catalog",),
-        ("certificates", "kubernetes", "names", "ports"),
-        ("balancing", "errors", "model", "outbound", "parsing", "wording"),
-        ("backoff", "bounded_map", "private_apis", "version"),
+        ("limits",),
+        ("selection", "wire"),
+        ("state",),
+        ("ports", "support"),
+        ("errors", "model", "version"),
     ),
+    "registry.coordination": (("locks",), ("keys",)),
+    "registry.diagnosis": ((REST,), ("service_states",)),
+    "registry.discovery": (("copies", "machines"), (REST, "registration")),
+    "registry.health": ((REST,), ("leases",)),
+    "registry.limits": (("quotas",), ("budgets",)),
+    "registry.routing": (("canaries",), (REST,), ("traffic",), ("callers",)),
+    "registry.selection": ((REST,), ("balancing",)),
+    "registry.state": (("locks",), ("keys",), ("catalog",)),
+    "registry.support": (
+        ("certificates", "kubernetes", "names"),
+        ("outbound", "parsing", "wording"),
+        ("backoff", "bounded_map", "private_apis"),
+    ),
+    "registry.wire": (("advice", "fields"), (REST,)),
     "registry.client": (
         ("seed",),
         ("integrations",),
@@ -96,57 +101,51 @@ PROTOCOLS = ("consul", "dns", "eureka", "native", "xds")
 
 # Replicated state must be the same everywhere, so these compute and do nothing else.
 PURE = (
-    "registry/catalog/",
-    "registry/keys/state/",
-    "registry/locks/state/",
-    "registry/balancing/",
+    "registry/state/",
     "registry/selection/",
-    "registry/names/labels.py",
-    "registry/names/leader_tag.py",
+    "registry/support/names/labels.py",
+    "registry/support/names/leader_tag.py",
     "registry/model.py",
-    "registry/names/addresses.py",
-    "registry/names/prefix_patterns.py",
-    "registry/names/remote_names.py",
+    "registry/support/names/addresses.py",
+    "registry/support/names/prefix_patterns.py",
+    "registry/support/names/remote_names.py",
 )
 PURE_LIBRARIES = (
     "abc", "array", "bisect", "collections", "copy", "dataclasses", "enum",
     "functools", "hashlib", "heapq", "ipaddress", "itertools", "math", "msgspec",
     "operator", "re", "string", "struct", "sys.intern", "sys.version_info",
-    "types", "typing",
-    "urllib.parse", "zlib", "registry.names.addresses", "registry.balancing",
-    "registry.catalog", "registry.keys.state", "registry.locks.state", "registry.model",
-    "registry.names.prefix_patterns", "registry.names.remote_names",
-    "registry.selection",
-    "os.path.commonprefix", "sortedcontainers", "copy", "weakref",
-    "registry.names.leader_tag",
+    "types", "typing", "urllib.parse", "zlib", "os.path.commonprefix",
+    "sortedcontainers", "weakref", "registry.model", "registry.selection",
+    "registry.state", "registry.support.names.addresses",
+    "registry.support.names.leader_tag", "registry.support.names.prefix_patterns",
+    "registry.support.names.remote_names",
 )  # fmt: skip
 
 CLUSTER_USERS = (
     "registry/node/",
     "registry/replication/",
-    "registry/ports.py",  # Names the cluster's values for the other rooms.
+    "registry/ports.py",  # Names the cluster's values for the other folders.
     "registry/commands/operate/keygen.py",  # Only the cluster knows what a key is.
 )
 CLIENT = "registry/client/"
-CLIENT_USERS = ("registry/commands/", "registry/copying/", "registry/proxy/")
+CLIENT_USERS = ("registry/commands/", "registry/sync/", "registry/proxy/")
 CLIENT_LIBRARIES = (
-    "registry.backoff",
-    "registry.bounded_map",
-    "registry.names.addresses",
-    "registry.balancing",
-    "registry.catalog.limits",
-    "registry.catalog.policies.policy",
-    "registry.catalog.records",
+    "registry.support.backoff",
+    "registry.support.bounded_map",
+    "registry.support.names.addresses",
+    "registry.state.catalog.limits",
+    "registry.state.catalog.policies.policy",
+    "registry.state.catalog.records",
     "registry.client",
-    "registry.outbound",
-    "registry.names.labels",
-    "registry.names.leader_tag",
-    "registry.names.member_list",
+    "registry.support.outbound",
+    "registry.support.names.labels",
+    "registry.support.names.leader_tag",
+    "registry.support.names.member_list",
     "registry.model",
-    "registry.names.remote_names",
+    "registry.support.names.remote_names",
     "registry.selection",
-    "registry.parsing",
-    "registry.wording",
+    "registry.support.parsing",
+    "registry.support.wording",
     "aiohttp",
     "msgspec",
 )
@@ -157,24 +156,24 @@ OWNERS = {
     "aiodns": "registry/health/probes/",
     "aiohttp": "registry/",
     "click": "registry/commands/",
-    "cryptography": "cluster/transport/ or registry/certificates/",
+    "cryptography": "cluster/transport/ or registry/support/certificates/",
     "dns": "registry/protocols/dns/",
     "envoy": "registry/protocols/xds/grpc/",
     "google": "registry/protocols/xds/grpc/",
     "grpc": "registry/health/probes/ or registry/protocols/xds/grpc/",
     "hdbcli": "registry/telemetry/sinks/",
     "jwt": "registry/http/access/",
-    "lark": "registry/copying/sync/files/hcl.py",
+    "lark": "registry/sync/files/hcl.py",
     "opentelemetry": "registry/proxy/tracing.py",
     "prometheus_client": "registry/telemetry/",
     "pysyncobj": "cluster/raft/library.py",
     "re2": "registry/protocols/consul/reading/filtering/",
     "rich": "registry/commands/",
-    "yaml": "registry/copying/sync/ or registry/commands/change/settings/files.py",
+    "yaml": "registry/sync/ or registry/commands/change/settings/files.py",
 }
 
 TLS_MAKERS = (
-    "registry/outbound/client_tls.py",
+    "registry/support/outbound/client_tls.py",
     # Certificates grant rights there, so these two verify more narrowly.
     "cluster/transport/tls.py",
     "registry/http/access/certificates.py",
@@ -312,7 +311,7 @@ def pure_rooms_stay_pure(module: Module) -> list[str]:
 
 
 def cluster_is_used_through_few_rooms(module: Module) -> list[str]:
-    """cluster/ replicates bytes: it knows no service, and few rooms know it."""
+    """cluster/ replicates bytes: it knows no service, and few folders know it."""
     if module.within(("cluster/",)):
         return [
             f"{module.path} must not import {name}"

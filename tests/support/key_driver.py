@@ -3,9 +3,9 @@
 import msgspec
 
 from bench.fakes.catalog import AgreedMachine
-from registry.catalog import outcomes
-from registry.catalog.outcomes import Code
-from registry.keys.state.commands import (
+from registry.state.catalog import outcomes
+from registry.state.catalog.outcomes import Code
+from registry.state.keys.commands import (
     AnyKeyCommand,
     DestroySession,
     OpenSession,
@@ -13,9 +13,9 @@ from registry.keys.state.commands import (
     Transact,
     Verb,
 )
-from registry.keys.state.limits import KEY_LIMITS, KeyLimits
-from registry.keys.state.records import Terms
-from registry.keys.state.store import Store
+from registry.state.keys.limits import KEY_LIMITS, KeyLimits
+from registry.state.keys.records import Terms
+from registry.state.keys.store import Store
 
 
 class KeyDriver:

@@ -1,7 +1,7 @@
 """Applies the commands of elections to a catalog driver, as the log would."""
 
-from registry.keys.state.records import Terms, Tie
-from registry.locks.state.commands import BreakLock, ExpireLocks, ReleaseLock, TakeLock
+from registry.state.keys.records import Terms, Tie
+from registry.state.locks.commands import BreakLock, ExpireLocks, ReleaseLock, TakeLock
 from tests.support.catalog_driver import CatalogDriver
 
 

@@ -1,19 +1,19 @@
-"""The rules that keep prefix patterns and remote names in `registry/names/`."""
+"""The rules that keep prefix patterns and remote names in `registry/support/names/`."""
 
 import ast
 
 from tests.support.import_rules import Module
 
-PATTERNS_HOME = "registry/names/prefix_patterns.py"
+PATTERNS_HOME = "registry/support/names/prefix_patterns.py"
 # These may do anything with the mark.
 MARK_OWNERS = (
-    "registry/names/remote_names.py",
+    "registry/support/names/remote_names.py",
     "registry/model.py",  # remote_names.py imports it.
-    "registry/copying/importing/eureka.py",  # Foreign ids may have several marks.
+    "registry/sync/importing/eureka.py",  # Foreign ids may have several marks.
 )
 # These run for each write, request or DNS query. `MARK in name` saves them a call.
 HOT = (
-    "registry/catalog/",
+    "registry/state/catalog/",
     "registry/discovery/watch.py",
     "registry/http/access/grants.py",
     "registry/protocols/dns/service_names.py",

@@ -10,7 +10,7 @@ from inspect import isfunction
 
 from tests.support.import_rules import Module, imports, under
 
-HOMES = ("registry/private_apis/", "registry/client/private_apis/")
+HOMES = ("registry/support/private_apis/", "registry/client/private_apis/")
 LIBRARIES = ("aiohttp", "asyncio", "uvloop")
 UNDOCUMENTED = (
     "aiohttp.base_protocol",
@@ -68,7 +68,7 @@ def inherited_names(module: Module) -> Iterator[tuple[type, set[str]]]:
         for base in node.bases if isinstance(node, ast.ClassDef) else ():
             first, dot, rest = ast.unparse(base).partition("[")[0].partition(".")
             name = by_last_part.get(first, "") + dot + rest
-            if under(name, (*LIBRARIES, "registry.private_apis")):
+            if under(name, (*LIBRARIES, "registry.support.private_apis")):
                 owner = pkgutil.resolve_name(name)
                 used = set(map(_name_in, ast.walk(node)))
                 yield owner, used & private_names(owner)

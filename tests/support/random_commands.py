@@ -7,20 +7,6 @@ from random import Random
 
 from msgspec.structs import replace
 
-from registry.catalog import commands
-from registry.catalog.causes.cause_texts import BreakerCause
-from registry.catalog.commands import AnyCommand, Key, needing
-from registry.catalog.expiring import Retention
-from registry.catalog.limits import Limits
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.policies.policy import (
-    Balancing,
-    BreakerSettings,
-    Policy,
-    Route,
-    Subset,
-)
-from registry.catalog.policies.policy_history import Release, ReleasePhase
 from registry.model import (
     REPORTED_KIND,
     BreakerState,
@@ -30,6 +16,20 @@ from registry.model import (
     NamedCheck,
     Status,
 )
+from registry.state.catalog import commands
+from registry.state.catalog.causes.cause_texts import BreakerCause
+from registry.state.catalog.commands import AnyCommand, Key, needing
+from registry.state.catalog.expiring import Retention
+from registry.state.catalog.limits import Limits
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.policies.policy import (
+    Balancing,
+    BreakerSettings,
+    Policy,
+    Route,
+    Subset,
+)
+from registry.state.catalog.policies.policy_history import Release, ReleasePhase
 
 LIMITS = Limits(
     registrations=18,

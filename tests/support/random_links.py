@@ -6,12 +6,12 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from registry.catalog import commands
-from registry.catalog.commands import AnyCommand, Fence, needing
-from registry.catalog.indexes import STANDS_FOR
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.rules import SchemaOf
 from registry.model import BreakerState, Check, Copy, Status
+from registry.state.catalog import commands
+from registry.state.catalog.commands import AnyCommand, Fence, needing
+from registry.state.catalog.indexes import STANDS_FOR
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.rules import SchemaOf
 from tests.support.random_commands import HOSTS, LIMITS, MACHINES, RandomCommands
 
 LINK_LIMITS = dataclasses.replace(

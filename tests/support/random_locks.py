@@ -5,12 +5,12 @@ from typing import Any
 
 from msgspec.structs import replace
 
-from registry.catalog.rules import SchemaOf
-from registry.keys.state.records import Terms, Tie
-from registry.locks.state import commands
-from registry.locks.state.machine import EVERY_LOCK
 from registry.model import ServiceId
 from registry.replication.state_machine import ReplicatedCatalog
+from registry.state.catalog.rules import SchemaOf
+from registry.state.keys.records import Terms, Tie
+from registry.state.locks import commands
+from registry.state.locks.machine import EVERY_LOCK
 from tests.support.random_commands import RandomCommands
 
 OWNERS = ("anna", "ben")

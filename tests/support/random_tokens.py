@@ -2,9 +2,14 @@
 
 from random import Random
 
-from registry.catalog.commands import AnyCommand, MarkTokens, NoteTokenUse, SetToken
-from registry.catalog.tokens.entries import StoredToken, TokenEntry
-from registry.catalog.tokens.store import (
+from registry.state.catalog.commands import (
+    AnyCommand,
+    MarkTokens,
+    NoteTokenUse,
+    SetToken,
+)
+from registry.state.catalog.tokens.entries import StoredToken, TokenEntry
+from registry.state.catalog.tokens.store import (
     NO_HOLDER,
     RESTORED,
     UNMARKED_ALLOWED,

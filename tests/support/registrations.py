@@ -6,7 +6,7 @@ To send one, use ``Harness.add`` or ``Harness.register`` in this process, and
 
 from typing import Any
 
-from registry.catalog.commands import Register
+from registry.state.catalog.commands import Register
 
 
 def registration(

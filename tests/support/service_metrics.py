@@ -5,8 +5,11 @@ from dataclasses import replace
 from bench.fakes.clock import FakeClock
 from bench.fakes.consensus import LEADING, FakeConsensus
 from bench.fakes.context import replica_context
-from registry.canaries.versions import Versions
-from registry.catalog.commands import (
+from registry.diagnosis.service_states.series import ServiceSeries
+from registry.model import Copy
+from registry.routing.canaries.versions import Versions
+from registry.routing.traffic.meter import TrafficMeter
+from registry.state.catalog.commands import (
     SCHEMA,
     CallCounts,
     Dependency,
@@ -23,11 +26,8 @@ from registry.catalog.commands import (
     SyncReport,
     VersionCounts,
 )
-from registry.catalog.expiring import Retention
-from registry.model import Copy
-from registry.service_states.series import ServiceSeries
+from registry.state.catalog.expiring import Retention
 from registry.telemetry.metrics import services_text
-from registry.traffic.meter import TrafficMeter
 from tests.support.catalog_driver import CatalogDriver
 from tests.support.leading import end_lead, lead
 

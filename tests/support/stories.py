@@ -2,7 +2,11 @@
 
 from types import SimpleNamespace
 
-from registry.catalog.commands import (
+from registry.diagnosis.service_states.verdict import verdict_of
+from registry.model import BreakerState, Status
+from registry.routing.traffic.failing_calls import FailingCalls
+from registry.routing.traffic.meter import Calls
+from registry.state.catalog.commands import (
     SCHEMA,
     Dependency,
     Deregister,
@@ -13,13 +17,9 @@ from registry.catalog.commands import (
     NoteLooks,
     SetMaintenance,
 )
-from registry.catalog.expiring import Retention
-from registry.catalog.policies.policy import Policy, Route, Share, Subset
-from registry.catalog.rules import SchemaOf
-from registry.model import BreakerState, Status
-from registry.service_states.verdict import verdict_of
-from registry.traffic.failing_calls import FailingCalls
-from registry.traffic.meter import Calls
+from registry.state.catalog.expiring import Retention
+from registry.state.catalog.policies.policy import Policy, Route, Share, Subset
+from registry.state.catalog.rules import SchemaOf
 from tests.support.catalog_driver import T0_MS, CatalogDriver
 from tests.support.leading import end_lead, lead
 from tests.support.oracles import catalog_invariants

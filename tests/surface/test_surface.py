@@ -15,7 +15,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK, ReservedPorts
 from bench.launchers.replica import TOP, environment
-from registry.catalog.rules import SchemaOf
+from registry.state.catalog.rules import SchemaOf
 from tests.support.api.consul import running_consul
 from tests.support.api.key_tokens import FABIO
 from tests.support.api.tokens import bearer

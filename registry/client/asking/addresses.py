@@ -4,7 +4,7 @@ import re
 from collections.abc import Sequence
 from urllib.parse import quote, urlencode, urlsplit
 
-from registry.wording.redaction import redact_address
+from registry.support.wording.redaction import redact_address
 
 DEFAULT_URL = "http://localhost:8100"
 URL_SETTING = "SERVICE_REGISTRY_URL"

@@ -25,7 +25,7 @@ from typing import Protocol
 
 from registry.client.asking.addresses import MAX_REPLICAS, URL_SETTING, replica_urls
 from registry.client.asking.replicas import Replicas
-from registry.names.member_list import MEMBERS_HEADER, tag_of
+from registry.support.names.member_list import MEMBERS_HEADER, tag_of
 
 LEARN_SETTING = "SERVICE_REGISTRY_LEARN_REPLICAS"
 # The bounds of the pause between two rounds of probes of the replicas' addresses. The

@@ -13,8 +13,8 @@ from pathlib import Path
 from urllib.parse import urlsplit
 
 from registry.client.credentials import Authorization
-from registry.outbound import client_tls
-from registry.parsing.streams import read_at_most
+from registry.support.outbound import client_tls
+from registry.support.parsing.streams import read_at_most
 
 CONNECT_TIMEOUT_S = 2.0
 # Longer than a replica's own deadline for a request (5 s).

@@ -6,7 +6,7 @@ from urllib.parse import quote, urlencode
 
 from registry.client.errors import InvalidRequest
 from registry.client.instance import MetadataValue
-from registry.names.labels import LABEL_NAMES
+from registry.support.names.labels import LABEL_NAMES
 
 # One string, or a sequence of strings.
 Words = str | Sequence[str]

@@ -10,7 +10,7 @@ from urllib.parse import urlsplit
 from registry.client import file_options
 from registry.client.asking.addresses import DEFAULT_URL
 from registry.client.authorities import CA_SETTING, ca_file
-from registry.parsing.pem_files import CERTIFICATE, require_pem
+from registry.support.parsing.pem_files import CERTIFICATE, require_pem
 
 NOT_A_REGISTRY = "the answer does not come from a service registry"
 NOT_LISTENING = "nothing listens there"

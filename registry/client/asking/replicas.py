@@ -21,7 +21,7 @@ in advance.
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
-from registry.backoff import Backoff
+from registry.support.backoff import Backoff
 
 FIRST_PAUSE_S = 0.1
 # This is short, because heartbeats must get through soon after a replica has returned.

@@ -11,7 +11,6 @@ from typing import Protocol, cast
 import aiohttp
 import msgspec
 
-from registry.bounded_map import BoundedMap
 from registry.client.asking.caller import CALLER_HEADER, CallerName, policies_header
 from registry.client.asking.connector import Connector
 from registry.client.asking.learning import LEARN_SETTING, Learning, Memory, NotInUse
@@ -20,8 +19,9 @@ from registry.client.credentials import Authorization
 from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import ClientClosed
 from registry.client.switches import is_on
-from registry.names.member_list import MEMBERS_HEADER
-from registry.outbound.bounded_body import read_bounded
+from registry.support.bounded_map import BoundedMap
+from registry.support.names.member_list import MEMBERS_HEADER
+from registry.support.outbound.bounded_body import read_bounded
 
 CONNECT_S = 1.0
 MAX_ANSWER_BYTES = 64 * 1024 * 1024

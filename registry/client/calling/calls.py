@@ -14,7 +14,6 @@ from contextlib import contextmanager, nullcontext
 from functools import partial
 from typing import Any, TypedDict, TypeVar, Unpack
 
-from registry.bounded_map import BoundedMap
 from registry.client.asking.queries import Words, tags_of
 from registry.client.calling.bodies import Bodies
 from registry.client.calling.names import UrlName, alike, check_name, choose
@@ -48,10 +47,11 @@ from registry.client.picking.picks import (
 from registry.client.watching.list_files import SavedList
 from registry.client.watching.source import ViewSource
 from registry.client.watching.view import View
-from registry.names.addresses import NO_INSTANCE
-from registry.names.remote_names import datacenter_of
 from registry.selection.results import PASSED, Meaning, key_hash_of, meaning_of
 from registry.selection.retries import ExpectedRetries
+from registry.support.bounded_map import BoundedMap
+from registry.support.names.addresses import NO_INSTANCE
+from registry.support.names.remote_names import datacenter_of
 
 # A call that has no response after this time is reported as if its caller had given up,
 # although the call keeps running.

@@ -17,9 +17,9 @@ from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from urllib.parse import unquote
 
-from registry.catalog.limits import NAME_PATTERN, NAME_RULE
 from registry.client.errors import InvalidRequest
-from registry.names.remote_names import SUFFIX_PATTERN, is_remote
+from registry.state.catalog.limits import NAME_PATTERN, NAME_RULE
+from registry.support.names.remote_names import SUFFIX_PATTERN, is_remote
 
 # The search for a name's spellings reads at most MAX_PAGES pages of PAGE service names.
 # It usually needs two: one for the spellings that begin with a capital, and one for

@@ -31,8 +31,8 @@ from registry.client.picking.outcomes import (
     SUCCESS,
 )
 from registry.client.picking.picks import key_of
-from registry.names.addresses import NO_INSTANCE
 from registry.selection.results import Meaning, key_hash_of
+from registry.support.names.addresses import NO_INSTANCE
 
 # A report is due SUCCESS_S after the first unreported call, or FAILURE_S after a call
 # to an instance has failed.

@@ -32,7 +32,7 @@ from registry.client.integrations.target import SERVICE_URL, host_header, refuse
 from registry.client.picking.outcomes import CANCELLED, outcome_of
 from registry.client.private_apis import uvloop_repair
 from registry.client.private_apis.aiohttp_calls import session_for_calls, watch_body
-from registry.outbound.resolver import HostResolver
+from registry.support.outbound.resolver import HostResolver
 
 _T = TypeVar("_T", aiohttp.ClientResponse, aiohttp.ClientWebSocketResponse)
 

@@ -10,7 +10,7 @@ service. Three of their rules for hosts are wrong for services:
 
 import threading
 
-from registry.bounded_map import BoundedMap
+from registry.support.bounded_map import BoundedMap
 
 # The most recent cookies are remembered, up to this number for all services together.
 MAX_COOKIES = 1_000

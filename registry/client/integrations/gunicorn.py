@@ -30,7 +30,7 @@ from registry.client.options import number
 from registry.client.presence.claim import Details, claim_of
 from registry.client.presence.crashes import crash_of
 from registry.client.presence.switch import is_off, off_notice
-from registry.names.addresses import is_loopback
+from registry.support.names.addresses import is_loopback
 
 # The time that the helper process gets to deregister and exit, in addition to
 # ``drain_s``.

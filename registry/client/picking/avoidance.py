@@ -20,12 +20,6 @@ from collections.abc import Mapping
 from dataclasses import dataclass, field
 from itertools import islice
 
-from registry.catalog.policies.policy import (
-    DEFAULT,
-    BreakerMode,
-    BreakerSettings,
-    max_ejected,
-)
 from registry.client.instance import Instance
 from registry.client.listing import Entry
 from registry.client.picking.call_state import CallState
@@ -43,6 +37,12 @@ from registry.selection.outliers import (
 )
 from registry.selection.results import ERROR, PASSED, SLOW
 from registry.selection.sliding_window import SlidingWindow
+from registry.state.catalog.policies.policy import (
+    DEFAULT,
+    BreakerMode,
+    BreakerSettings,
+    max_ejected,
+)
 
 OVERDUE_S, MAX_OVERDUE = 0.5, 64
 # The ejection time begins at the policy's ``open_ms``, and doubles up to this limit.

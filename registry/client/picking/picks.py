@@ -3,9 +3,9 @@
 from collections.abc import Callable, Collection, Iterable
 from typing import Any, Protocol
 
-from registry.balancing import NAMES, POLICIES
 from registry.client.instance import Instance
-from registry.names.addresses import canonical_host, host_port
+from registry.selection.balancing import NAMES, POLICIES
+from registry.support.names.addresses import canonical_host, host_port
 
 ROUND_ROBIN = "round_robin"
 # How long an instance is avoided after a connection to it has failed. An instance that

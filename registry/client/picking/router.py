@@ -20,19 +20,6 @@ from typing import cast
 import msgspec
 
 from registry import model
-from registry.balancing import POLICIES
-from registry.balancing.policy import BalancingPolicy, Pool
-from registry.balancing.ring import Ring
-from registry.catalog.policies.policy import (
-    DEFAULT,
-    OptIn,
-    Policy,
-    ZoneUse,
-    asks_for,
-    attribute_name,
-    for_picks,
-)
-from registry.catalog.records import ServiceView, view_of
 from registry.client.instance import Instance
 from registry.client.listing import Entry, Routing
 from registry.client.picking.avoidance import Avoidance
@@ -50,6 +37,9 @@ from registry.client.picking.picks import (
     check_policy,
     key_of,
 )
+from registry.selection.balancing import POLICIES
+from registry.selection.balancing.policy import BalancingPolicy, Pool
+from registry.selection.balancing.ring import Ring
 from registry.selection.choosing import NEED_KEYS, Chooser
 from registry.selection.defaults import USUAL, Defaults
 from registry.selection.destinations import (
@@ -62,6 +52,16 @@ from registry.selection.destinations import (
 from registry.selection.pools import WEIGHED_EACH_S, PickPool, ServicePools, address_of
 from registry.selection.results import is_good
 from registry.selection.routes import UNROUTED, Split
+from registry.state.catalog.policies.policy import (
+    DEFAULT,
+    OptIn,
+    Policy,
+    ZoneUse,
+    asks_for,
+    attribute_name,
+    for_picks,
+)
+from registry.state.catalog.records import ServiceView, view_of
 
 # The most cached pools of instances (lanes). Each share of a traffic split needs a
 # lane, and a policy has at most 512 shares.

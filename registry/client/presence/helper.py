@@ -28,7 +28,7 @@ from registry.client.aio import AsyncRegistry
 from registry.client.asking.caller import NO_CALLER
 from registry.client.errors import RegistryError
 from registry.client.presence.keeper import Keeper, Kept
-from registry.names.addresses import is_wildcard
+from registry.support.names.addresses import is_wildcard
 
 LOOK_EVERY_S = 0.25
 ACCEPT_WITHIN_S = 5.0

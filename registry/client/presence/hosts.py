@@ -19,7 +19,7 @@ import msgspec
 from registry.client.asking.asker import Asker, now_s
 from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import Refused, Unavailable
-from registry.names.addresses import canonical_host, is_loopback, is_wildcard
+from registry.support.names.addresses import canonical_host, is_loopback, is_wildcard
 
 LOOKUP_S = 2.0
 # While this machine's chosen address is a loopback or link-local one, replica host

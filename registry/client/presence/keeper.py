@@ -28,7 +28,6 @@ from urllib.parse import quote, urlencode, urlsplit
 
 import msgspec
 
-from registry.backoff import Backoff
 from registry.client.asking.asker import Asker, now_s
 from registry.client.asking.caller import unnoted
 from registry.client.decoding import UNREADABLE, decode
@@ -48,7 +47,8 @@ from registry.client.presence.crashes import crash_of, fatal_error
 from registry.client.presence.hosts import OwnHost
 from registry.client.presence.listeners import is_reached_at, listening_hosts
 from registry.client.presence.switch import off_notice
-from registry.names.addresses import canonical_host, host_port
+from registry.support.backoff import Backoff
+from registry.support.names.addresses import canonical_host, host_port
 
 # Timeout for the deregistration. If that fails, the lease expires. Up to half of this
 # time is spent waiting for a first registration that is still in flight.

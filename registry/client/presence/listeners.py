@@ -10,7 +10,7 @@ import struct
 import sys
 from collections.abc import Collection
 
-from registry.names.addresses import canonical_host
+from registry.support.names.addresses import canonical_host
 
 _SOCK_DIAG = 4
 _BY_FAMILY, _DUMP_REQUEST = 20, 0x301

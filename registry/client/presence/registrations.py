@@ -16,7 +16,7 @@ from registry.client.presence.claim import Details, claim_of
 from registry.client.presence.hosts import OwnHost
 from registry.client.presence.keeper import Keeper
 from registry.client.presence.switch import is_off, warn_of_off
-from registry.names.addresses import is_wildcard
+from registry.support.names.addresses import is_wildcard
 
 # The default TTL. It is short, so that a crashed service soon leaves the list.
 # Heartbeats cost little.

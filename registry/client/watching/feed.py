@@ -37,8 +37,8 @@ from registry.client.watching.list_files import SavedList
 from registry.client.watching.mirror import HELD_S, Mirror
 from registry.client.watching.polling import GENTLE_READS_PER_S, Polling
 from registry.client.watching.view import SIGN_S, Freshness, View
-from registry.names.remote_names import is_remote
 from registry.selection.defaults import DEFAULTS_HEADER, Defaults
+from registry.support.names.remote_names import is_remote
 
 # A stream counts as broken after this long without data. A working replica sends
 # something every 15 s.

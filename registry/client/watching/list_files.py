@@ -24,9 +24,9 @@ from pathlib import Path
 import msgspec
 from msgspec.structs import replace
 
-from registry.catalog.policies.policy import DEFAULT, Policy
 from registry.client.listing import Entry, Listing, PolicyEvent
 from registry.selection.defaults import USUAL, Defaults
+from registry.state.catalog.policies.policy import DEFAULT, Policy
 
 # Files of another format count as missing.
 FORMAT = 1

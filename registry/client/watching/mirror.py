@@ -20,7 +20,6 @@ import time
 
 import msgspec
 
-from registry.catalog.policies.policy import Policy
 from registry.client.instance import Instance
 from registry.client.listing import (
     Entry,
@@ -30,8 +29,9 @@ from registry.client.listing import (
     Routing,
 )
 from registry.client.watching.event_stream import Event, Garbage
-from registry.names.addresses import canonical_host
 from registry.selection.defaults import USUAL, Defaults
+from registry.state.catalog.policies.policy import Policy
+from registry.support.names.addresses import canonical_host
 
 # How long the instances of a former cluster stay listed. Services that use this library
 # register again sooner, at their next heartbeat.

@@ -24,8 +24,8 @@ from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import Refused, RegistryError
 from registry.client.instance import Instance
 from registry.client.listing import Listing, RoutingAnswer
-from registry.names.leader_tag import LEADER
 from registry.selection.defaults import Defaults
+from registry.support.names.leader_tag import LEADER
 
 WAIT_S = 15
 # The shortest wait of a blocking query. If a proxy allows only shorter waits, the

@@ -14,7 +14,6 @@ from typing import NamedTuple, Self
 
 from msgspec.structs import replace
 
-from registry.catalog.policies.policy import DEFAULT, Policy, Retry
 from registry.client.asking.queries import Words, tags_of
 from registry.client.errors import NoInstance
 from registry.client.instance import Instance
@@ -24,8 +23,6 @@ from registry.client.picking.picks import BY_POLICY, Headers, Tags, Tried
 from registry.client.picking.retry_budget import RetryBudget
 from registry.client.picking.router import Router, attributes_of
 from registry.model import Status
-from registry.names.leader_tag import LEADER
-from registry.names.remote_names import is_remote
 from registry.selection.defaults import USUAL, Defaults
 from registry.selection.destinations import (
     CallKind,
@@ -37,6 +34,9 @@ from registry.selection.destinations import (
 )
 from registry.selection.retries import groups_to_try, retry_rules
 from registry.selection.subsets import has_tags
+from registry.state.catalog.policies.policy import DEFAULT, Policy, Retry
+from registry.support.names.leader_tag import LEADER
+from registry.support.names.remote_names import is_remote
 
 # The lists count as up to date for this long after the stream last sent something. A
 # replica sends a sign of life every 15 s.

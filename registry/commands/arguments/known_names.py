@@ -26,7 +26,7 @@ from registry.commands.asking.replicas import (
 )
 from registry.commands.failures import Unavailable
 from registry.commands.look.outages import NO_OUTAGES
-from registry.locks.state.limits import elected_service
+from registry.state.locks.limits import elected_service
 from registry.wire.cluster import Cluster
 from registry.wire.instances import Services, Targets
 from registry.wire.keys import Keys

@@ -12,8 +12,8 @@ from typing import NamedTuple
 import click
 from click.core import ParameterSource
 
-from registry.names.addresses import split_host_port
-from registry.parsing.spelling import Names
+from registry.support.names.addresses import split_host_port
+from registry.support.parsing.spelling import Names
 
 # What other tools call these commands.
 OTHER_WORDS = {

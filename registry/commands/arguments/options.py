@@ -7,11 +7,16 @@ from typing import Any, TypeVar
 import click
 from click import Context, Parameter
 
-from registry.catalog.limits import MAX_PORT
 from registry.commands.failures import WrongSetting
-from registry.names.labels import LABELS
-from registry.parsing import scalars
-from registry.parsing.check_settings import CHECK_KINDS, INTERVAL_S, TIMEOUT_S, check_of
+from registry.state.catalog.limits import MAX_PORT
+from registry.support.names.labels import LABELS
+from registry.support.parsing import scalars
+from registry.support.parsing.check_settings import (
+    CHECK_KINDS,
+    INTERVAL_S,
+    TIMEOUT_S,
+    check_of,
+)
 
 F = TypeVar("F", bound=Callable[..., object])
 LOOPBACK = "127.0.0.1"

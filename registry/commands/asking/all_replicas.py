@@ -41,9 +41,9 @@ from registry.commands.printing.waiting import Cause, waiting_for
 from registry.config.parsers import parse_advertise
 from registry.config.settings import Config
 from registry.diagnosis.replica_rules import is_heard
-from registry.names.addresses import host_port, is_loopback, split_host_port
+from registry.support.names.addresses import host_port, is_loopback, split_host_port
+from registry.support.wording.enumerations import listed
 from registry.wire.cluster import Cluster, Member
-from registry.wording.enumerations import listed
 
 # With this setting, a command on a replica's machine uses that replica's certificate.
 CERTIFICATE_SETTING = "SERVICE_REGISTRY_TLS_CERT_FILE"

@@ -17,9 +17,9 @@ from registry.client.asking.plain_http import read_answer
 from registry.commands.asking.answer import GIVE_A_TOKEN, JsonAnswer, objects_in
 from registry.commands.asking.replicas import ask
 from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
+from registry.coordination.keys.names import key_mistake
 from registry.errors import NoLeader, NotPermitted, TooManyRequests
-from registry.keys.names import key_mistake
-from registry.keys.state.limits import KEY_LIMITS, MAX_OPERATIONS, MAX_TRANSACTION_BYTES
+from registry.state.keys.limits import KEY_LIMITS, MAX_OPERATIONS, MAX_TRANSACTION_BYTES
 from registry.wire.keys import Keys
 
 # A full store, in base64 and JSON.

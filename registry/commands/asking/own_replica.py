@@ -18,8 +18,8 @@ from registry.commands.failures import WrongSetting
 from registry.config.load import read_unchecked
 from registry.config.settings import ADMIN_SOCKET, Config
 from registry.http.access.as_a_client import AUTHORITIES
-from registry.names.addresses import is_loopback
-from registry.outbound import client_tls
+from registry.support.names.addresses import is_loopback
+from registry.support.outbound import client_tls
 
 
 def settings() -> Config:

@@ -62,9 +62,9 @@ from registry.errors import (
     UnknownToken,
     UpgradePending,
 )
+from registry.support.wording.enumerations import listed
+from registry.support.wording.redaction import redact_address
 from registry.wire.cluster import Cluster
-from registry.wording.enumerations import listed
-from registry.wording.redaction import redact_address
 
 AGENT = "registry-cli"
 ELSEWHERE = f"name others with --url or {URL_SETTING}"

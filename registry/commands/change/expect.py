@@ -5,7 +5,6 @@ from functools import partial
 
 import click
 
-from registry.catalog.limits import MAX_EXPECTED
 from registry.client.asking.addresses import path_of
 from registry.commands.arguments.known_names import expected_names
 from registry.commands.arguments.login_files import to_copy
@@ -20,6 +19,7 @@ from registry.commands.printing.output import (
     print_table,
     say,
 )
+from registry.state.catalog.limits import MAX_EXPECTED
 from registry.wire.states import Expectations, ServiceHealth
 
 COLUMNS = ("service", "expected")

@@ -9,12 +9,6 @@ from typing import IO, TYPE_CHECKING
 import click
 import msgspec
 
-from registry.catalog.policies.policy import DEFAULT, Policy, Route
-from registry.catalog.policies.policy_history import (
-    MAX_UNDONE,
-    ReleasePhase,
-    default_route,
-)
 from registry.client.asking import plain_http
 from registry.client.asking.addresses import path_of
 from registry.commands.arguments.known_names import service_names
@@ -43,10 +37,17 @@ from registry.commands.printing.output import (
     say,
 )
 from registry.errors import InvalidPolicy, NotFound, PolicyChanged
-from registry.parsing.text_files import decode, parse_json
 from registry.routing.policies import rules
 from registry.routing.policies.document import Document, differing, full
-from registry.traffic.splits import split_of, with_default_route
+from registry.routing.traffic.splits import split_of, with_default_route
+from registry.state.catalog.policies.policy import DEFAULT, Policy, Route
+from registry.state.catalog.policies.policy_history import (
+    MAX_UNDONE,
+    ReleasePhase,
+    default_route,
+)
+from registry.support.parsing.text_files import decode, parse_json
+from registry.support.wording.phrases import ago
 from registry.wire.explanations import Why
 from registry.wire.policies import (
     ChangeOfPolicy,
@@ -54,7 +55,6 @@ from registry.wire.policies import (
     PolicyHeader,
     PolicyPreview,
 )
-from registry.wording.phrases import ago
 
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem

@@ -2,7 +2,8 @@
 
 from collections.abc import Iterator, Sequence
 
-from registry.catalog.policies.policy import (
+from registry.routing.policies import rules, wording
+from registry.state.catalog.policies.policy import (
     DEFAULT,
     OptIn,
     Policy,
@@ -10,15 +11,14 @@ from registry.catalog.policies.policy import (
     Route,
     asks_for,
 )
-from registry.catalog.policies.policy_texts import routes_of
-from registry.routing.policies import rules, wording
+from registry.state.catalog.policies.policy_texts import routes_of
+from registry.support.wording.enumerations import listed
 from registry.wire.policies import (
     ChangeOfPolicy,
     PolicyPreview,
     RoutePreview,
     VersionShare,
 )
-from registry.wording.enumerations import listed
 
 NO_VERSION = "(no version)"
 

@@ -11,7 +11,7 @@ from registry.commands.asking.answer import JsonAnswer
 from registry.commands.asking.replicas import ask_upgraded, parse_urls, target_options
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.printing.output import note, print_result
-from registry.names.prefix_patterns import prefix_of
+from registry.support.names.prefix_patterns import prefix_of
 from registry.wire.leaks import Examples, Purged, PurgeKind, PurgePreview
 
 # A preview reads all things of a kind, while a busy replica serves others first.

@@ -21,7 +21,7 @@ from registry.commands.change.targets import Target, act, every_option
 from registry.commands.failures import WrongSetting
 from registry.commands.look.service_state import Left, left_of, left_on_host
 from registry.commands.printing.output import print_result, say
-from registry.names.addresses import split_host_port
+from registry.support.names.addresses import split_host_port
 from registry.wire.instances import HostWritten, Written
 
 HOST_HELP = "Act on every instance on this host, instead of on one SERVICE_ID."

@@ -21,7 +21,7 @@ from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.printing.output import address_of, plain
 from registry.errors import NotDrained
 from registry.model import Status
-from registry.names.addresses import host_port, split_host_port
+from registry.support.names.addresses import host_port, split_host_port
 from registry.wire.explanations import MAX_NAMES, Found, Why
 from registry.wire.instances import Explained, Written
 

@@ -24,8 +24,10 @@ from registry.commands.asking.replicas import (
 )
 from registry.commands.printing.output import json_text, plain, say
 from registry.commands.printing.waiting import waiting_for
-from registry.copying.errors import UnusableSetting
-from registry.copying.importing.source import (
+from registry.support.names.addresses import host_port
+from registry.support.outbound import client_tls
+from registry.sync.errors import UnusableSetting
+from registry.sync.importing.source import (
     API_PATHS,
     CONSUL,
     EARLIER,
@@ -35,11 +37,9 @@ from registry.copying.importing.source import (
     Source,
     start_of_api_path,
 )
-from registry.names.addresses import host_port
-from registry.outbound import client_tls
 
 if TYPE_CHECKING:
-    from registry.copying.importing.adapter import ImportEvent
+    from registry.sync.importing.adapter import ImportEvent
 
 ARGUMENT = "EARLIER_URL"
 _LOGIN = re.compile(r"(?P<scheme>https?://)?(?P<login>[^/]*)@(?P<rest>[^@]*)")
@@ -134,7 +134,7 @@ def import_(
     own_tls = named_authorities(urls)
     # Imported here, as they bring aiohttp, which other commands do not need.
     from registry.client import RegistryError, Unavailable
-    from registry.copying.importing import connecting
+    from registry.sync.importing import connecting
 
     def warn(text: str) -> None:
         say(f"registry: {text}", err=True)

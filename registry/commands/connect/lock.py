@@ -14,7 +14,6 @@ from typing import TYPE_CHECKING, Any
 
 import click
 
-from registry.catalog.limits import NAME_PATTERN, NAME_RULE
 from registry.client.errors import LockHeld, RegistryError
 from registry.client.errors import Unavailable as NoReplica
 from registry.client.locking.lock import Lock
@@ -39,13 +38,14 @@ from registry.commands.connect.supervising.program import STOP_SIGNALS, exit_cod
 from registry.commands.connect.supervising.watchdog import now_s
 from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
 from registry.commands.printing.output import show_warnings
-from registry.locks.state.limits import (
+from registry.state.catalog.limits import NAME_PATTERN, NAME_RULE
+from registry.state.locks.limits import (
     DEFAULT_TTL_S,
     ELECTION_PREFIX,
     MAX_TTL_S,
     MIN_TTL_S,
 )
-from registry.wording.enumerations import listed
+from registry.support.wording.enumerations import listed
 
 if TYPE_CHECKING:
     from registry.client.locking.contender import Contender

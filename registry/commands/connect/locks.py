@@ -25,10 +25,10 @@ from registry.commands.printing.output import (
     print_table,
     say,
 )
-from registry.locks.state.limits import ELECTION_PREFIX, MAX_TTL_S, elected_service
 from registry.model import LockEnd
+from registry.state.locks.limits import ELECTION_PREFIX, MAX_TTL_S, elected_service
+from registry.support.wording.phrases import age
 from registry.wire.locks import Lock, LockList
-from registry.wording.phrases import age
 
 COLUMNS = ("lock", "state", "fence", "age", "token", "holder")
 RESTORED = (

@@ -16,7 +16,6 @@ from typing import TYPE_CHECKING, Any
 import click
 from click.core import ParameterSource
 
-from registry.catalog import limits
 from registry.client.asking.caller import CALLER_SETTING
 from registry.client.authorities import trusting_setting
 from registry.client.calling.names import UrlName, check_name, url_name
@@ -37,8 +36,9 @@ from registry.commands.asking.replicas import (
 from registry.commands.connect.supervising.program import FORWARDED_SIGNALS
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.http.connections import open_files
-from registry.names.addresses import host_port, is_loopback
-from registry.names.remote_names import plain_name
+from registry.state.catalog import limits
+from registry.support.names.addresses import host_port, is_loopback
+from registry.support.names.remote_names import plain_name
 
 if TYPE_CHECKING:
     from registry.client import AsyncRegistry
@@ -202,8 +202,8 @@ def proxy(
     from registry.client import AsyncRegistry
     from registry.client.watching.list_files import default_folder
     from registry.node.event_loop import new_event_loop
-    from registry.private_apis.required_names import check_aiohttp
     from registry.proxy.server import ProxySettings
+    from registry.support.private_apis.required_names import check_aiohttp
     from registry.telemetry import logs
 
     urls, offered = parse_urls(url), _offered(services)
@@ -278,7 +278,7 @@ def _tracing(caller: str) -> "Tracing":
 
         return Tracing(caller)
     except ImportError:
-        from registry.wording.extras import install_advice
+        from registry.support.wording.extras import install_advice
 
         advice = install_advice("server,otel")
         raise WrongSetting(f"--trace needs OpenTelemetry; {advice}") from None

@@ -25,7 +25,6 @@ from typing import TYPE_CHECKING, Any, Unpack
 import click
 from click.core import ParameterSource
 
-from registry.catalog.limits import MAX_TTL_SECONDS, MIN_TTL_SECONDS
 from registry.client.asking.caller import CALLER_SETTING, NO_CALLER
 from registry.client.presence.listeners import is_idle
 from registry.client.presence.switch import is_off, off_notice
@@ -63,10 +62,11 @@ from registry.commands.connect.supervising.role_file import ROLE_FILE_SETTING, r
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.printing.output import note, show_warnings
 from registry.commands.printing.waiting import waiting_for
-from registry.locks.state.limits import DEFAULT_TTL_S, MAX_TTL_S
-from registry.names.addresses import is_wildcard
-from registry.names.leader_tag import LEADER
-from registry.parsing.scalars import flag
+from registry.state.catalog.limits import MAX_TTL_SECONDS, MIN_TTL_SECONDS
+from registry.state.locks.limits import DEFAULT_TTL_S, MAX_TTL_S
+from registry.support.names.addresses import is_wildcard
+from registry.support.names.leader_tag import LEADER
+from registry.support.parsing.scalars import flag
 
 if TYPE_CHECKING:
     from registry.client.presence.claim import Details

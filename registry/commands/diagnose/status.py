@@ -35,8 +35,8 @@ from registry.commands.printing.output import (
     say,
 )
 from registry.commands.printing.waiting import end_notices
+from registry.support.wording.phrases import age
 from registry.wire.cluster import LEADER_SILENT, Cluster, Member
-from registry.wording.phrases import age
 
 COLUMNS = ("member", "role", "http", "connected", "index", "lag", "contact")
 WATCH_COLUMNS = (

@@ -11,9 +11,6 @@ import click
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from registry.advice import ADVICE
-from registry.catalog.causes.cause_wording import cause_after_status, cause_text
-from registry.catalog.instances.named_checks import NOT_PROBED, NOT_REPORTED
 from registry.client.asking.addresses import path_of
 from registry.commands.arguments.known_names import anything_known
 from registry.commands.asking.all_replicas import ask_each, member_places
@@ -46,6 +43,10 @@ from registry.commands.printing.output import (
 from registry.diagnosis.client_troubles import CLUSTER_REPLACED, CODES, findings_about
 from registry.diagnosis.refused_tokens import TOKEN_REFUSED
 from registry.model import CUT_OFF, REPORTED_KIND, CheckState
+from registry.state.catalog.causes.cause_wording import cause_after_status, cause_text
+from registry.state.catalog.instances.named_checks import NOT_PROBED, NOT_REPORTED
+from registry.support.wording.phrases import age
+from registry.wire.advice import ADVICE
 from registry.wire.explanations import (
     MAX_GONE,
     MAX_QUERY_CHARS,
@@ -58,7 +59,6 @@ from registry.wire.findings import Finding
 from registry.wire.instances import NamedCheck
 from registry.wire.machines import MachineCheck, MachineSummary
 from registry.wire.states import HealthState, ServiceHealth
-from registry.wording.phrases import age
 
 MAX_LINES = 60
 # How many of the services on a host are described.

@@ -8,9 +8,9 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import NamedTuple
 
 from registry.commands.printing.output import address_of
+from registry.support.wording.enumerations import listed
 from registry.wire.explanations import Found, Transition
 from registry.wire.findings import Finding
-from registry.wording.enumerations import listed
 
 # How many instances of a group are named.
 MAX_NAMED = 5

@@ -26,10 +26,10 @@ from registry.commands.printing.output import (
     wide_option,
 )
 from registry.errors import NotDown
+from registry.support.wording.phrases import ago
 from registry.wire.outages import Called, ServiceCallers
 from registry.wire.states import Caller, HealthState, ServiceHealth, ServiceProblem
 from registry.wire.traffic import Traffic
-from registry.wording.phrases import ago
 
 STATES = {
     "up": "is up",

@@ -7,12 +7,13 @@ are too old to know it, or if the token may not ask.
 from collections.abc import Sequence
 from http import HTTPStatus
 
-from registry.catalog.causes.cause_wording import without_codes
 from registry.client.asking.addresses import path_of
 from registry.commands.asking.answer import JsonAnswer
 from registry.commands.asking.replicas import ask, ask_upgraded
 from registry.commands.failures import CommandFailed
 from registry.commands.printing.output import plain, say
+from registry.state.catalog.causes.cause_wording import without_codes
+from registry.support.wording.phrases import ago
 from registry.wire.outages import (
     MAX_OUTAGES,
     DownService,
@@ -21,7 +22,6 @@ from registry.wire.outages import (
     UnknownName,
 )
 from registry.wire.states import MAX_NAMED_CALLERS, Caller, Together
-from registry.wording.phrases import ago
 
 # These reads only add to what a command says, so they must not hold it up for long.
 READ_TIMEOUT_S = 3.0

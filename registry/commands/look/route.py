@@ -22,7 +22,7 @@ from registry.commands.printing.output import (
     wide_option,
 )
 from registry.errors import UnknownService
-from registry.names.labels import PLAIN_NAMES
+from registry.support.names.labels import PLAIN_NAMES
 from registry.wire.routing import Candidate, Picked
 
 PICK_COLUMNS = (

@@ -41,7 +41,7 @@ from registry.commands.printing.output import (
 )
 from registry.errors import NotPermitted
 from registry.model import CUT_OFF
-from registry.names.remote_names import is_remote
+from registry.support.names.remote_names import is_remote
 from registry.wire.instances import ServiceCounts
 from registry.wire.outages import MAX_OUTAGES, OutageList
 from registry.wire.routing import Breaker

@@ -17,11 +17,11 @@ from registry.commands.failures import CommandFailed
 from registry.commands.look.outages import READ_TIMEOUT_S, caller_names, callers_of
 from registry.commands.printing.output import plain, say
 from registry.model import CUT_OFF, BreakerState
+from registry.support.wording.enumerations import in_words
+from registry.support.wording.phrases import sent_to_failover
 from registry.wire.explanations import Found, Why
 from registry.wire.instances import HostWritten
 from registry.wire.outages import ServiceCallers
-from registry.wording.enumerations import in_words
-from registry.wording.phrases import sent_to_failover
 
 MAX_NAMED = 5
 

@@ -10,7 +10,6 @@ from itertools import compress
 
 import click
 
-from registry.catalog.causes.cause_wording import cause_text
 from registry.client.asking.addresses import path_of
 from registry.commands.arguments.known_names import service_names
 from registry.commands.asking.answer import as_sent
@@ -38,12 +37,13 @@ from registry.commands.printing.output import (
     wide_option,
 )
 from registry.model import CUT_OFF, Status
-from registry.names.labels import LABEL_NAMES, PLAIN_NAMES
+from registry.state.catalog.causes.cause_wording import cause_text
+from registry.support.names.labels import LABEL_NAMES, PLAIN_NAMES
+from registry.support.wording.phrases import ago, sent_to_failover, state_text
 from registry.wire.explanations import History, Transition, Why
 from registry.wire.instances import Instance, Registrations, Service
 from registry.wire.outages import ServiceCallers
 from registry.wire.states import HealthState
-from registry.wording.phrases import ago, sent_to_failover, state_text
 
 INSTANCE_COLUMNS = (
     "service_id", "address", "status", "zone", "weight", *PLAIN_NAMES, "tags",

@@ -11,13 +11,6 @@ from contextlib import suppress
 from datetime import datetime
 from typing import NamedTuple
 
-from registry.catalog.causes.cause_kinds import CauseKind, kind_of
-from registry.catalog.causes.cause_wording import (
-    cause_after_status,
-    cause_text,
-    in_the_past,
-    without_codes,
-)
 from registry.client.asking.addresses import path_of
 from registry.commands.asking.answer import JsonAnswer
 from registry.commands.asking.replicas import ask_upgraded
@@ -34,9 +27,16 @@ from registry.commands.look.outages import (
 )
 from registry.commands.printing.output import is_terminal, plain
 from registry.model import CUT_OFF, Status
+from registry.state.catalog.causes.cause_kinds import CauseKind, kind_of
+from registry.state.catalog.causes.cause_wording import (
+    cause_after_status,
+    cause_text,
+    in_the_past,
+    without_codes,
+)
+from registry.support.wording.phrases import ago
 from registry.wire.outages import OutageList
 from registry.wire.states import HealthList, HealthState, LikelyCause, ServiceHealth
-from registry.wording.phrases import ago
 
 # If so many services get equal problems within this time, only the first is described.
 MIN_ALIKE, ALIKE_WITHIN_S = 5, 60

@@ -35,7 +35,7 @@ from registry.commands.printing.output import (
 )
 from registry.commands.printing.tables import compact_lines
 from registry.commands.printing.waiting import end_notices
-from registry.names.labels import PLAIN_NAMES
+from registry.support.names.labels import PLAIN_NAMES
 from registry.wire.states import ServiceHealth
 
 if TYPE_CHECKING:

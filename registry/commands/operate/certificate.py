@@ -14,11 +14,11 @@ from registry.commands.arguments.options import Count
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.printing.output import say
 from registry.config.parsers import items, parse_node_id
-from registry.names.addresses import is_wildcard
-from registry.wording.enumerations import listed
+from registry.support.names.addresses import is_wildcard
+from registry.support.wording.enumerations import listed
 
 if TYPE_CHECKING:
-    from registry.certificates.folder import Folder
+    from registry.support.certificates.folder import Folder
 
 DAYS = click.option(
     "--days",
@@ -154,7 +154,7 @@ def remove_old_authority() -> None:
 @contextmanager
 def _current_folder() -> Iterator["Folder"]:
     # Imported here, as `registry --help` loads every command.
-    from registry.certificates.folder import Folder
+    from registry.support.certificates.folder import Folder
 
     try:
         yield Folder(Path.cwd())

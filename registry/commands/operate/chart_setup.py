@@ -12,8 +12,8 @@ from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.operate.keygen import new_key
 from registry.commands.printing.output import say
 from registry.http.access import token_file
-from registry.kubernetes.pod import Pod
-from registry.kubernetes.secrets import ApiFailed, Secrets
+from registry.support.kubernetes.pod import Pod
+from registry.support.kubernetes.secrets import ApiFailed, Secrets
 
 # Not app.kubernetes.io/instance: Argo CD would take such a secret for its own, and
 # prune it.
@@ -105,7 +105,11 @@ def _ensure_certificates(
 ) -> None:
     """``wanted``: the hosts of each secret's certificate."""
     # Imported here, as `registry --help` loads every command.
-    from registry.certificates.authority import issue, missing_hosts, new_authority
+    from registry.support.certificates.authority import (
+        issue,
+        missing_hosts,
+        new_authority,
+    )
 
     present = []
     for name, hosts in wanted.items():

@@ -15,8 +15,8 @@ from registry.commands.printing.output import (
 from registry.config.load import load
 from registry.config.settings import ConfigMistakes, Loaded
 from registry.config.table import SETTINGS, default_of, render, value_of
-from registry.parsing.pem_files import CERTIFICATE, require_pem
-from registry.wording.redaction import HIDDEN, redact_all
+from registry.support.parsing.pem_files import CERTIFICATE, require_pem
+from registry.support.wording.redaction import HIDDEN, redact_all
 
 NOT_CHECKED = (
     "not checked: whether the ports are free, whether other machines can be reached,"

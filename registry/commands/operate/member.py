@@ -4,7 +4,6 @@ import time
 
 import click
 
-from registry.advice import OTHER_CLUSTER
 from registry.client.asking.addresses import path_of
 from registry.commands.arguments.known_names import member_names
 from registry.commands.arguments.login_files import to_copy
@@ -22,6 +21,7 @@ from registry.commands.printing.output import (
     say,
 )
 from registry.commands.printing.waiting import waiting_for
+from registry.wire.advice import OTHER_CLUSTER
 from registry.wire.cluster import LEADER_SILENT, Cluster, Roster, RosterAfterAdding
 
 COLUMNS = ("member", "votes", "connected", "lag", "raft", "http")

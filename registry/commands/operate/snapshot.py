@@ -36,7 +36,7 @@ from registry.commands.printing.output import (
 )
 from registry.commands.printing.waiting import begin_notices
 from registry.errors import NoLeader
-from registry.locks.state.limits import MAX_TTL_S
+from registry.state.locks.limits import MAX_TTL_S
 
 if TYPE_CHECKING:
     from registry.replication.backups import Newest, Pruned, Saved
@@ -214,9 +214,9 @@ def compare(first: Path, second: Path, output: str) -> None:
     Example:
       registry snapshot compare monday.snap tuesday.snap
     """
-    from registry.catalog.snapshots.comparison import COMPARED, differences
-    from registry.keys.state import comparison as of_keys
     from registry.replication import snapshot_files
+    from registry.state.catalog.snapshots.comparison import COMPARED, differences
+    from registry.state.keys import comparison as of_keys
 
     loaded = [snapshot_files.load(file.absolute()) for file in (first, second)]
     for file, (_, summary) in zip((first, second), loaded, strict=True):

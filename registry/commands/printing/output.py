@@ -17,8 +17,8 @@ from typing import Protocol, TextIO
 
 import click
 
-from registry.names.addresses import host_port
-from registry.wording.visible import visible
+from registry.support.names.addresses import host_port
+from registry.support.wording.visible import visible
 
 INDENT = 2
 # Without backticks, a command is taken to go on to the end of the line.

@@ -11,12 +11,6 @@ from itertools import chain, islice
 
 import msgspec
 
-from registry.advice import finding
-from registry.catalog.causes.cause_kinds import LOSSES, kind_of
-from registry.catalog.commands import Key
-from registry.catalog.instances.tombstones import Gone
-from registry.catalog.policies.policy_texts import routes_of
-from registry.catalog.records import Lease, instance_key, key_of
 from registry.diagnosis.barred_names import barred_findings
 from registry.diagnosis.client_troubles import ENDED_BY_OTHER
 from registry.diagnosis.refusals import Refusal, Refusals, Sent, Warned
@@ -31,12 +25,12 @@ from registry.diagnosis.why.why_match import (
     place_of,
     seen_of,
 )
+from registry.discovery.copies.coordinator import has_problem, sync_findings
 from registry.discovery.hidden_names import Sees, line_for, sees_all
+from registry.discovery.machines.failures import LOST_FOR_MS
+from registry.discovery.machines.records import AT_ONCE, Machine, machine_named
 from registry.errors import NotPermitted, UnknownToken
-from registry.fields import ANY_NAME
-from registry.leases.check_plan import CheckSettings, Plan, plans_of
-from registry.machines.failures import LOST_FOR_MS
-from registry.machines.records import AT_ONCE, Machine, machine_named
+from registry.health.leases.check_plan import CheckSettings, Plan, plans_of
 from registry.model import (
     Copy,
     Drain,
@@ -46,23 +40,29 @@ from registry.model import (
     Status,
     Transition,
 )
-from registry.names.addresses import canonical_host, host_port, split_host_port
-from registry.names.remote_names import (
+from registry.replication.context import ReplicaContext
+from registry.routing.policies.takers import within
+from registry.selection.destinations import SUBSET, CallKind, taker
+from registry.selection.lookups import callee_in, destinations_in
+from registry.selection.shares import shares_of
+from registry.state.catalog.causes.cause_kinds import LOSSES, kind_of
+from registry.state.catalog.commands import Key
+from registry.state.catalog.instances.tombstones import Gone
+from registry.state.catalog.policies.policy_texts import routes_of
+from registry.state.catalog.records import Lease, instance_key, key_of
+from registry.support.names.addresses import canonical_host, host_port, split_host_port
+from registry.support.names.remote_names import (
     datacenter_of,
     is_remote,
     link_name,
     linked_datacenter,
     plain_name,
 )
-from registry.replication.context import ReplicaContext
-from registry.routing.policies.takers import within
-from registry.selection.destinations import SUBSET, CallKind, taker
-from registry.selection.lookups import callee_in, destinations_in
-from registry.selection.shares import shares_of
-from registry.syncs.coordinator import has_problem, sync_findings
+from registry.support.wording.enumerations import listed
+from registry.wire.advice import finding
 from registry.wire.explanations import MAX_NAMES, ClientTrouble
+from registry.wire.fields import ANY_NAME
 from registry.wire.findings import Finding
-from registry.wording.enumerations import listed
 
 MAX_INSTANCES = 50
 MAX_REFUSALS = 20

@@ -6,27 +6,17 @@ from urllib.parse import urlsplit
 
 import msgspec
 
-from registry.advice import ADVICE, COMPLAINTS, CORRECT_THE_REQUEST, finding
-from registry.catalog.causes import cause_kinds, cause_texts
-from registry.catalog.causes.cause_kinds import (
-    BY_SOURCE,
-    EXPIRIES,
-    CauseKind,
-    kind_of,
-    mentions_check,
-)
-from registry.catalog.causes.cause_wording import cause_text
-from registry.catalog.instances.named_checks import (
-    awaits_probe,
-    awaits_report,
-    is_overdue,
-)
 from registry.diagnosis.client_troubles import findings_about
 from registry.diagnosis.refusals import Refusal, Warned
 from registry.diagnosis.replica_rules import LAGGING
+from registry.discovery.machines.records import Machine
+from registry.health.leases.check_plan import (
+    CheckSettings,
+    lacks_secret,
+    plan_of,
+    plans_of,
+)
 from registry.health.probes.causes import ProbeFailure, failure_in
-from registry.leases.check_plan import CheckSettings, lacks_secret, plan_of, plans_of
-from registry.machines.records import Machine
 from registry.model import (
     BreakerState,
     CheckResult,
@@ -40,15 +30,30 @@ from registry.model import (
     Status,
     Transition,
 )
-from registry.names.addresses import host_port, is_loopback
-from registry.names.remote_names import datacenter_of, is_remote, plain_name
 from registry.ports import ClusterView, ProbeTarget
 from registry.replication.readiness import EVICTIONS_HELD, is_leader_silent, lag_text
+from registry.state.catalog.causes import cause_kinds, cause_texts
+from registry.state.catalog.causes.cause_kinds import (
+    BY_SOURCE,
+    EXPIRIES,
+    CauseKind,
+    kind_of,
+    mentions_check,
+)
+from registry.state.catalog.causes.cause_wording import cause_text
+from registry.state.catalog.instances.named_checks import (
+    awaits_probe,
+    awaits_report,
+    is_overdue,
+)
+from registry.support.names.addresses import host_port, is_loopback
+from registry.support.names.remote_names import datacenter_of, is_remote, plain_name
+from registry.support.wording.enumerations import listed
+from registry.support.wording.redaction import redact_url
+from registry.wire.advice import ADVICE, COMPLAINTS, CORRECT_THE_REQUEST, finding
 from registry.wire.explanations import MAX_GONE, ClientTrouble, Matched
 from registry.wire.findings import Finding
 from registry.wire.times import time_of
-from registry.wording.enumerations import listed
-from registry.wording.redaction import redact_url
 
 # The code of the advice for an instance, by the kind of its cause.
 _ADVICE_BY_KIND = {

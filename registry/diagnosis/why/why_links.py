@@ -8,30 +8,30 @@ import shlex
 from collections.abc import Iterable, Iterator
 from itertools import islice
 
-from registry.advice import finding
-from registry.budgets.pacer import Lane
-from registry.catalog.views import Catalog
 from registry.diagnosis.barred_names import stand_in_findings
 from registry.diagnosis.why.why_match import place_of
+from registry.discovery.copies.coordinator import age_s, state_of
 from registry.discovery.hidden_names import Sees
+from registry.limits.budgets.pacer import Lane
 from registry.model import Instance, Registration
-from registry.names.addresses import canonical_host, host_port
-from registry.names.prefix_patterns import matches
-from registry.names.remote_names import (
+from registry.routing.picks.explain import LEADER_STAYS, why_unused
+from registry.selection.destinations import Destination, stays_local, taker
+from registry.selection.lookups import callee_in, destinations_in
+from registry.state.catalog.views import Catalog
+from registry.support.names.addresses import canonical_host, host_port
+from registry.support.names.prefix_patterns import matches
+from registry.support.names.remote_names import (
     datacenter_of,
     link_name,
     plain_name,
     remote_name,
 )
-from registry.routing.picks.explain import LEADER_STAYS, why_unused
-from registry.selection.destinations import Destination, stays_local, taker
-from registry.selection.lookups import callee_in, destinations_in
-from registry.syncs.coordinator import age_s, state_of
+from registry.support.wording.enumerations import listed
+from registry.support.wording.phrases import sent_to_failover
+from registry.wire.advice import finding
 from registry.wire.explanations import LinkState
 from registry.wire.findings import Finding
 from registry.wire.times import time_of
-from registry.wording.enumerations import listed
-from registry.wording.phrases import sent_to_failover
 
 # How many links, remote twins, services and patterns one answer names.
 MAX_NAMED = 5

@@ -4,16 +4,16 @@ from collections.abc import Callable, Iterable, Sequence
 from itertools import chain
 from typing import NamedTuple
 
-from registry.catalog.commands import Key
-from registry.catalog.instances.tombstones import Gone
-from registry.catalog.views import Catalog
 from registry.discovery.hidden_names import Sees
+from registry.discovery.machines.records import AT_ONCE, Machine, machines_known_as
 from registry.discovery.nearest import nearest_names
-from registry.machines.records import AT_ONCE, Machine, machines_known_as
 from registry.model import Instance, Registration, ServiceId
-from registry.names.addresses import canonical_host, split_host_port
-from registry.names.remote_names import is_remote, linked_datacenter
 from registry.replication.context import ReplicaContext
+from registry.state.catalog.commands import Key
+from registry.state.catalog.instances.tombstones import Gone
+from registry.state.catalog.views import Catalog
+from registry.support.names.addresses import canonical_host, split_host_port
+from registry.support.names.remote_names import is_remote, linked_datacenter
 from registry.wire.explanations import Matched
 
 MAX_NEAREST = 5

@@ -8,9 +8,9 @@ The alias comes first. A request that cannot always be repeated begins with the 
 since a check that passes by the address must not fail because of its alias.
 """
 
-from registry.bounded_map import BoundedMap
 from registry.health.probes.causes import ProbeFailure, failure_in
 from registry.ports import ProbeResult, ProbeTarget
+from registry.support.bounded_map import BoundedMap
 
 # A server that wants the second name is asked by that first for so long. Django, for
 # one, mails its administrators about each request with a wrong Host.

@@ -12,12 +12,12 @@ import re
 import zlib
 from contextlib import suppress
 
-from registry.catalog.limits import MAX_BODY_LENGTH
-from registry.fields import remark
 from registry.health.networks import Network, is_in
 from registry.health.probes.connection import Connection
 from registry.health.probes.http_answer import MAX_READ_BYTES, Answer
-from registry.names.addresses import canonical_host
+from registry.state.catalog.limits import MAX_BODY_LENGTH
+from registry.support.names.addresses import canonical_host
+from registry.wire.fields import remark
 
 # The status is the result, so it waits only so long for a slow body.
 MAX_WAIT_S = 0.25

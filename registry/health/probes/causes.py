@@ -11,7 +11,7 @@ from enum import Enum
 from msgspec.structs import replace
 
 from registry.ports import ProbeResult
-from registry.wording.visible import visible
+from registry.support.wording.visible import visible
 
 REFUSED = "connect refused"
 NO_ROUTE = "no route to host"

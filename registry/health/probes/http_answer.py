@@ -8,7 +8,7 @@ import re
 
 from httptools import HttpParserError, HttpParserUpgrade, HttpResponseParser
 
-from registry.catalog.limits import MAX_BODY_LENGTH
+from registry.state.catalog.limits import MAX_BODY_LENGTH
 
 # The bytes of all heads, bodies and framing in the answer to one request.
 MAX_ANSWER_BYTES = 1024 * 1024

@@ -17,8 +17,8 @@ from yarl import URL
 
 from registry.health.networks import packed
 from registry.model import PROBE_HEADER, WRITTEN_AS, NamedCheck
-from registry.names.addresses import host_port
 from registry.ports import ProbeTarget
+from registry.support.names.addresses import host_port
 
 USER_AGENT = "service-registry-health-check"
 MAX_REDIRECTS = 3

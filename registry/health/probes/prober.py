@@ -25,9 +25,9 @@ from registry.health.probes.kind import Tools
 from registry.health.probes.resolver import Resolver
 from registry.health.probes.tls import unverified
 from registry.health.probes.trials import Trials
-from registry.outbound import client_tls
-from registry.parsing.pem_files import CERTIFICATE, require_pem
 from registry.ports import ProbeResult, ProbeTarget
+from registry.support.outbound import client_tls
+from registry.support.parsing.pem_files import CERTIFICATE, require_pem
 
 # Connections kept between checks.
 MAX_KEPT = 2000

@@ -3,8 +3,8 @@
 import ssl
 from functools import cache
 
-from registry.outbound import client_tls
 from registry.ports import ProbeTarget
+from registry.support.outbound import client_tls
 
 
 @cache

@@ -12,9 +12,9 @@ from typing import Generic, NamedTuple, TypeVar
 
 import msgspec
 
-from registry.catalog.tokens.entries import TokenEntry
 from registry.http.access.grants import Grant, RateLimit, Right
 from registry.http.access.patterns import Patterns
+from registry.state.catalog.tokens.entries import TokenEntry
 
 # The issuer of entries that name none. By default it is the replica's own cluster.
 KUBERNETES = "kubernetes"

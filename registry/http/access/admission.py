@@ -15,9 +15,6 @@
 import asyncio
 from collections.abc import Callable
 
-from registry.catalog.commands import SetToken
-from registry.catalog.tokens.entries import BY_SECRET
-from registry.catalog.tokens.store import UNMARKED_ANNOUNCED
 from registry.errors import KeysMissing, TokenUnconfirmed, Unauthenticated
 from registry.http.access.entries import CLUSTER_PREFIX
 from registry.http.access.gate import Gate, token_of
@@ -28,6 +25,9 @@ from registry.ports import Consensus
 from registry.replication.confirmations import Confirmations
 from registry.replication.context import ReplicaContext
 from registry.replication.readiness import is_leader_silent, is_sure_of_schema
+from registry.state.catalog.commands import SetToken
+from registry.state.catalog.tokens.entries import BY_SECRET
+from registry.state.catalog.tokens.store import UNMARKED_ANNOUNCED
 
 # ``Gate.admit``, or a function that answers and raises like it.
 Admit = Callable[[ConnectionPeer, str | None], Grant | None]

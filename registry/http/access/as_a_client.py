@@ -9,7 +9,7 @@ from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from registry.outbound import client_tls
+from registry.support.outbound import client_tls
 
 # Where cert-manager and docs/operations/security.md put the authority: beside the
 # certificate.

@@ -16,8 +16,8 @@ from typing import Any, cast
 
 from registry.http.access.as_a_client import Flaws, flaws_of
 from registry.http.request import ConnectionPeer
-from registry.names.addresses import is_loopback
-from registry.parsing.pem_files import CERTIFICATE, KEY, require_pem
+from registry.support.names.addresses import is_loopback
+from registry.support.parsing.pem_files import CERTIFICATE, KEY, require_pem
 
 
 @dataclass(frozen=True, slots=True)

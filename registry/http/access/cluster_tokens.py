@@ -9,20 +9,20 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 from math import inf
 
-from registry.catalog.machine import Listener
-from registry.catalog.tokens.entries import (
-    BY_CERTIFICATE,
-    BY_SECRET,
-    StoredToken,
-    TokenEntry,
-)
-from registry.catalog.tokens.store import UNMARKED_ALLOWED, StoredTokens
 from registry.diagnosis.refused_tokens import FormerToken
 from registry.http.access.accounts import KUBERNETES, Account, AccountIndex
 from registry.http.access.entries import certificate_name, grant_for
 from registry.http.access.grants import Grant
 from registry.http.access.token_file import Tokens
 from registry.replication.context import ReplicaContext
+from registry.state.catalog.machine import Listener
+from registry.state.catalog.tokens.entries import (
+    BY_CERTIFICATE,
+    BY_SECRET,
+    StoredToken,
+    TokenEntry,
+)
+from registry.state.catalog.tokens.store import UNMARKED_ALLOWED, StoredTokens
 
 # The wall clock may be set, so an expiry is polled for.
 CHECK_EVERY_S = 0.2

@@ -6,8 +6,6 @@ from collections.abc import Container, Iterator
 
 from msgspec.structs import replace
 
-from registry.catalog.limits import NAME_PATTERN
-from registry.catalog.tokens.entries import TokenEntry
 from registry.http.access import accounts, key_patterns
 from registry.http.access.accounts import Account
 from registry.http.access.grants import (
@@ -18,8 +16,10 @@ from registry.http.access.grants import (
     RateLimit,
     Right,
 )
-from registry.locks.state.limits import ELECTION_PREFIX
-from registry.names.remote_names import (
+from registry.state.catalog.limits import NAME_PATTERN
+from registry.state.catalog.tokens.entries import TokenEntry
+from registry.state.locks.limits import ELECTION_PREFIX
+from registry.support.names.remote_names import (
     DATACENTER_PATTERN,
     DATACENTER_RULE,
     is_remote,

@@ -4,9 +4,9 @@ import ipaddress
 import re
 from collections.abc import Mapping
 
-from registry.catalog.limits import MAX_HOST_LENGTH
 from registry.model import PROBE_HEADER
-from registry.names.addresses import canonical_host, split_host_port
+from registry.state.catalog.limits import MAX_HOST_LENGTH
+from registry.support.names.addresses import canonical_host, split_host_port
 
 # A proxy or a health check adds these headers. A proxy may run on this machine while
 # its clients do not.

@@ -16,7 +16,6 @@ from copy import copy
 from itertools import islice
 from typing import NoReturn
 
-from registry.catalog.tokens.entries import BY_SECRET, id_of
 from registry.diagnosis.refused_tokens import FormerToken
 from registry.errors import (
     KeysMissing,
@@ -41,8 +40,9 @@ from registry.http.access.key_patterns import covering
 from registry.http.access.logins import Logins, is_signed
 from registry.http.access.token_file import MAX_HOLDERS, Tokens, digest_of
 from registry.http.request import ConnectionPeer
-from registry.parsing.text_files import toml_texts
 from registry.replication.context import ReplicaContext
+from registry.state.catalog.tokens.entries import BY_SECRET, id_of
+from registry.support.parsing.text_files import toml_texts
 
 LOCAL = Grant("this machine", {}, is_admin=True)
 MAX_TOKEN_CHARS = 4_096

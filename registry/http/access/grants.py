@@ -5,8 +5,8 @@ from dataclasses import dataclass
 from enum import StrEnum
 
 from registry.model import MARK
-from registry.names.prefix_patterns import matches, matches_tree
-from registry.names.remote_names import datacenter_of, is_remote, plain_name
+from registry.support.names.prefix_patterns import matches, matches_tree
+from registry.support.names.remote_names import datacenter_of, is_remote, plain_name
 
 # In a token's entry: all services. In a request: something about all of them.
 EVERY = "*"

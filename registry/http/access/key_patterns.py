@@ -8,8 +8,8 @@ import re
 from collections.abc import Iterator, Sequence
 
 from registry.http.access.grants import EVERY, Right
-from registry.keys.state.limits import MAX_KEY_BYTES
-from registry.names.prefix_patterns import matches_tree
+from registry.state.keys.limits import MAX_KEY_BYTES
+from registry.support.names.prefix_patterns import matches_tree
 
 _PLACEHOLDER = re.compile(r"\{(name|namespace)\}")
 # {namespace} comes first, and is followed by a character that no namespace contains.

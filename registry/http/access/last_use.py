@@ -8,14 +8,14 @@ import asyncio
 from contextlib import suppress
 from itertools import islice
 
-from registry.catalog.commands import NoteTokenUse
-from registry.catalog.limits import MAX_TOKENS
-from registry.catalog.tokens.expiry import HOUR_MS
-from registry.catalog.tokens.store import USES_PER_TOKEN
 from registry.errors import RegistryError
 from registry.http.access.gate import Gate
 from registry.ports import Consensus
 from registry.replication.context import DEADLINE_S, ReplicaContext
+from registry.state.catalog.commands import NoteTokenUse
+from registry.state.catalog.limits import MAX_TOKENS
+from registry.state.catalog.tokens.expiry import HOUR_MS
+from registry.state.catalog.tokens.store import USES_PER_TOKEN
 
 EACH_S = 2.0
 # Uses within this time share a command, which has the time of the last one.

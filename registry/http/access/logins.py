@@ -16,12 +16,12 @@ from typing import Annotated, Any, NamedTuple
 import jwt
 import msgspec
 
-from registry.budgets.cache import Cache
 from registry.diagnosis.refused_tokens import FormerToken
 from registry.errors import KeysMissing, UnknownToken
 from registry.http.access.accounts import KUBERNETES, Account, Issuer, KeySource, joined
 from registry.http.access.grants import Grant, Right
 from registry.http.access.token_file import Tokens, digest_of
+from registry.limits.budgets.cache import Cache
 
 RSA_ALGORITHMS = ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512")
 ALGORITHMS = (*RSA_ALGORITHMS, "ES256", "ES384", "ES512", "EdDSA")

@@ -23,8 +23,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from aiohttp import web
 
-from registry.names.addresses import canonical_host, is_loopback
-from registry.wording.visible import visible
+from registry.support.names.addresses import canonical_host, is_loopback
+from registry.support.wording.visible import visible
 
 if TYPE_CHECKING:  # It would load the catalog into the proxy.
     from registry.http.request import Request

@@ -41,7 +41,6 @@ from typing import TypeVar
 
 import msgspec
 
-from registry.catalog.tokens.entries import TokenEntry
 from registry.http.access.accounts import (
     KUBERNETES,
     Account,
@@ -59,10 +58,11 @@ from registry.http.access.entries import (
 )
 from registry.http.access.entries import mistakes as mistakes_of
 from registry.http.access.grants import PER_KEY, PER_NAME, Grant, Right
-from registry.parsing.spelling import Names
-from registry.parsing.streams import read_at_most
-from registry.parsing.text_files import decode, parse_toml, toml_texts
-from registry.wording.redaction import HIDDEN, redact
+from registry.state.catalog.tokens.entries import TokenEntry
+from registry.support.parsing.spelling import Names
+from registry.support.parsing.streams import read_at_most
+from registry.support.parsing.text_files import decode, parse_toml, toml_texts
+from registry.support.wording.redaction import HIDDEN, redact
 
 MAX_HOLDERS = 10_000
 MAX_ISSUERS = 32

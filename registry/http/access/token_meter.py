@@ -5,12 +5,12 @@ A pass over all tokens is too slow for a scrape, so it runs in the background.
 
 import asyncio
 
-from registry.catalog.machine import Listener
-from registry.catalog.tokens.entries import StoredToken, TokenEntry
-from registry.catalog.tokens.expiry import expiring
-from registry.catalog.tokens.store import RESTORED, SAVED_MS
 from registry.http.access.gate import Gate
 from registry.replication.context import ReplicaContext
+from registry.state.catalog.machine import Listener
+from registry.state.catalog.tokens.entries import StoredToken, TokenEntry
+from registry.state.catalog.tokens.expiry import expiring
+from registry.state.catalog.tokens.store import RESTORED, SAVED_MS
 from registry.wire.cluster import ExpiringToken, TokenUsage
 from registry.wire.times import time_of
 

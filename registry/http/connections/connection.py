@@ -19,14 +19,14 @@ from aiohttp.abc import AbstractAccessLogger
 from aiohttp.http_exceptions import LineTooLong
 
 from registry.errors import HeadTooLarge, RegistryError
+from registry.health.leases.batch_delay import Pace
 from registry.http.answers import NODE_HEADER, UNMATCHED
 from registry.http.connections import sockets
 from registry.http.connections.half_close import DiscardingTransport
 from registry.http.connections.limits import Connection
 from registry.http.connections.sockets import LINGER_S
 from registry.http.problems import from_status, problem_response, unexpected
-from registry.leases.batch_delay import Pace
-from registry.private_apis.request_handler import RequestHandler
+from registry.support.private_apis.request_handler import RequestHandler
 from registry.telemetry.counters import Counters
 
 MAX_LINE_BYTES = 8 * 1024

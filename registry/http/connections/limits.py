@@ -15,9 +15,9 @@ from weakref import WeakSet
 
 import structlog
 
-from registry.budgets.holdings import Holdings
 from registry.http.connections import sockets
 from registry.http.connections.half_close import allow_half_close
+from registry.limits.budgets.holdings import Holdings
 from registry.telemetry.counters import Counters
 
 # A connection is checked this many times within the time for which it may be stuck.

@@ -13,10 +13,10 @@ import asyncio
 from collections.abc import Callable
 from typing import cast
 
-from registry.budgets.holdings import Holdings
 from registry.http.connections.limits import Closable
 from registry.http.connections.turn_queue import TurnQueue
-from registry.private_apis.tls import release_pages
+from registry.limits.budgets.holdings import Holdings
+from registry.support.private_apis.tls import release_pages
 
 # After so many bytes reading pauses: a ClientHello is much smaller.
 MAX_HELLO_BYTES = 64 * 1024

@@ -18,7 +18,6 @@ from time import perf_counter, time
 
 import msgspec
 
-from registry.budgets.cache import Cache
 from registry.http.access.gate import LOCAL
 from registry.http.access.grants import Grant, RateLimit
 from registry.http.answers import (
@@ -34,6 +33,7 @@ from registry.http.context import ServerContext
 from registry.http.fast.encoding import Encoder, lines_of
 from registry.http.fast.routes import FastRoute
 from registry.http.request import Asked, Head, Sent, seen_in
+from registry.limits.budgets.cache import Cache
 
 # How often to check whether the period has ended, and also when that can be foreseen.
 # The view of the cluster is costly. Only the answers that check are timed.

@@ -45,7 +45,7 @@ from registry.http.request import (
     url_of,
 )
 from registry.http.warnings import NOTED
-from registry.private_apis.jobs import Job, Jobs
+from registry.support.private_apis.jobs import Job, Jobs
 
 # Cached answers in a turn: about 10 ms. The following costs are counted in those.
 SHARE = Share(512, 1, inf)

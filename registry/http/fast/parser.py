@@ -12,13 +12,13 @@ from typing import Any
 import httptools
 from multidict import CIMultiDict, CIMultiDictProxy
 
-from registry.budgets.memory_budget import CACHES, Evictable
 from registry.http.access.forwarded import FORWARDED
 from registry.http.access.pages import may_be_browser
 from registry.http.callers import origin_in, said_in
 from registry.http.problems import MAX_BODY_BYTES
 from registry.http.request import Head, Sent
-from registry.names.member_list import MEMBERS_HEADER
+from registry.limits.budgets.memory_budget import CACHES, Evictable
+from registry.support.names.member_list import MEMBERS_HEADER
 
 # These stay below aiohttp's limits for one line, and for the number of headers.
 MAX_HEAD_BYTES = 8 * 1024 - 2

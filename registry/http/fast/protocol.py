@@ -63,6 +63,7 @@ from functools import cached_property, partial
 from math import inf
 from typing import cast
 
+from registry.health.leases.batch_delay import Pace
 from registry.http.access.certificates import caller_at
 from registry.http.connections import sockets
 from registry.http.connections.connection import (
@@ -76,7 +77,6 @@ from registry.http.fast import encoding
 from registry.http.fast.fast_path import END_COSTS, HANDLER_COSTS, SENT_BYTES, FastPath
 from registry.http.fast.parser import Borders
 from registry.http.request import ConnectionPeer, Sent
-from registry.leases.batch_delay import Pace
 
 # Reading pauses once this many bytes wait for their turn.
 MAX_HELD_BYTES = 64 * 1024

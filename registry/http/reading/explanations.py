@@ -13,9 +13,9 @@ from urllib.parse import parse_qsl
 import orjson
 
 from registry.errors import InvalidJson
-from registry.fields import Kind, Reading, remark, text
 from registry.http.reading.json_body import MAX_FORM_FIELDS, Fields
 from registry.http.warnings import Warn
+from registry.wire.fields import Kind, Reading, remark, text
 
 _FORM = re.compile(r"\w+=")
 _GAP = " ... "

@@ -8,8 +8,8 @@ import ipaddress
 import re
 from urllib.parse import urlsplit
 
-from registry.catalog import limits
-from registry.names.addresses import canonical_host
+from registry.state.catalog import limits
+from registry.support.names.addresses import canonical_host
 
 HOST_RULE = (
     f"must be a name of at most {limits.MAX_HOST_LENGTH} characters (labels of 1 to 63 "

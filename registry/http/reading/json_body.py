@@ -13,8 +13,8 @@ from urllib.parse import parse_qsl
 import orjson
 
 from registry.errors import InvalidJson
-from registry.fields import kind_of
-from registry.parsing import text_files
+from registry.support.parsing import text_files
+from registry.wire.fields import kind_of
 
 Fields = dict[str, object]
 

@@ -4,10 +4,10 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from registry.errors import InvalidField
-from registry.fields import Table, other_words
 from registry.http.reading.json_body import Fields
 from registry.http.warnings import Warn, ignore
-from registry.parsing.spelling import MAX_SEARCHED, Names
+from registry.support.parsing.spelling import MAX_SEARCHED, Names
+from registry.wire.fields import Table, other_words
 
 Parsed = TypeVar("Parsed")
 

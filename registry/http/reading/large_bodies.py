@@ -10,9 +10,9 @@ from collections.abc import Callable
 
 from aiohttp import web
 
-from registry.budgets.holdings import Holdings
 from registry.errors import BodyTooLarge, Overloaded
 from registry.http.problems import MAX_BODY_BYTES
+from registry.limits.budgets.holdings import Holdings
 
 MAX_HELD_BYTES = 32 * 1024 * 1024
 

@@ -9,13 +9,13 @@ from collections.abc import Awaitable, Callable
 from aiohttp import ClientError, web
 
 from registry.errors import BodyTimeout, EncodedBody, InvalidJson, MalformedRequest
-from registry.fields import STRING, Field
 from registry.http.problems import body_too_large
 from registry.http.reading.json_body import parse_json
 from registry.http.reading.known_fields import KnownFields
 from registry.http.request import Request
 from registry.http.warnings import ignore
-from registry.locks.state.limits import elected_service
+from registry.state.locks.limits import elected_service
+from registry.wire.fields import STRING, Field
 
 # Where a request keeps its body, for the log of refusals.
 BODY = web.RequestKey("body", bytes)

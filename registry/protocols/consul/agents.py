@@ -7,11 +7,11 @@ should get the same name from every replica.
 
 from urllib.parse import urlsplit
 
-from registry.catalog.indexes import host_value
 from registry.ports import MemberView
 from registry.protocols.consul.writing.ids import Client
 from registry.protocols.consul.writing.origin import own_machine
 from registry.protocols.frontend import Context
+from registry.state.catalog.indexes import host_value
 
 
 def node_of(client: Client, context: Context) -> str:

@@ -8,7 +8,7 @@ the default.
 import orjson
 
 from registry.model import InstanceDescription, Registration
-from registry.names.addresses import canonical_host
+from registry.support.names.addresses import canonical_host
 
 # The id as the client knows it, if it differs from ours.
 ID = "consul.id"

@@ -6,7 +6,6 @@ from dataclasses import replace
 import orjson
 from aiohttp import web
 
-from registry.catalog.views import Catalog
 from registry.errors import (
     InvalidField,
     MethodNotAllowed,
@@ -27,6 +26,7 @@ from registry.http.request import Request
 from registry.ports import ClusterView
 from registry.protocols.plain_errors import plain_error, shown
 from registry.replication.readiness import is_leader_silent
+from registry.state.catalog.views import Catalog
 
 PREFIX = "/v1/"
 TOKEN_HEADER = "X-Consul-Token"

@@ -7,14 +7,14 @@ machine, and its name is the client's address.
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any
 
-from registry.catalog.commands import Key
-from registry.catalog.indexes import host_value
-from registry.catalog.views import Catalog
+from registry.discovery.machines.records import is_maintenance
 from registry.discovery.reads import as_text
-from registry.machines.records import is_maintenance
 from registry.model import Registration
-from registry.names import prefix_patterns
 from registry.protocols.consul import annotations
+from registry.state.catalog.commands import Key
+from registry.state.catalog.indexes import host_value
+from registry.state.catalog.views import Catalog
+from registry.support.names import prefix_patterns
 
 # The id of the check that shows the maintenance of a node.
 MAINTENANCE = "_node_maintenance"

@@ -13,12 +13,12 @@ from collections.abc import Callable, Iterator
 
 from msgspec.structs import replace
 
-from registry.catalog.views import Catalog
 from registry.errors import RemoteInstance
 from registry.model import Registration
-from registry.names.remote_names import is_remote, plain_name
 from registry.protocols.consul import annotations, nodes
 from registry.protocols.plain_errors import shown
+from registry.state.catalog.views import Catalog
+from registry.support.names.remote_names import is_remote, plain_name
 
 
 def as_seen(registration: Registration) -> Registration:

@@ -2,9 +2,9 @@
 
 from collections.abc import Callable
 
-from registry.callers.lookups import DNS, Lookups, with_tags
 from registry.protocols.dns.listings import TYPES
 from registry.protocols.dns.zone import Lack, Zone
+from registry.routing.callers.lookups import DNS, Lookups, with_tags
 
 # All protocols share the room for look-ups. A flood of invented names gets a tenth.
 MAX_UNKNOWN_PER_S = 1_000

@@ -3,7 +3,7 @@
 from sys import getsizeof
 from typing import Generic, TypeVar
 
-from registry.budgets.cache import Cache
+from registry.limits.budgets.cache import Cache
 
 MAX_NAMES_BYTES = 32 * 1024**2
 # What an entry takes beside its texts, and what each of its sources adds.

@@ -8,12 +8,12 @@ from random import randrange
 from sys import getsizeof
 from typing import NamedTuple
 
-from registry.budgets.cache import Cache
-from registry.catalog.instances.name_claims import SPELLING, barred_by
-from registry.catalog.views import Catalog
+from registry.limits.budgets.cache import Cache
 from registry.model import Instance, Registration
 from registry.protocols.dns.records import AAAA, ANY, SRV, A, RecordSet, Renderer
 from registry.protocols.host_addresses import Addresses, HostAddresses, packed_address
+from registry.state.catalog.instances.name_claims import SPELLING, barred_by
+from registry.state.catalog.views import Catalog
 
 MAX_RECORDS_BYTES = 64 * 1024**2
 MAX_TAGS_BYTES = 16 * 1024**2

@@ -12,18 +12,18 @@ from urllib.parse import urlsplit
 
 import orjson
 
-from registry.budgets.pacer import Pacer
-from registry.catalog.commands import InstanceKey
-from registry.catalog.indexes import host_value
-from registry.catalog.records import instance_key
-from registry.catalog.views import Catalog
 from registry.http.access.grants import EVERY
+from registry.limits.budgets.pacer import Pacer
 from registry.model import Registration
-from registry.names.remote_names import is_remote, link_name
 from registry.ports import MemberView
 from registry.protocols.catalog_scan import CatalogScan
 from registry.protocols.dns.dotted_names import DottedNames
 from registry.protocols.host_addresses import HostAddresses, packed_address
+from registry.state.catalog.commands import InstanceKey
+from registry.state.catalog.indexes import host_value
+from registry.state.catalog.records import instance_key
+from registry.state.catalog.views import Catalog
+from registry.support.names.remote_names import is_remote, link_name
 
 # Annotations that Consul's API writes. They are stored in the log, and never change.
 _NODE = "consul.node"

@@ -12,13 +12,13 @@ import asyncio
 from collections import OrderedDict
 from collections.abc import Callable
 
-from registry.budgets.pacer import Pacer
 from registry.health.probes.resolver import MAX_ADDRESSES
-from registry.names.remote_names import datacenter_of, plain_name
+from registry.limits.budgets.pacer import Pacer
 from registry.protocols.dns.listings import MAX_FOLLOWED
 from registry.protocols.dns.node_names import dns_name
 from registry.protocols.dns.zone import Zone
 from registry.protocols.host_addresses import HostAddresses, packed_address
+from registry.support.names.remote_names import datacenter_of, plain_name
 
 NOT_IN_CATALOG = "it leads to no address in the catalog"
 _POLL_S = 0.05

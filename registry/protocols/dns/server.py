@@ -4,8 +4,6 @@ import asyncio
 import socket
 from contextlib import ExitStack
 
-from registry.catalog.commands import InstanceKey, Key
-from registry.catalog.machine import Listener
 from registry.config.settings import Address
 from registry.protocols import listening
 from registry.protocols.dns.caller_notes import CallerNotes
@@ -19,6 +17,8 @@ from registry.protocols.dns.tcp import TcpServer
 from registry.protocols.dns.udp import UdpServer
 from registry.protocols.dns.zone import Zone
 from registry.protocols.frontend import Context
+from registry.state.catalog.commands import InstanceKey, Key
+from registry.state.catalog.machine import Listener
 
 _BACKLOG = 512
 MEMBERS_EACH_S = 1.0

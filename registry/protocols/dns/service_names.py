@@ -3,14 +3,14 @@
 from collections.abc import Callable, Iterator, Sequence
 from string import ascii_lowercase, digits
 
-from registry.budgets.pacer import Pacer
-from registry.catalog.instances.name_claims import is_claimed, possible_rivals
-from registry.catalog.views import Catalog
+from registry.limits.budgets.pacer import Pacer
 from registry.model import MARK
-from registry.names.remote_names import is_remote
 from registry.protocols.catalog_scan import CatalogScan
 from registry.protocols.dns.dotted_names import DottedNames
 from registry.protocols.spellings import Spellings, vanished_as
+from registry.state.catalog.instances.name_claims import is_claimed, possible_rivals
+from registry.state.catalog.views import Catalog
+from registry.support.names.remote_names import is_remote
 
 # A search for similar names takes up to a millisecond or two.
 MAX_SEARCHES_PER_S = 20

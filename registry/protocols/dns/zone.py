@@ -22,10 +22,6 @@ from functools import lru_cache
 from ipaddress import ip_address
 from typing import NamedTuple
 
-from registry.catalog.indexes import host_value
-from registry.catalog.instances.name_claims import SPELLING, WHOLE
-from registry.fields import NAME
-from registry.names.remote_names import UNNAMED, datacenter_of, link_name, plain_name
 from registry.protocols.dns import listings, scopes
 from registry.protocols.dns.known_names import KnownNames
 from registry.protocols.dns.listings import Listings, NamedInstances, Names
@@ -43,6 +39,15 @@ from registry.protocols.dns.records import (
     Renderer,
 )
 from registry.protocols.dns.service_names import ServiceNames
+from registry.state.catalog.indexes import host_value
+from registry.state.catalog.instances.name_claims import SPELLING, WHOLE
+from registry.support.names.remote_names import (
+    UNNAMED,
+    datacenter_of,
+    link_name,
+    plain_name,
+)
+from registry.wire.fields import NAME
 
 SERVICES_LABEL = "service"
 NODES_LABEL = "node"

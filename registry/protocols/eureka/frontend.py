@@ -1,11 +1,11 @@
 """Wires the parts of Eureka's HTTP API."""
 
+from registry.discovery.registration.short_ids import Derivation
 from registry.http.mounts import Mount
 from registry.protocols.eureka import conventions, stored
 from registry.protocols.eureka.reading.paths import Reads
 from registry.protocols.eureka.writing.endpoints import Writes
 from registry.protocols.frontend import Context, Frontend
-from registry.registration.short_ids import Derivation
 
 
 class EurekaFrontend(Frontend):

@@ -10,9 +10,6 @@ import re
 
 import msgspec
 
-from registry.catalog import limits
-from registry.catalog.instances import name_claims
-from registry.fields import NAME, SERVICE_ID
 from registry.http.reading.hosts import is_host
 from registry.model import (
     Drain,
@@ -21,11 +18,14 @@ from registry.model import (
     ServiceId,
     ServiceName,
 )
-from registry.names.addresses import canonical_host, is_loopback, is_wildcard
 from registry.protocols.registrations.eureka_original import (
     EurekaStatus as EurekaStatus,
 )
 from registry.protocols.registrations.eureka_original import Original as Original
+from registry.state.catalog import limits
+from registry.state.catalog.instances import name_claims
+from registry.support.names.addresses import canonical_host, is_loopback, is_wildcard
+from registry.wire.fields import NAME, SERVICE_ID
 
 # The catalog reads the application and the VIP addresses in it.
 ANNOTATION = name_claims.EUREKA

@@ -16,8 +16,18 @@ from typing import Any
 
 import msgspec
 
-from registry.catalog import limits
-from registry.fields import (
+from registry.discovery.registration.registrar import DEFAULT_KIND
+from registry.http.reading.hosts import HOST_RULE, is_endpoint, is_host
+from registry.http.reading.json_body import Fields
+from registry.http.reading.known_fields import MAX_SHOWN_CHARS
+from registry.http.warnings import Warn
+from registry.model import REPORTED_KIND, NamedCheck
+from registry.protocols.registrations import checks
+from registry.state.catalog import limits
+from registry.support.names.addresses import host_port
+from registry.support.parsing import scalars
+from registry.support.parsing.spelling import Names
+from registry.wire.fields import (
     FLAG,
     STRING,
     Field,
@@ -38,16 +48,6 @@ from registry.fields import (
     tested,
     text,
 )
-from registry.http.reading.hosts import HOST_RULE, is_endpoint, is_host
-from registry.http.reading.json_body import Fields
-from registry.http.reading.known_fields import MAX_SHOWN_CHARS
-from registry.http.warnings import Warn
-from registry.model import REPORTED_KIND, NamedCheck
-from registry.names.addresses import host_port
-from registry.parsing import scalars
-from registry.parsing.spelling import Names
-from registry.protocols.registrations import checks
-from registry.registration.registrar import DEFAULT_KIND
 
 MAX_TEXT_LENGTH = 512
 MAX_HEADERS = 64

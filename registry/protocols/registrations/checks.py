@@ -13,9 +13,24 @@ from urllib.parse import urlsplit
 import msgspec
 import orjson
 
-from registry.catalog import limits
+from registry.discovery.registration.registrar import DEFAULT_KIND
 from registry.errors import InvalidField
-from registry.fields import (
+from registry.http.reading.hosts import ENDPOINT_RULE, is_endpoint
+from registry.http.reading.json_body import Fields
+from registry.http.reading.known_fields import KnownFields, parse_leniently
+from registry.http.warnings import Warn
+from registry.model import Check, OtherProbe
+from registry.state.catalog import limits
+from registry.support.names.addresses import (
+    canonical_host,
+    host_port,
+    is_loopback,
+    is_wildcard,
+)
+from registry.support.parsing.check_settings import INTERVAL_S, TIMEOUT_S
+from registry.support.parsing.spelling import Names
+from registry.support.wording.redaction import redact_url
+from registry.wire.fields import (
     FLAG,
     Field,
     Kind,
@@ -31,16 +46,6 @@ from registry.fields import (
     seconds,
     text,
 )
-from registry.http.reading.hosts import ENDPOINT_RULE, is_endpoint
-from registry.http.reading.json_body import Fields
-from registry.http.reading.known_fields import KnownFields, parse_leniently
-from registry.http.warnings import Warn
-from registry.model import Check, OtherProbe
-from registry.names.addresses import canonical_host, host_port, is_loopback, is_wildcard
-from registry.parsing.check_settings import INTERVAL_S, TIMEOUT_S
-from registry.parsing.spelling import Names
-from registry.registration.registrar import DEFAULT_KIND
-from registry.wording.redaction import redact_url
 
 # Bounds of the fields.
 MAX_KIND_LENGTH = 32

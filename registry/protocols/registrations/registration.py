@@ -12,10 +12,32 @@ from urllib.parse import urlsplit
 import msgspec
 import orjson
 
-from registry.catalog import commands, limits
-from registry.catalog.rules import SchemaRules, rules_of
+from registry.discovery.registration.registrar import DEFAULT_KIND, RegistrationDefaults
 from registry.errors import InvalidField
-from registry.fields import (
+from registry.health.leases.check_plan import LENIENT_PROBES_PER_TTL, plans_of
+from registry.http.reading.hosts import ENDPOINT_RULE, HOST_RULE, is_endpoint, is_host
+from registry.http.reading.json_body import Fields, json_object
+from registry.http.reading.known_fields import KnownFields
+from registry.http.warnings import Warn, ignore
+from registry.model import (
+    Check,
+    CheckState,
+    MetadataValue,
+    NamedCheck,
+    Registration,
+    RegistrationRequest,
+    ServiceId,
+    Status,
+    description_of,
+)
+from registry.protocols.registrations import check_list, checks
+from registry.protocols.registrations.typical_registration import typical
+from registry.state.catalog import commands, limits
+from registry.state.catalog.rules import SchemaRules, rules_of
+from registry.support.names.addresses import canonical_host, is_loopback, is_wildcard
+from registry.support.names.labels import PLAIN_NAMES, ZONE
+from registry.support.names.leader_tag import LEADER
+from registry.wire.fields import (
     FLAG,
     HEALTHY_WORDS,
     NAME,
@@ -40,28 +62,6 @@ from registry.fields import (
     text,
     unfilled,
 )
-from registry.http.reading.hosts import ENDPOINT_RULE, HOST_RULE, is_endpoint, is_host
-from registry.http.reading.json_body import Fields, json_object
-from registry.http.reading.known_fields import KnownFields
-from registry.http.warnings import Warn, ignore
-from registry.leases.check_plan import LENIENT_PROBES_PER_TTL, plans_of
-from registry.model import (
-    Check,
-    CheckState,
-    MetadataValue,
-    NamedCheck,
-    Registration,
-    RegistrationRequest,
-    ServiceId,
-    Status,
-    description_of,
-)
-from registry.names.addresses import canonical_host, is_loopback, is_wildcard
-from registry.names.labels import PLAIN_NAMES, ZONE
-from registry.names.leader_tag import LEADER
-from registry.protocols.registrations import check_list, checks
-from registry.protocols.registrations.typical_registration import typical
-from registry.registration.registrar import DEFAULT_KIND, RegistrationDefaults
 
 # The statuses that a registration may begin with.
 INITIAL = {status.value: status for status in (Status.HEALTHY, Status.STARTING)}

@@ -11,12 +11,12 @@ import msgspec
 import orjson
 from msgspec.structs import replace
 
-from registry.catalog import limits
-from registry.catalog.instances.name_claims import EUREKA, SPELLING
-from registry.fields import invalid
 from registry.model import CheckState, Instance
 from registry.protocols.registrations.eureka_original import Original
-from registry.wording.redaction import redact_url
+from registry.state.catalog import limits
+from registry.state.catalog.instances.name_claims import EUREKA, SPELLING
+from registry.support.wording.redaction import redact_url
+from registry.wire.fields import invalid
 
 # The text that stands for a secret in a URL can be longer than the secret.
 MAX_BYTES = 2 * limits.MAX_ANNOTATIONS_BYTES

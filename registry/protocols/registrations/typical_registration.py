@@ -17,10 +17,10 @@ from typing import Annotated, Any, Protocol
 
 import msgspec
 
-from registry.catalog import limits
-from registry.fields import NAME, SERVICE_ID, Schema, Table
 from registry.http.reading.hosts import is_endpoint, is_host
 from registry.model import RegistrationRequest
+from registry.state.catalog import limits
+from registry.wire.fields import NAME, SERVICE_ID, Schema, Table
 
 # A fraction may become longer when it is written again, up to this.
 _MAX_NUMBER_CHARS = 24

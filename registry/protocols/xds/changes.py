@@ -7,17 +7,17 @@ services of its failover. Those of other datacenters, and stand-ins, count like 
 import asyncio
 from collections.abc import Callable, Hashable, Sequence
 
-from registry.catalog.commands import Key
-from registry.catalog.instances.name_claims import PORT
-from registry.catalog.machine import Listener
-from registry.catalog.records import PolicyRecord
-from registry.catalog.views import Catalog
 from registry.http.access.grants import EVERY
 from registry.model import ServiceName
 from registry.protocols.catalog_scan import CatalogScan
 from registry.protocols.frontend import Context
 from registry.protocols.spellings import Spellings
 from registry.protocols.xds.former_policies import FormerPolicies
+from registry.state.catalog.commands import Key
+from registry.state.catalog.instances.name_claims import PORT
+from registry.state.catalog.machine import Listener
+from registry.state.catalog.records import PolicyRecord
+from registry.state.catalog.views import Catalog
 
 OnChange = Callable[[set[str] | None], None]
 

@@ -6,16 +6,7 @@ A48 (least request), A50 (outlier detection) and A52 (lists of balancing policie
 
 from collections.abc import Set
 
-from registry.catalog.policies.policy import (
-    Balancing,
-    BreakerMode,
-    BreakerSettings,
-    Policy,
-    WindowType,
-    ZoneUse,
-)
 from registry.config.settings import LoadBalancingConfig
-from registry.names.addresses import AppProtocol
 from registry.protocols.xds.resources import (
     Client,
     ClientContext,
@@ -29,6 +20,15 @@ from registry.protocols.xds.subsets import WEBSOCKET, by_position, share_in_poli
 from registry.selection.outliers import compares
 from registry.selection.retries import NO_ANSWER, retry_rules
 from registry.selection.routes import is_releasing
+from registry.state.catalog.policies.policy import (
+    Balancing,
+    BreakerMode,
+    BreakerSettings,
+    Policy,
+    WindowType,
+    ZoneUse,
+)
+from registry.support.names.addresses import AppProtocol
 
 # How an Envoy that got a cluster over REST asks for its endpoints.
 REST_REFRESH_MS, REST_TIMEOUT_MS = 50, 30_000

@@ -13,8 +13,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from registry.budgets.pacer import Lane
-from registry.catalog.views import Catalog
+from registry.limits.budgets.pacer import Lane
 from registry.model import Instance
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.xds.clusters import may_retry_at_canary
@@ -31,6 +30,7 @@ from registry.protocols.xds.subsets import service_in, share_in_name, share_in_p
 from registry.protocols.xds.tls import require_tls, tls_host
 from registry.selection.destinations import Callee, CallKind, Destination, Group, Rank
 from registry.selection.lookups import destinations_in
+from registry.state.catalog.views import Catalog
 
 # The sum of a priority's weights if they must be scaled. It fits a signed integer.
 _WEIGHT_SUM = 10**9

@@ -10,11 +10,11 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from itertools import islice
 
-from registry.catalog.event_log import CatalogEvent
-from registry.catalog.machine import Listener
-from registry.catalog.policies.policy import DEFAULT, Policy
 from registry.model import ServiceName
 from registry.protocols.frontend import Context
+from registry.state.catalog.event_log import CatalogEvent
+from registry.state.catalog.machine import Listener
+from registry.state.catalog.policies.policy import DEFAULT, Policy
 
 # For so long, the clusters of former routes stay and keep their endpoints.
 RECENT_S = 5.0

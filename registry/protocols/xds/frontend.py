@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 import structlog
 
-from registry.catalog.limits import with_reserve
 from registry.config.settings import Config
 from registry.http.connections.open_files import for_xds, read_limit
 from registry.http.mounts import Mount
@@ -15,7 +14,8 @@ from registry.protocols.frontend import CannotListen, Context, Frontend
 from registry.protocols.xds.rejections import Rejections
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.rest import RestDiscovery
-from registry.wording.extras import install_advice
+from registry.state.catalog.limits import with_reserve
+from registry.support.wording.extras import install_advice
 
 if TYPE_CHECKING:
     from registry.protocols.xds.grpc.discovery import GrpcDiscovery

@@ -6,8 +6,8 @@ instances that have ended, and leaves out the endpoints that a user has written.
 """
 
 from registry.model import Registration
-from registry.names.addresses import host_port
 from registry.protocols.xds.resources import Document, extension
+from registry.support.names.addresses import host_port
 
 # Its value is the key of ``consistent_hash``.
 KEY_HEADER = "x-registry-key"

@@ -4,9 +4,9 @@ from time import monotonic
 
 import structlog
 
-from registry.bounded_map import BoundedMap
 from registry.protocols.xds.resources import ResourceType
-from registry.wording.visible import visible
+from registry.support.bounded_map import BoundedMap
+from registry.support.wording.visible import visible
 
 MAX_REASON_CHARS = 1_000
 MAX_NAME_CHARS = 200

@@ -13,12 +13,8 @@ from dataclasses import dataclass, replace
 from hashlib import sha256
 from itertools import chain, count
 
-from registry.budgets.cache import Cache
-from registry.catalog.instances.name_claims import PORT
-from registry.catalog.outages.callers import EVERYTHING
-from registry.catalog.policies.policy import Policy
 from registry.http.access.grants import EVERY
-from registry.names.remote_names import is_remote
+from registry.limits.budgets.cache import Cache
 from registry.protocols.frontend import Context
 from registry.protocols.schemes import app_protocol_of
 from registry.protocols.spellings import absent
@@ -44,6 +40,10 @@ from registry.protocols.xds.subsets import (
     service_in,
     subset_clusters,
 )
+from registry.state.catalog.instances.name_claims import PORT
+from registry.state.catalog.outages.callers import EVERYTHING
+from registry.state.catalog.policies.policy import Policy
+from registry.support.names.remote_names import is_remote
 
 # Beyond this size, the resources that were not read for longest are dropped, and built
 # again when they are needed.

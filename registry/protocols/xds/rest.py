@@ -14,9 +14,6 @@ from functools import partial
 
 from aiohttp import web
 
-from registry.bounded_map import BoundedMap
-from registry.callers.lookups import READ, WATCH
-from registry.catalog.outages.callers import EVERYTHING
 from registry.discovery.watch import LATE_WAIT_S
 from registry.errors import NoLeader, NotFound, RegistryError
 from registry.http.access.grants import EVERY, Right
@@ -38,6 +35,9 @@ from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import ResourceType
 from registry.protocols.xds.rest_answers import Answers, Question, RestResponse, wake
 from registry.protocols.xds.rest_requests import DiscoveryRequest
+from registry.routing.callers.lookups import READ, WATCH
+from registry.state.catalog.outages.callers import EVERYTHING
+from registry.support.bounded_map import BoundedMap
 
 SENT_UNTIL_REJECTED = 3
 # The subscriptions to remember. The one that has had no answer for longest goes first.

@@ -9,8 +9,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 
-from registry.budgets.cache import Cache
 from registry.http.access.grants import EVERY, Grant, Right
+from registry.limits.budgets.cache import Cache
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import (
     END,

@@ -8,7 +8,6 @@ from typing import Any
 
 import msgspec
 
-from registry.catalog import limits
 from registry.errors import InvalidField, InvalidJson
 from registry.protocols.xds.resources import (
     REMOTE_SERVICES_KEY,
@@ -18,6 +17,7 @@ from registry.protocols.xds.resources import (
     ResourceType,
 )
 from registry.protocols.xds.subsets import MAX_CLUSTER_CHARS
+from registry.state.catalog import limits
 
 MAX_NAMES = 2_000
 MAX_NAME_CHARS = 256

@@ -3,13 +3,6 @@
 gRPC gets only what it knows: gRFC A28 (matches, splits), A42 (hashing), A44 (retries).
 """
 
-from registry.catalog.policies.policy import (
-    DEFAULT,
-    Policy,
-    Retry,
-    Route,
-    attribute_name,
-)
 from registry.protocols.xds.clusters import ADS
 from registry.protocols.xds.log_config import KEY_HEADER, ROUTE_PREFIX, SPLIT_HEADER
 from registry.protocols.xds.resources import (
@@ -29,6 +22,13 @@ from registry.selection.retries import (
     SAFE_METHODS,
     retried,
     retry_rules,
+)
+from registry.state.catalog.policies.policy import (
+    DEFAULT,
+    Policy,
+    Retry,
+    Route,
+    attribute_name,
 )
 
 # For a Host that is no service. Envoy's own 404 would look like a service's answer.

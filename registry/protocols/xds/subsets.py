@@ -21,16 +21,16 @@ from urllib.parse import quote, unquote
 
 import msgspec
 
-from registry.catalog import limits
-from registry.catalog.policies.policy import (
+from registry.state.catalog import limits
+from registry.state.catalog.policies.policy import (
     Policy,
     Route,
     Share,
     Subset,
     attribute_name,
 )
-from registry.catalog.policies.subsets import subsets_of
-from registry.names.remote_names import SUFFIX_PATTERN
+from registry.state.catalog.policies.subsets import subsets_of
+from registry.support.names.remote_names import SUFFIX_PATTERN
 
 # A subset whose stable name would be longer keeps its name by position.
 MAX_CLUSTER_CHARS = 1_024

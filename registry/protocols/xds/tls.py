@@ -11,9 +11,9 @@ import re
 from collections.abc import AsyncIterable
 
 from registry.model import Instance, Registration
-from registry.names.addresses import canonical_host
 from registry.protocols.schemes import scheme_of
 from registry.protocols.xds.resources import Document, extension
+from registry.support.names.addresses import canonical_host
 
 TLS = "transport_sockets.tls.v3"
 CA_SECRET = "registry/instance-ca"

@@ -6,7 +6,7 @@ time it stays closed for as long as it was last open, one ejection is forgotten.
 
 from collections.abc import Callable
 
-from registry.catalog.policies.policy import BreakerSettings
+from registry.state.catalog.policies.policy import BreakerSettings
 
 
 def ejections_left(ejections: int, open_ms: int, closed_s: float) -> int:

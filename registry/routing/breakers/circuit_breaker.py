@@ -25,10 +25,6 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from registry.catalog.causes.cause_texts import BreakerCause
-from registry.catalog.commands import Counts
-from registry.catalog.limits import MAX_CAUSE_LENGTH
-from registry.catalog.policies.policy import BreakerMode, BreakerSettings
 from registry.model import Breaker, BreakerState
 from registry.routing.breakers.back_off import ejections_left, open_time_ms
 from registry.routing.breakers.transitions import AFTER, Event, Step
@@ -43,6 +39,10 @@ from registry.selection.outliers import (
 )
 from registry.selection.results import ERROR
 from registry.selection.sliding_window import SlidingWindow
+from registry.state.catalog.causes.cause_texts import BreakerCause
+from registry.state.catalog.commands import Counts
+from registry.state.catalog.limits import MAX_CAUSE_LENGTH
+from registry.state.catalog.policies.policy import BreakerMode, BreakerSettings
 
 # The leader waits this much longer for a round of trial calls to end. A replica may
 # apply the log entry that begins the round late, and the report of the round's last

@@ -17,11 +17,6 @@ from heapq import nsmallest
 import structlog
 from msgspec.structs import replace
 
-from registry.budgets.pacer import SLICE
-from registry.catalog.causes.cause_texts import BreakerCause, with_reason
-from registry.catalog.commands import Key, SetBreaker
-from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.records import key_of
 from registry.errors import (
     BreakerChanged,
     InternalRefusal,
@@ -29,11 +24,16 @@ from registry.errors import (
     UnknownInstance,
     UnknownService,
 )
+from registry.limits.budgets.pacer import SLICE
 from registry.model import Breaker, BreakerState, Instance, ServiceName
-from registry.names.addresses import host_port, split_host_port
-from registry.names.parts import Part
 from registry.ports import Applied
 from registry.replication.context import ReplicaContext
+from registry.state.catalog.causes.cause_texts import BreakerCause, with_reason
+from registry.state.catalog.commands import Key, SetBreaker
+from registry.state.catalog.outcomes import Code, Outcome
+from registry.state.catalog.records import key_of
+from registry.support.names.addresses import host_port, split_host_port
+from registry.support.names.parts import Part
 
 # How many times an operator's order (open, close or reset) is tried if the breaker
 # keeps changing concurrently.

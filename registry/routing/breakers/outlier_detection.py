@@ -22,16 +22,11 @@ from itertools import islice
 import msgspec
 import structlog
 
-from registry.budgets.cache import Cache
-from registry.budgets.pacer import SLICE
-from registry.catalog.commands import Heard, Key, Outcomes, SetBreaker
-from registry.catalog.machine import Listener
-from registry.catalog.outcomes import Code
-from registry.catalog.policies.policy import BreakerMode, BreakerSettings
 from registry.errors import RegistryError
-from registry.leases.deadlines import Deadlines
+from registry.health.leases.deadlines import Deadlines
+from registry.limits.budgets.cache import Cache
+from registry.limits.budgets.pacer import SLICE
 from registry.model import BreakerState, Instance
-from registry.names.addresses import host_port
 from registry.ports import ClusterView
 from registry.replication.context import ReplicaContext
 from registry.replication.supervise import supervise
@@ -46,6 +41,11 @@ from registry.routing.breakers.transitions import Step
 from registry.routing.picks.permit_exchange import is_transfer
 from registry.selection.outliers import REPORTED_S, Lead, compares
 from registry.selection.sliding_window import SlidingWindow
+from registry.state.catalog.commands import Heard, Key, Outcomes, SetBreaker
+from registry.state.catalog.machine import Listener
+from registry.state.catalog.outcomes import Code
+from registry.state.catalog.policies.policy import BreakerMode, BreakerSettings
+from registry.support.names.addresses import host_port
 
 # A new leader also counts the reports that it received up to this long before it took
 # over. This is about the time from the loss of one leader until the next leader starts

@@ -9,17 +9,17 @@ or so new that its failures may not have been reported yet.
 from collections.abc import Callable
 from math import inf
 
-from registry.budgets.cache import Cache
-from registry.catalog.commands import Key
-from registry.catalog.policies.policy import Policy, max_ejected
-from registry.catalog.policies.subsets import is_in, subsets_of
-from registry.catalog.records import key_of
-from registry.catalog.views import Catalog
+from registry.limits.budgets.cache import Cache
 from registry.model import Instance, Registration, Status
 from registry.ports import Clock
 from registry.selection.outliers import MAX_PEERS, Peer, peer_of
 from registry.selection.routes import Split, ordinary_split
 from registry.selection.sliding_window import SlidingWindow
+from registry.state.catalog.commands import Key
+from registry.state.catalog.policies.policy import Policy, max_ejected
+from registry.state.catalog.policies.subsets import is_in, subsets_of
+from registry.state.catalog.records import key_of
+from registry.state.catalog.views import Catalog
 
 # How long the sample of a large service's instances is cached. Listing the service
 # again after each ejection would be slow.

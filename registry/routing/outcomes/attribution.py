@@ -8,14 +8,14 @@ Calls to another datacenter count for no version, as they say nothing about the
 versions that run in this datacenter.
 """
 
-from registry.bounded_map import BoundedMap
-from registry.catalog.commands import Key
-from registry.catalog.records import key_of
-from registry.catalog.views import Catalog
 from registry.model import Instance
-from registry.names.addresses import canonical_host, split_host_port
-from registry.names.remote_names import is_remote
 from registry.ports import Clock
+from registry.state.catalog.commands import Key
+from registry.state.catalog.records import key_of
+from registry.state.catalog.views import Catalog
+from registry.support.bounded_map import BoundedMap
+from registry.support.names.addresses import canonical_host, split_host_port
+from registry.support.names.remote_names import is_remote
 
 # The most addresses whose last ended registration is remembered.
 MAX_ENDED = 10_000

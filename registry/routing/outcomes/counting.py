@@ -5,9 +5,9 @@
 
 from enum import StrEnum
 
-from registry.catalog.commands import Counts
-from registry.catalog.policies.policy import BreakerMode, BreakerSettings
 from registry.selection.results import ERROR, OK, SLOW, meaning_of
+from registry.state.catalog.commands import Counts
+from registry.state.catalog.policies.policy import BreakerMode, BreakerSettings
 
 NOTHING = Counts()
 CONNECT_ERROR = Counts(connect_errors=1, trailing=1, trailing_connect=1)

@@ -17,10 +17,6 @@ from collections.abc import Callable
 import msgspec
 import structlog
 
-from registry.catalog.commands import Counts, Key, Outcomes, PickReport
-from registry.catalog.machine import Listener
-from registry.catalog.policies.policy import BreakerSettings
-from registry.catalog.records import key_of
 from registry.errors import NotReplicated, OutcomeUnknown, RegistryError
 from registry.model import BreakerState, Instance
 from registry.replication.context import DEADLINE_S, ReplicaContext
@@ -35,6 +31,10 @@ from registry.routing.outcomes.counting import (
 from registry.routing.outcomes.local_skips import LocalSkips
 from registry.routing.outcomes.pending import PendingOutcomes
 from registry.routing.picks.leases import REMOTE_EPOCH, PickLease, PickLeases, epoch_of
+from registry.state.catalog.commands import Counts, Key, Outcomes, PickReport
+from registry.state.catalog.machine import Listener
+from registry.state.catalog.policies.policy import BreakerSettings
+from registry.state.catalog.records import key_of
 
 SEND_EACH_S = 0.25
 # How long to wait beyond a proposal's deadline. This lets the Raft layer report its own

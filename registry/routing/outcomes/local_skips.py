@@ -8,9 +8,9 @@ any transition of the instance's breaker, or after ``open_ms``.
 
 from dataclasses import dataclass
 
-from registry.bounded_map import BoundedMap
-from registry.catalog.commands import Counts, Key
-from registry.catalog.policies.policy import BreakerMode, BreakerSettings
+from registry.state.catalog.commands import Counts, Key
+from registry.state.catalog.policies.policy import BreakerMode, BreakerSettings
+from registry.support.bounded_map import BoundedMap
 
 # The most instances whose connect errors are tracked. Beyond that, the instance with
 # the oldest error is dropped.

@@ -19,10 +19,10 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from registry.catalog.commands import Counts, Heard, Key, PickReport
-from registry.catalog.policies.policy import Window, WindowType
 from registry.routing.outcomes.counting import Tally, calls, fails
 from registry.selection.results import OK
+from registry.state.catalog.commands import Counts, Heard, Key, PickReport
+from registry.state.catalog.policies.policy import Window, WindowType
 
 MAX_INSTANCES = 100_000
 # The most tallies in all windows together. Each takes some hundred bytes.

@@ -28,15 +28,8 @@ from collections import Counter, OrderedDict, defaultdict
 from collections.abc import Callable, Hashable, Sequence
 from dataclasses import dataclass
 
-from registry.budgets.cache import Cache
-from registry.catalog.commands import Counts, InstanceKey, Key, PickReport
-from registry.catalog.limits import MAX_DEPENDENCIES
-from registry.catalog.machine import Listener
-from registry.catalog.policies.policy import BreakerSettings, WindowType
-from registry.catalog.records import key_of
+from registry.limits.budgets.cache import Cache
 from registry.model import Breaker, BreakerState, Instance, ServiceName
-from registry.names.addresses import NO_INSTANCE, canonical_host, split_host_port
-from registry.names.remote_names import plain_name
 from registry.replication.context import ReplicaContext
 from registry.routing.outcomes.attribution import Attribution, Called
 from registry.routing.outcomes.counting import (
@@ -49,6 +42,8 @@ from registry.routing.outcomes.counting import (
 from registry.routing.outcomes.gatherer import ON_TRIAL, OutcomeGatherer, Target
 from registry.routing.outcomes.stand_ins import StandIns
 from registry.routing.picks.leases import ENDED_KEPT, REMOTE_EPOCH, PickLeases, epoch_of
+from registry.routing.traffic.counter import CallCounter
+from registry.routing.traffic.first_tries import Tries
 from registry.selection.bad_keys import BadKeys, ServiceKeys
 from registry.selection.hung_calls import ALONE_S, LONG_POLL_S
 from registry.selection.outliers import compares
@@ -60,8 +55,17 @@ from registry.selection.results import (
     is_good,
     meaning_of,
 )
-from registry.traffic.counter import CallCounter
-from registry.traffic.first_tries import Tries
+from registry.state.catalog.commands import Counts, InstanceKey, Key, PickReport
+from registry.state.catalog.limits import MAX_DEPENDENCIES
+from registry.state.catalog.machine import Listener
+from registry.state.catalog.policies.policy import BreakerSettings, WindowType
+from registry.state.catalog.records import key_of
+from registry.support.names.addresses import (
+    NO_INSTANCE,
+    canonical_host,
+    split_host_port,
+)
+from registry.support.names.remote_names import plain_name
 from registry.wire.routing import ReportAnswer
 
 # Reports are ignored in these states. Trial calls of a half-open breaker do count.

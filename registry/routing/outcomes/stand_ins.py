@@ -7,12 +7,12 @@ called. The failures of that call must not count against our instance.
 
 import math
 
-from registry.bounded_map import BoundedMap
-from registry.catalog.commands import Key
-from registry.catalog.machine import Listener
-from registry.catalog.views import Catalog
 from registry.model import Instance
 from registry.ports import Clock
+from registry.state.catalog.commands import Key
+from registry.state.catalog.machine import Listener
+from registry.state.catalog.views import Catalog
+from registry.support.bounded_map import BoundedMap
 
 # A report arrives within this time of its call's end. The client library batches
 # reports for 5 s.

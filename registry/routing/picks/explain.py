@@ -6,8 +6,6 @@ The explanation uses the same pool as the pick, so the two agree.
 from collections import Counter
 from collections.abc import Callable, Collection
 
-from registry.catalog.commands import Key
-from registry.catalog.records import key_of
 from registry.model import Status
 from registry.routing.picks.request import Candidacy
 from registry.selection.choosing import Choice
@@ -20,6 +18,8 @@ from registry.selection.destinations import (
     Destination,
 )
 from registry.selection.pools import address_of
+from registry.state.catalog.commands import Key
+from registry.state.catalog.records import key_of
 
 MAX_EXPLAINED = 1_000
 # A failed pick looks for reasons among this many instances of each failover service.

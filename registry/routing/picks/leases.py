@@ -14,11 +14,11 @@ from collections import OrderedDict
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from registry.budgets.holdings import Holdings
-from registry.catalog.commands import Key
 from registry.errors import Overloaded
+from registry.limits.budgets.holdings import Holdings
 from registry.model import Instance
 from registry.selection.retries import ExpectedRetries
+from registry.state.catalog.commands import Key
 
 MAX_LEASES = 100_000
 # How many ids of reported picks are remembered, to detect repeated reports. The same

@@ -18,10 +18,10 @@ from collections.abc import Iterator
 from contextlib import suppress
 from typing import NamedTuple
 
-from registry.catalog.commands import Counts, Heard, Key, Outcomes
 from registry.errors import RegistryError
 from registry.replication.context import DEADLINE_S, ReplicaContext
 from registry.replication.work_queue import wait_for_event
+from registry.state.catalog.commands import Counts, Heard, Key, Outcomes
 
 # The most transfers that wait to be sent. Beyond that, the oldest is dropped.
 MAX_WAITING = 1_000

@@ -15,9 +15,6 @@ from itertools import islice
 
 import msgspec
 
-from registry.balancing import POLICIES
-from registry.catalog.commands import Key
-from registry.catalog.records import key_of
 from registry.discovery.reads import EVERY
 from registry.errors import (
     InvalidField,
@@ -26,8 +23,6 @@ from registry.errors import (
     UnknownService,
 )
 from registry.model import Instance, ServiceName
-from registry.names.addresses import canonical_host, split_host_port
-from registry.names.remote_names import plain_name
 from registry.replication.context import ReplicaContext
 from registry.routing.picks.explain import IN_WORDS, candidacies, reasons, why_unused
 from registry.routing.picks.leases import PickLease, PickLeases, epoch_of
@@ -35,6 +30,7 @@ from registry.routing.picks.pools import Pools
 from registry.routing.picks.request import Picked, PickRequest
 from registry.routing.picks.slow_start import SlowStart
 from registry.routing.picks.trial_calls import TrialPermits
+from registry.selection.balancing import POLICIES
 from registry.selection.choosing import NEED_KEYS, Choice, Chooser
 from registry.selection.destinations import (
     Callee,
@@ -45,6 +41,10 @@ from registry.selection.destinations import (
 )
 from registry.selection.pools import ROUND_ROBIN, PickPool, ServicePools, address_of
 from registry.selection.results import key_hash_of
+from registry.state.catalog.commands import Key
+from registry.state.catalog.records import key_of
+from registry.support.names.addresses import canonical_host, split_host_port
+from registry.support.names.remote_names import plain_name
 
 # The balancing policies that choose by the number of calls in flight. With these
 # policies, the response to a pick includes that number.

@@ -4,12 +4,12 @@ from collections import OrderedDict
 from collections.abc import Callable
 from functools import partial
 
-from registry.budgets.memory_budget import Worth
-from registry.catalog.commands import Key
-from registry.catalog.views import Catalog
+from registry.limits.budgets.memory_budget import Worth
 from registry.routing.picks.slow_start import SlowStart
 from registry.selection.destinations import Callee
 from registry.selection.pools import ServicePools, address_of
+from registry.state.catalog.commands import Key
+from registry.state.catalog.views import Catalog
 
 MAX_POOLS = 20_000
 # The most instances in all pools together. Beyond this limit or ``MAX_POOLS``, the

@@ -5,10 +5,10 @@ from dataclasses import dataclass, field
 
 import msgspec
 
-from registry.catalog.policies.policy import Retry
 from registry.discovery.reads import EVERY, InstanceFilter
 from registry.model import Instance
 from registry.routing.picks.leases import PickLease
+from registry.state.catalog.policies.policy import Retry
 
 # The most instances in one response, including the instance to call.
 MAX_PICKED = 10

@@ -6,11 +6,11 @@ from before the replica's start or from a snapshot get no slow start, as their t
 not known.
 """
 
-from registry.catalog.commands import Key
-from registry.catalog.machine import Listener
-from registry.catalog.records import key_of
 from registry.model import ServiceName, Status
 from registry.replication.context import ReplicaContext
+from registry.state.catalog.commands import Key
+from registry.state.catalog.machine import Listener
+from registry.state.catalog.records import key_of
 
 # The longest slow start that a policy can set. Start times older than this are dropped.
 MAX_S = 3_600.0

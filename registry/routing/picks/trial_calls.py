@@ -31,15 +31,15 @@ from collections.abc import Callable, Collection
 from dataclasses import dataclass
 from itertools import islice
 
-from registry.catalog.commands import Counts, Key, Outcomes
-from registry.catalog.machine import Listener
-from registry.catalog.records import POSITION_BITS
 from registry.model import BreakerState, Instance, ServiceName, Status
 from registry.replication.context import ReplicaContext
 from registry.routing.breakers.circuit_breaker import LATE_S
 from registry.routing.picks.leases import PickLease
 from registry.routing.picks.permit_exchange import PermitExchange, Transfer, transfers
 from registry.selection.pools import address_of
+from registry.state.catalog.commands import Counts, Key, Outcomes
+from registry.state.catalog.machine import Listener
+from registry.state.catalog.records import POSITION_BITS
 
 # How often a replica asks the others for permits.
 ASK_EACH_S = 1.0

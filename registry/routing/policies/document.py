@@ -7,7 +7,7 @@ from enum import StrEnum
 
 import msgspec
 
-from registry.catalog.policies.policy import DEFAULT, Policy
+from registry.state.catalog.policies.policy import DEFAULT, Policy
 
 Document = dict[str, object]
 

@@ -11,10 +11,17 @@ from typing import Any
 
 import msgspec
 
-from registry.catalog import limits
 from registry.errors import InvalidField
-from registry.fields import Field, Kind, invalid, list_schema, map_schema, object_schema
-from registry.parsing.spelling import Names
+from registry.state.catalog import limits
+from registry.support.parsing.spelling import Names
+from registry.wire.fields import (
+    Field,
+    Kind,
+    invalid,
+    list_schema,
+    map_schema,
+    object_schema,
+)
 
 # The most characters of a field's name that an error message shows.
 MAX_SHOWN_CHARS = 64

@@ -2,11 +2,11 @@
 
 from collections.abc import Callable, Iterator
 
-from registry.catalog.policies.policy import DEFAULT
-from registry.catalog.policies.policy_history import PolicyChange, ReleasePhase
-from registry.catalog.views import Catalog
 from registry.routing.policies import wording
 from registry.routing.policies.document import full
+from registry.state.catalog.policies.policy import DEFAULT
+from registry.state.catalog.policies.policy_history import PolicyChange, ReleasePhase
+from registry.state.catalog.views import Catalog
 from registry.wire.policies import ChangeOfPolicy, PolicyChanges
 from registry.wire.times import time_of
 

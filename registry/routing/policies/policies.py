@@ -8,25 +8,25 @@ policy has changed since.
 from contextlib import nullcontext
 from dataclasses import dataclass
 
-from registry.catalog.commands import NoteApplied, SetPolicy
-from registry.catalog.outcomes import Code
-from registry.catalog.policies.policy import Policy, Route, newer_fields
-from registry.catalog.policies.policy_history import PolicyChange, Release
-from registry.catalog.records import PolicyRecord
 from registry.errors import (
     InternalRefusal,
     InvalidPolicy,
     OutcomeUnknown,
     PolicyChanged,
 )
+from registry.limits.quotas.shared_limits import Limit, policy_of
 from registry.model import ServiceName
-from registry.names.remote_names import is_remote
-from registry.quotas.shared_limits import Limit, policy_of
 from registry.replication.context import ReplicaContext
 from registry.replication.proposals import encode
 from registry.routing.policies.rules import read
+from registry.state.catalog.commands import NoteApplied, SetPolicy
+from registry.state.catalog.outcomes import Code
+from registry.state.catalog.policies.policy import Policy, Route, newer_fields
+from registry.state.catalog.policies.policy_history import PolicyChange, Release
+from registry.state.catalog.records import PolicyRecord
+from registry.support.names.remote_names import is_remote
+from registry.support.wording.enumerations import in_words
 from registry.wire.versions import feature_is_off
-from registry.wording.enumerations import in_words
 
 # Pass this as ``expected`` to replace the policy without checking whether it has
 # changed since it was read.

@@ -5,20 +5,24 @@ from collections.abc import Iterator
 
 from msgspec.structs import replace
 
-from registry.catalog.causes.cause_kinds import status_if_listed
-from registry.catalog.policies.policy import Policy, Route, Share, Subset
-from registry.catalog.policies.policy_history import default_route
-from registry.catalog.policies.policy_texts import calls_text, routes_of, subset_text
-from registry.catalog.policies.subsets import is_in
-from registry.catalog.records import view_of
 from registry.model import Instance
-from registry.names.remote_names import datacenter_of
-from registry.parsing.spelling import Names
 from registry.replication.context import ReplicaContext
 from registry.routing.policies import wording
 from registry.routing.policies.takers import paced_taker, within
 from registry.selection.destinations import Callee
 from registry.selection.shares import fractions_of, shares_of
+from registry.state.catalog.causes.cause_kinds import status_if_listed
+from registry.state.catalog.policies.policy import Policy, Route, Share, Subset
+from registry.state.catalog.policies.policy_history import default_route
+from registry.state.catalog.policies.policy_texts import (
+    calls_text,
+    routes_of,
+    subset_text,
+)
+from registry.state.catalog.policies.subsets import is_in
+from registry.state.catalog.records import view_of
+from registry.support.names.remote_names import datacenter_of
+from registry.support.parsing.spelling import Names
 from registry.wire.policies import PolicyPreview, RoutePreview, VersionShare
 
 # The most versions that one route shows. The largest shares are kept.

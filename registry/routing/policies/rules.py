@@ -12,9 +12,16 @@ from collections.abc import Iterator
 
 import msgspec
 
-from registry.balancing import POLICIES
-from registry.catalog import limits
-from registry.catalog.policies.policy import (
+from registry.routing.policies.fields import (
+    MAX_MISTAKES,
+    many,
+    named,
+    once_each,
+    struct,
+)
+from registry.selection.balancing import POLICIES
+from registry.state.catalog import limits
+from registry.state.catalog.policies.policy import (
     Balancing,
     BreakerMode,
     BreakerSettings,
@@ -29,7 +36,8 @@ from registry.catalog.policies.policy import (
     ZoneUse,
     attribute_name,
 )
-from registry.fields import (
+from registry.support.parsing.spelling import Names
+from registry.wire.fields import (
     ANY_SERVICE,
     FLAG,
     Field,
@@ -40,14 +48,6 @@ from registry.fields import (
     tested,
     text,
     whole,
-)
-from registry.parsing.spelling import Names
-from registry.routing.policies.fields import (
-    MAX_MISTAKES,
-    many,
-    named,
-    once_each,
-    struct,
 )
 
 # The largest size of a policy as JSON, not counting fields that have their defaults.

@@ -1,11 +1,11 @@
 """Finds the service that gets a route's calls, to report each version's share."""
 
-from registry.budgets.pacer import Lane
-from registry.catalog.policies.policy_texts import Conditions
-from registry.catalog.views import Catalog
-from registry.names.remote_names import plain_name
+from registry.limits.budgets.pacer import Lane
 from registry.selection.destinations import Callee, CallKind, Destination
 from registry.selection.lookups import destinations_in
+from registry.state.catalog.policies.policy_texts import Conditions
+from registry.state.catalog.views import Catalog
+from registry.support.names.remote_names import plain_name
 
 
 async def paced_taker(

@@ -2,10 +2,10 @@
 
 from collections.abc import Iterator, Mapping
 
-from registry.catalog.policies import policy_texts as texts
-from registry.catalog.policies.policy import DEFAULT, Policy, Route, Subset
-from registry.catalog.policies.policy_history import Release, ReleasePhase
-from registry.wording.enumerations import in_words, listed
+from registry.state.catalog.policies import policy_texts as texts
+from registry.state.catalog.policies.policy import DEFAULT, Policy, Route, Subset
+from registry.state.catalog.policies.policy_history import Release, ReleasePhase
+from registry.support.wording.enumerations import in_words, listed
 
 # The most versions that one sentence names.
 MAX_NAMED = 10

@@ -25,7 +25,7 @@ import orjson
 import structlog
 from msgspec.structs import asdict
 
-from registry.backoff import Backoff
+from registry.support.backoff import Backoff
 from registry.telemetry.sinks.backlog import Backlog
 from registry.telemetry.sinks.entry import LogEntry, read
 from registry.telemetry.sinks.sink import (

@@ -26,7 +26,8 @@ from urllib.parse import parse_qsl, urlsplit
 
 from msgspec.structs import astuple
 
-from registry.names.addresses import is_loopback
+from registry.support.names.addresses import is_loopback
+from registry.support.wording.extras import install_advice
 from registry.telemetry.sinks.entry import LogEntry
 from registry.telemetry.sinks.sink import (
     Destination,
@@ -35,7 +36,6 @@ from registry.telemetry.sinks.sink import (
     Rejected,
     Unavailable,
 )
-from registry.wording.extras import install_advice
 
 # The port of SAP HANA Cloud, which requires TLS.
 TLS_PORT = 443

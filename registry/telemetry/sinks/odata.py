@@ -24,9 +24,9 @@ from typing import NamedTuple, TypeVar
 import aiohttp
 import orjson
 
-from registry.outbound import client_tls
-from registry.outbound.bounded_body import read_bounded
-from registry.outbound.resolver import HostResolver
+from registry.support.outbound import client_tls
+from registry.support.outbound.bounded_body import read_bounded
+from registry.support.outbound.resolver import HostResolver
 from registry.telemetry.sinks import odata_batch
 from registry.telemetry.sinks.entry import LogEntry
 from registry.telemetry.sinks.odata_batch import JSON

@@ -18,7 +18,7 @@ from bench.launchers.ports import LOOPBACK, reserved_port
 from bench.launchers.replica import environment
 from bench.launchers.waiting import MAX_WAIT_S, wait_for, wait_until
 from registry.client import Registry
-from registry.names.addresses import host_port
+from registry.support.names.addresses import host_port
 from tests.support.fakes.web_server import HANG_UP, web_server
 from tests.support.pages import TOP, block_with, blocks, replaced
 

@@ -11,7 +11,7 @@ from bench.launchers.certificates import Authority
 from bench.launchers.cluster import process_cluster
 from bench.launchers.http import metric
 from bench.launchers.waiting import wait_until
-from registry.keys.state.limits import MIB
+from registry.state.keys.limits import MIB
 from tests.support.processes.duties import listed, register
 
 pytestmark = [

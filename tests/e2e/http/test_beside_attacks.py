@@ -13,7 +13,7 @@ from bench.launchers.http import ask, metric
 from bench.load.run import loads, run
 from bench.load.stream import request
 from bench.scenarios import filling
-from registry.catalog.limits import MAX_SERVICES
+from registry.state.catalog.limits import MAX_SERVICES
 from tests.support.attacks import guarded_replica, guesses, half_requests, steady
 from tests.support.processes.duties import heartbeat, listed, register
 

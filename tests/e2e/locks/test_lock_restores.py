@@ -12,7 +12,7 @@ from bench.launchers.http import Reply, ask
 from bench.launchers.replica import ReplicaProcess
 from bench.launchers.waiting import wait_until
 from registry.commands.root import root
-from registry.locks.state.limits import MAX_TTL_S
+from registry.state.locks.limits import MAX_TTL_S
 from tests.integration.registry.commands.own_replica import run
 
 pytestmark = [pytest.mark.e2e, pytest.mark.before_release]

@@ -8,7 +8,7 @@ import pytest
 from bench.launchers.cluster import process_cluster
 from bench.launchers.http import ask
 from bench.launchers.waiting import wait_until
-from registry.certificates import authority
+from registry.support.certificates import authority
 from tests.programs import churn
 from tests.programs import leaking_connections as leaking
 from tests.support.api.key_tokens import entry

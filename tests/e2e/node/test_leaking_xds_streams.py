@@ -10,8 +10,8 @@ import pytest
 from bench.launchers.cluster import process_cluster
 from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK, reserved_port
-from registry.certificates import authority
 from registry.protocols.xds.resources import ResourceType
+from registry.support.certificates import authority
 from tests.programs import churn
 from tests.support.api.key_tokens import entry
 from tests.support.api.tokens import bearer

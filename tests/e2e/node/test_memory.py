@@ -15,9 +15,9 @@ from bench.launchers.cluster import process_cluster
 from bench.launchers.http import ask, metric
 from bench.launchers.ports import LOOPBACK, until_exit
 from bench.launchers.waiting import wait_until
-from registry.catalog.limits import MAX_GONE
-from registry.certificates import authority
 from registry.http.access import token_file
+from registry.state.catalog.limits import MAX_GONE
+from registry.support.certificates import authority
 from tests.programs import churn
 from tests.support.machine.memory_limit import MOUNT, memory_limit, memory_mib
 

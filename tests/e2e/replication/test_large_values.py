@@ -9,7 +9,7 @@ import pytest
 from bench.launchers.cluster import process_cluster
 from bench.launchers.http import connection_to
 from bench.launchers.waiting import wait_until
-from registry.keys.state.limits import MAX_KEY_BYTES, MAX_VALUE_BYTES
+from registry.state.keys.limits import MAX_KEY_BYTES, MAX_VALUE_BYTES
 
 pytestmark = pytest.mark.e2e
 

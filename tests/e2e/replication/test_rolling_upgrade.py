@@ -28,8 +28,8 @@ from bench.launchers.releases import LAST_RELEASE, RELEASES, SCHEMAS
 from bench.launchers.replica import COMMAND, TOP, ReplicaProcess, environment
 from bench.launchers.waiting import wait_for, wait_until
 from cluster.upgrade import NONE_YET
-from registry.catalog.commands import SCHEMA
-from registry.catalog.rules import SchemaOf
+from registry.state.catalog.commands import SCHEMA
+from registry.state.catalog.rules import SchemaOf
 from tests.formats.features_of_0_4 import LINK, remote_copy
 from tests.formats.features_of_0_5 import secret
 from tests.formats.logins import (

@@ -14,7 +14,7 @@ from bench.launchers.cluster import ProcessCluster, process_cluster
 from bench.launchers.http import ask, metric
 from bench.launchers.replica import ReplicaProcess
 from bench.launchers.waiting import wait_until
-from registry.callers.reporter import ROUND_S
+from registry.routing.callers.reporter import ROUND_S
 from tests.support.figures import Tell
 from tests.support.processes.duties import register, wait_listed
 from tests.support.processes.routing import (

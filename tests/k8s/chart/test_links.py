@@ -13,9 +13,9 @@ from bench.launchers.ports import reserved_port
 from bench.launchers.replica import ReplicaProcess
 from bench.launchers.sync import STANDS_BY, WRITES, sync_process
 from bench.launchers.waiting import wait_until
-from registry.certificates.authority import issue, new_authority
 from registry.http.access import token_file
 from registry.http.access.grants import Right
+from registry.support.certificates.authority import issue, new_authority
 from tests.k8s.chart.rendering import rendered
 from tests.k8s.manifests import volume_files
 from tests.support.api.tokens import ENTRIES, SHOP, TOKENS, by

@@ -12,8 +12,8 @@ from bench.launchers.api_server import api_server
 from registry.commands.root import root
 from registry.http.access import token_file
 from registry.http.access.grants import EVERY, Right
-from registry.kubernetes.pod import Pod
-from registry.kubernetes.secrets import ApiFailed, Secrets
+from registry.support.kubernetes.pod import Pod
+from registry.support.kubernetes.secrets import ApiFailed, Secrets
 from tests.clients.running import installed
 from tests.k8s.chart.rendering import rendered
 from tests.support.api.tokens import grant_in

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from bench.launchers.http import try_ask
 from bench.launchers.waiting import wait_until
-from registry.certificates.authority import issue, new_authority
+from registry.support.certificates.authority import issue, new_authority
 from tests.k8s.real.layout import (
     API,
     API_SERVICE,

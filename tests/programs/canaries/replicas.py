@@ -13,20 +13,20 @@ from bench.fakes.catalog import AgreedMachine
 from bench.fakes.clock import START_WALL_MS
 from bench.fakes.consensus import FakeConsensus
 from bench.fakes.context import replica_context
-from registry.canaries.keeper import planner_of
-from registry.canaries.versions import Versions
-from registry.catalog.commands import Deregister
-from registry.catalog.machine import Listener
 from registry.client.listing import Listing, RoutingAnswer
 from registry.discovery.reads import Discovery
 from registry.discovery.watch import Watch
-from registry.leases.apply_times import ApplyTimes
-from registry.leases.record_expiry import EACH_S, RecordExpiry
+from registry.health.leases.apply_times import ApplyTimes
+from registry.health.leases.record_expiry import EACH_S, RecordExpiry
 from registry.node.routing import Routing
 from registry.protocols.native.messages import report_rules
 from registry.protocols.native.stream.catch_up import Feed
+from registry.routing.canaries.keeper import planner_of
+from registry.routing.canaries.versions import Versions
 from registry.routing.policies.policies import WHATEVER
-from registry.traffic.meter import TrafficMeter
+from registry.routing.traffic.meter import TrafficMeter
+from registry.state.catalog.commands import Deregister
+from registry.state.catalog.machine import Listener
 from registry.wire.routing import TrialPermit
 from registry.wire.traffic import ServiceTraffic
 from tests.programs.canaries.scenario import NEW, SERVICE, Process

@@ -4,15 +4,15 @@ import math
 
 import msgspec
 
-from registry.catalog import limits
-from registry.catalog.commands import SCHEMA
-from registry.catalog.rules import rules_of
-from registry.fields import NAME, SERVICE_ID
 from registry.http.reading.hosts import is_endpoint, is_host
 from registry.model import NamedCheck, RegistrationRequest
-from registry.parsing.check_settings import INTERVAL_S, TIMEOUT_S
 from registry.protocols.consul.writing import changes, ids, services, spelling
 from registry.protocols.consul.writing.document import Document, go_seconds
+from registry.state.catalog import limits
+from registry.state.catalog.commands import SCHEMA
+from registry.state.catalog.rules import rules_of
+from registry.support.parsing.check_settings import INTERVAL_S, TIMEOUT_S
+from registry.wire.fields import NAME, SERVICE_ID
 
 AGENT = (
     b'{"ID":"eu/web@1","Name":"web","Tags":["a",""],"Address":"fd00::a","Port":80,'

@@ -4,19 +4,19 @@ from urllib.parse import quote, quote_from_bytes
 
 import orjson
 
-from registry.catalog.outcomes import Code
 from registry.errors import InvalidField
 from registry.http.reading.json_body import optional_object
 from registry.http.request import PlainRequest, Sent, url_of
-from registry.keys.state.commands import STORING, OpenSession, Transact, decode
-from registry.keys.state.limits import KEY_LIMITS, MAX_KEY_BYTES
-from registry.keys.state.records import Session
-from registry.keys.state.store import Store
-from registry.keys.state.transactions import transact
 from registry.protocols.consul.keys import options, session_terms, transactions
 from registry.protocols.consul.keys.documents import pair_document, session_document
 from registry.protocols.consul.writing.document import Document
 from registry.replication.proposals import encode
+from registry.state.catalog.outcomes import Code
+from registry.state.keys.commands import STORING, OpenSession, Transact, decode
+from registry.state.keys.limits import KEY_LIMITS, MAX_KEY_BYTES
+from registry.state.keys.records import Session
+from registry.state.keys.store import Store
+from registry.state.keys.transactions import transact
 
 TRANSACTIONS = (
     b'[{"KV":{"Verb":"set","Key":"a/b","Value":"QUJD\\n","Flags":18446744073709551615}}'

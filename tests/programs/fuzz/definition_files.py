@@ -2,8 +2,8 @@
 
 import msgspec
 
-from registry.copying.sync.files.definitions import File, combine
 from registry.protocols.registrations import registration
+from registry.sync.files.definitions import File, combine
 
 SAMPLES = (
     b'[{"name": "db", "host": "db.invalid", "port": 5432, "check": {"tcp": ":5432"}},\n'

@@ -4,14 +4,14 @@ import gzip
 
 import msgspec
 
-from registry.catalog import limits
-from registry.fields import NAME, SERVICE_ID
 from registry.http.reading.hosts import is_endpoint, is_host
 from registry.model import RegistrationRequest
 from registry.protocols.eureka.stored import original_of
 from registry.protocols.eureka.writing import bodies
 from registry.protocols.eureka.writing.instances import sent_instance
 from registry.protocols.eureka.writing.translation import request_of
+from registry.state.catalog import limits
+from registry.wire.fields import NAME, SERVICE_ID
 
 # These two say the same.
 SPRING = """{"instance":{"instanceId":"web-1:shop:8080","app":"SHOP",

@@ -23,8 +23,6 @@ from cluster.storage.snapshots import SnapshotStore
 from cluster.storage.wal import Wal
 from cluster.transport import wire as link_wire
 from cluster.transport.reasons import HandshakeFailed
-from registry.catalog.commands import UnknownCommandError, decode
-from registry.catalog.machine import CatalogMachine
 from registry.config.load import load
 from registry.config.settings import ConfigMistakes
 from registry.errors import KeysMissing, RegistryError, Unauthenticated
@@ -37,6 +35,8 @@ from registry.model import ServiceName
 from registry.protocols.native.messages import heartbeat, report_rules, route_options
 from registry.protocols.registrations import registration
 from registry.routing.policies.policies import parsed
+from registry.state.catalog.commands import UnknownCommandError, decode
+from registry.state.catalog.machine import CatalogMachine
 from tests.formats.catalog_samples import FOLDER, HISTORY, SNAPSHOT, path_of
 from tests.programs.fuzz import (
     consul,

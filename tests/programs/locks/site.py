@@ -14,9 +14,9 @@ import pytest
 from bench.launchers.cluster import ProcessCluster, process_cluster
 from bench.launchers.ports import ReservedPorts
 from bench.launchers.replica import END_S, TOP, environment
-from registry.certificates import authority
 from registry.http.access import token_file
 from registry.http.access.grants import Right
+from registry.support.certificates import authority
 from tests.programs.chaos.beds.relay import Relays
 from tests.programs.locks import worker as program
 from tests.programs.locks.resource import Resource, serving

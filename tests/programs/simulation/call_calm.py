@@ -15,13 +15,13 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from cluster.config import Timing
-from registry.catalog.causes.cause_texts import BreakerCause
-from registry.catalog.commands import AnyCommand, SetPolicy, Undrain
-from registry.catalog.outcomes import Code
-from registry.catalog.policies.policy import BreakerSettings, Policy
 from registry.model import CUT_OFF, Breaker, BreakerState, Status
-from registry.names.addresses import canonical_host
 from registry.routing.outcomes.reports import Report
+from registry.state.catalog.causes.cause_texts import BreakerCause
+from registry.state.catalog.commands import AnyCommand, SetPolicy, Undrain
+from registry.state.catalog.outcomes import Code
+from registry.state.catalog.policies.policy import BreakerSettings, Policy
+from registry.support.names.addresses import canonical_host
 from tests.programs.simulation.call_judge import BY_HAND
 from tests.programs.simulation.call_replica import CallReplica
 from tests.programs.simulation.call_targets import TRIPS, Mood, Target, draw_calm_policy

@@ -11,11 +11,11 @@ import asyncio
 from collections.abc import Callable, Mapping
 from random import Random
 
-from registry.catalog.instances.merging import canonical
-from registry.catalog.outcomes import Code
 from registry.model import ServiceName
 from registry.node.routing import Routing
 from registry.routing.outcomes.reports import Report
+from registry.state.catalog.instances.merging import canonical
+from registry.state.catalog.outcomes import Code
 from tests.programs.simulation.call_calm import CallCalm
 from tests.programs.simulation.call_flights import Pick
 from tests.programs.simulation.call_operators import Operators

@@ -9,11 +9,11 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from registry.catalog.commands import Heard, Key
-from registry.catalog.instances.merging import canonical
-from registry.catalog.views import Catalog
 from registry.model import Status
 from registry.routing.outcomes.reports import Report
+from registry.state.catalog.commands import Heard, Key
+from registry.state.catalog.instances.merging import canonical
+from registry.state.catalog.views import Catalog
 from tests.programs.simulation.judge import Judge
 
 # So late a deal may be applied by the replica that hands it out: the next one waits for

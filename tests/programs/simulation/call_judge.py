@@ -8,8 +8,11 @@ may be a moment behind: what was in force ``LATELY_S`` ago excuses it.
 from collections.abc import Callable
 from dataclasses import dataclass, field
 
-from registry.catalog.causes.cause_texts import BreakerCause
-from registry.catalog.commands import (
+from registry.model import BreakerState, ServiceName, Status
+from registry.routing.outcomes.counting import fails
+from registry.routing.picks.permit_exchange import is_transfer
+from registry.state.catalog.causes.cause_texts import BreakerCause
+from registry.state.catalog.commands import (
     AnyCommand,
     Deregister,
     Key,
@@ -19,13 +22,10 @@ from registry.catalog.commands import (
     SetBreaker,
     SetPolicy,
 )
-from registry.catalog.instances.merging import canonical
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.policies.policy import BreakerMode, BreakerSettings
-from registry.model import BreakerState, ServiceName, Status
-from registry.routing.outcomes.counting import fails
-from registry.routing.picks.permit_exchange import is_transfer
+from registry.state.catalog.instances.merging import canonical
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.outcomes import Code, Outcome
+from registry.state.catalog.policies.policy import BreakerMode, BreakerSettings
 from tests.programs.simulation.call_flights import Flights
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.lease_judge import Decision, LeaseJudge

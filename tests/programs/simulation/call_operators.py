@@ -8,10 +8,16 @@ import asyncio
 from collections.abc import Mapping
 from random import Random
 
-from registry.catalog.commands import Deregister, Drain, SetPolicy, SetStatus, Undrain
-from registry.catalog.outcomes import Code
-from registry.catalog.policies.policy_history import PolicyChange
 from registry.model import BreakerState, ServiceName, Status
+from registry.state.catalog.commands import (
+    Deregister,
+    Drain,
+    SetPolicy,
+    SetStatus,
+    Undrain,
+)
+from registry.state.catalog.outcomes import Code
+from registry.state.catalog.policies.policy_history import PolicyChange
 from tests.programs.simulation.call_judge import BY_HAND
 from tests.programs.simulation.call_replica import CallReplica
 from tests.programs.simulation.call_targets import Target, draw_policy

@@ -8,13 +8,13 @@ from collections.abc import Awaitable, Callable
 from functools import partial
 from random import Random
 
-from registry.canaries.keeper import planner_of
-from registry.canaries.plans import Plan, Planner
-from registry.catalog.commands import Deregister, Register, SetPolicy
-from registry.catalog.outcomes import Code
-from registry.catalog.policies.policy import Policy, Route, Share, Subset
 from registry.model import ServiceId
+from registry.routing.canaries.keeper import planner_of
+from registry.routing.canaries.plans import Plan, Planner
 from registry.routing.picks.request import PickRequest
+from registry.state.catalog.commands import Deregister, Register, SetPolicy
+from registry.state.catalog.outcomes import Code
+from registry.state.catalog.policies.policy import Policy, Route, Share, Subset
 from tests.programs.simulation.call_replica import STRATEGY, CallReplica
 from tests.programs.simulation.call_ways import CallWays
 from tests.programs.simulation.release_judge import RELEASED, pcts_of

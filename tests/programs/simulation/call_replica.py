@@ -11,9 +11,9 @@ from random import Random
 from cluster.config import ClusterConfig
 from cluster.ports import Surroundings
 from cluster.state_machine import StateMachine
-from registry.catalog.commands import Key
 from registry.node.leader_duties import Duties
 from registry.node.routing import Routing
+from registry.state.catalog.commands import Key
 from tests.programs.simulation.duty_replica import (
     DutyReplica,
     Scene,

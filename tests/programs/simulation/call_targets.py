@@ -9,8 +9,9 @@ from dataclasses import dataclass
 from enum import Enum, auto
 from random import Random
 
-from registry.catalog.commands import Key, Register
-from registry.catalog.policies.policy import (
+from registry.model import ServiceId, ServiceName
+from registry.state.catalog.commands import Key, Register
+from registry.state.catalog.policies.policy import (
     Balancing,
     BreakerMode,
     BreakerSettings,
@@ -18,8 +19,7 @@ from registry.catalog.policies.policy import (
     Window,
     WindowType,
 )
-from registry.model import ServiceId, ServiceName
-from registry.names.addresses import host_port
+from registry.support.names.addresses import host_port
 from tests.programs.simulation.spellings import spelled
 
 SERVICES = 3

@@ -7,7 +7,7 @@ Chance alone would try that once in thousands of seeds.
 
 from random import Random
 
-from registry.catalog.commands import SetBreaker
+from registry.state.catalog.commands import SetBreaker
 from tests.programs.simulation.clients import Caller
 from tests.support.simulation.node import SimNode
 

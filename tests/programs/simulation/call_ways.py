@@ -10,12 +10,12 @@ from typing import Any, NoReturn, TypeVar
 import structlog
 
 from cluster.errors import ClusterError
-from registry.catalog.commands import AnyCommand, Key, Renew, SetBreaker
-from registry.catalog.outcomes import Code
 from registry.errors import RegistryError
 from registry.model import BreakerState, ServiceId
 from registry.routing.outcomes.reports import Report
 from registry.routing.picks.request import PickRequest
+from registry.state.catalog.commands import AnyCommand, Key, Renew, SetBreaker
+from registry.state.catalog.outcomes import Code
 from tests.programs.simulation.call_flights import Pick
 from tests.programs.simulation.call_judge import CallJudge
 from tests.programs.simulation.call_replica import CallReplica, CallScene

@@ -27,44 +27,24 @@ from cluster.raft.removal import Removal
 from cluster.raft.rollback import Rollback
 from cluster.replica import Replica
 from cluster.transport.addresses import AddressBook
-from registry.callers import reporter
-from registry.callers.reporter import CallerReporter
-from registry.catalog import handlers, machine, records
-from registry.catalog.commands import EndSync, Key, Outcomes
-from registry.catalog.failovers import failing_over
-from registry.catalog.failovers.failovers import Failovers
-from registry.catalog.instances.history import History as CatalogHistory
-from registry.catalog.instances.name_claims import NameClaims
-from registry.catalog.outages import caller_handlers, following, state_handlers
-from registry.catalog.outages.setbacks import Setbacks
-from registry.catalog.outcomes import Code
-from registry.catalog.policies.policy import BreakerSettings
-from registry.catalog.records import Lease
-from registry.catalog.state import State
-from registry.catalog.syncs.syncs import Syncs
+from registry.coordination.keys.barriers import SharedBarriers
+from registry.coordination.keys.watches import KeyWatches, Kind
+from registry.coordination.locks.requests import Locks
+from registry.discovery.copies.coordinator import silence_s
 from registry.discovery.watch import Watch
 from registry.errors import RegistryError
 from registry.health.check_writes import CheckRenewals
+from registry.health.leases.clock import LeaseClock
+from registry.health.leases.expiry import LeaseExpiry
+from registry.health.leases.expiry_queue import Countdown, ExpiryQueue
+from registry.health.leases.sessions.expiry import SessionExpiry
+from registry.health.leases.sessions.lock_expiry import LockExpiry
 from registry.health.running_check import RunningCheck
 from registry.health.second_opinion import SecondOpinion
 from registry.health.thresholds import Judgement
 from registry.http.access.admission import Admission
 from registry.http.access.cluster_tokens import ClusterTokens
 from registry.http.access.managing.manager import TokenManager
-from registry.keys.barriers import SharedBarriers
-from registry.keys.state import transactions
-from registry.keys.state.commands import Verb
-from registry.keys.state.records import Session
-from registry.keys.state.store import Store
-from registry.keys.watches import KeyWatches, Kind
-from registry.leases.clock import LeaseClock
-from registry.leases.expiry import LeaseExpiry
-from registry.leases.expiry_queue import Countdown, ExpiryQueue
-from registry.leases.sessions.expiry import SessionExpiry
-from registry.leases.sessions.lock_expiry import LockExpiry
-from registry.locks.requests import Locks
-from registry.locks.state.commands import ExpireLocks, ReleaseLock, TakeLock
-from registry.locks.state.machine import LocksMachine
 from registry.model import Breaker, LockEnd, Status
 from registry.protocols.consul.keys import session_terms
 from registry.replication.confirmations import Confirmations
@@ -73,9 +53,29 @@ from registry.replication.respelling import Respelling
 from registry.replication.separating import Separating
 from registry.replication.state_machine import ReplicatedCatalog
 from registry.routing.breakers.circuit_breaker import CircuitBreaker
+from registry.routing.callers import reporter
+from registry.routing.callers.reporter import CallerReporter
 from registry.routing.outcomes.pending import Bucket, PendingWindow
 from registry.routing.picks.trial_calls import Deal, TrialPermits
-from registry.syncs.coordinator import silence_s
+from registry.state.catalog import handlers, machine, records
+from registry.state.catalog.commands import EndSync, Key, Outcomes
+from registry.state.catalog.failovers import failing_over
+from registry.state.catalog.failovers.failovers import Failovers
+from registry.state.catalog.instances.history import History as CatalogHistory
+from registry.state.catalog.instances.name_claims import NameClaims
+from registry.state.catalog.outages import caller_handlers, following, state_handlers
+from registry.state.catalog.outages.setbacks import Setbacks
+from registry.state.catalog.outcomes import Code
+from registry.state.catalog.policies.policy import BreakerSettings
+from registry.state.catalog.records import Lease
+from registry.state.catalog.state import State
+from registry.state.catalog.syncs.syncs import Syncs
+from registry.state.keys import transactions
+from registry.state.keys.commands import Verb
+from registry.state.keys.records import Session
+from registry.state.keys.store import Store
+from registry.state.locks.commands import ExpireLocks, ReleaseLock, TakeLock
+from registry.state.locks.machine import LocksMachine
 from registry.telemetry.catalog_events import CatalogEventLogger
 from registry.wire.locks import Lock
 from tests.programs.simulation.seeds import Seed, run_seed

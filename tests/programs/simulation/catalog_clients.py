@@ -11,8 +11,9 @@ from itertools import count
 
 import msgspec
 
-from registry.catalog import outcomes
-from registry.catalog.commands import (
+from registry.model import Check, ServiceId, ServiceName, Status
+from registry.state.catalog import outcomes
+from registry.state.catalog.commands import (
     AnyCommand,
     Deregister,
     Drain,
@@ -30,11 +31,10 @@ from registry.catalog.commands import (
     Trim,
     Undrain,
 )
-from registry.catalog.instances.new_instances import is_register
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.rules import SchemaOf
-from registry.model import Check, ServiceId, ServiceName, Status
+from registry.state.catalog.instances.new_instances import is_register
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.outcomes import Code, Outcome
+from registry.state.catalog.rules import SchemaOf
 from tests.programs.simulation.clients import Answered, Ask, Caller
 from tests.programs.simulation.judge import place
 from tests.programs.simulation.registration_model import parts, registration_step

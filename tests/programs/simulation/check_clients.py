@@ -8,13 +8,6 @@ import asyncio
 from dataclasses import replace
 from random import Random
 
-from registry.catalog.commands import (
-    AnyCommand,
-    Deregister,
-    Register,
-    SetMaintenance,
-)
-from registry.catalog.outcomes import Code
 from registry.model import (
     REPORTED_KIND,
     CheckFinding,
@@ -24,6 +17,13 @@ from registry.model import (
     ServiceName,
     Status,
 )
+from registry.state.catalog.commands import (
+    AnyCommand,
+    Deregister,
+    Register,
+    SetMaintenance,
+)
+from registry.state.catalog.outcomes import Code
 from tests.programs.simulation.check_judge import REPORTER, CheckJudge
 from tests.programs.simulation.clients import Caller
 from tests.programs.simulation.lease_calm import replica_of

@@ -7,7 +7,8 @@ that account. And no time of a check may end early (I4).
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from registry.catalog.commands import (
+from registry.model import CheckState, NamedCheck, ServiceId, Status
+from registry.state.catalog.commands import (
     AnyCommand,
     CheckExpiry,
     Deregister,
@@ -16,9 +17,8 @@ from registry.catalog.commands import (
     ReportCheck,
     SetMaintenance,
 )
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.outcomes import Code, Outcome
-from registry.model import CheckState, NamedCheck, ServiceId, Status
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.outcomes import Code, Outcome
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.lease_judge import (
     ROUNDING_S,

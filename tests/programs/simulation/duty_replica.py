@@ -14,20 +14,24 @@ from cluster.config import ClusterConfig
 from cluster.ports import Surroundings
 from cluster.replica import Replica
 from cluster.state_machine import Applied, StateMachine, Withdrawn
-from registry.catalog.outcomes import Code
-from registry.catalog.views import Catalog
 from registry.discovery.reads import Discovery
+from registry.discovery.registration.registrar import (
+    CheckRules,
+    Registrar,
+    RegistrationDefaults,
+)
 from registry.discovery.watch import Watch
 from registry.errors import NotReplicated, UnknownServiceId
 from registry.health.guarded_prober import GuardedProber
-from registry.leases.batch_delay import BUSY_PROOFS, SHORT_WAIT_S, Pace, Sender
-from registry.leases.check_plan import CheckSettings
+from registry.health.leases.batch_delay import BUSY_PROOFS, SHORT_WAIT_S, Pace, Sender
+from registry.health.leases.check_plan import CheckSettings
 from registry.model import CheckFinding, ServiceId
 from registry.node.leader_duties import Duties
 from registry.ports import Prober, ProbeResult, ProbeTarget
 from registry.protocols.native.stream.catch_up import Feed
-from registry.registration.registrar import CheckRules, Registrar, RegistrationDefaults
 from registry.replication.consensus import ReplicaConsensus
+from registry.state.catalog.outcomes import Code
+from registry.state.catalog.views import Catalog
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.lease_judge import LeaseJudge
 from tests.programs.simulation.lease_machine import SimLeaseCatalog

@@ -19,7 +19,8 @@ from random import Random
 from msgspec.structs import replace
 
 from cluster.config import Timing
-from registry.catalog.commands import (
+from registry.model import CheckState, NamedCheck, Status
+from registry.state.catalog.commands import (
     AnyCommand,
     Deregister,
     Drain,
@@ -28,8 +29,7 @@ from registry.catalog.commands import (
     SetStatus,
     Undrain,
 )
-from registry.catalog.outcomes import Code
-from registry.model import CheckState, NamedCheck, Status
+from registry.state.catalog.outcomes import Code
 from tests.programs.simulation.clients import Ask, Caller
 from tests.programs.simulation.duty_replica import DutyReplica
 from tests.programs.simulation.instance_judge import InstanceJudge

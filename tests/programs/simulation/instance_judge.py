@@ -18,7 +18,8 @@ from fnmatch import fnmatchcase
 
 from msgspec.structs import replace
 
-from registry.catalog.commands import (
+from registry.model import CheckState, ServiceId, Status
+from registry.state.catalog.commands import (
     AnyCommand,
     Deregister,
     Drain,
@@ -31,10 +32,9 @@ from registry.catalog.commands import (
     SetStatus,
     Undrain,
 )
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.views import Catalog
-from registry.model import CheckState, ServiceId, Status
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.outcomes import Code, Outcome
+from registry.state.catalog.views import Catalog
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.lease_judge import ROUNDING_S, Decision, LeaseJudge
 from tests.programs.simulation.probe_judge import BODY, ProbeJudge

@@ -17,7 +17,6 @@ from registry.errors import RegistryError, SessionRefused, UnknownSession
 from registry.http.answers import Held, Reply
 from registry.http.request import ConnectionPeer, Head, PlainRequest, Sent, url_of
 from registry.http.watchers import Watchers
-from registry.keys.state.commands import TYPE_OFFSET, TYPE_PREFIX
 from registry.protocols.consul import conventions
 from registry.protocols.consul.keys.key_reads import KeyReads
 from registry.protocols.consul.keys.key_writes import KeyWritePaths
@@ -26,6 +25,7 @@ from registry.protocols.consul.keys.sessions import SessionPaths
 from registry.protocols.consul.keys.transactions import TransactionPath
 from registry.protocols.frontend import Context
 from registry.replication.state_machine import ReplicatedCatalog
+from registry.state.keys.commands import TYPE_OFFSET, TYPE_PREFIX
 from tests.programs.keys.clients import Response
 from tests.programs.simulation.duty_replica import DutyReplica
 from tests.programs.simulation.lease_judge import NONCE_BYTES

@@ -10,10 +10,10 @@ from random import Random
 from typing import TYPE_CHECKING
 
 from cluster.config import Timing
-from registry.catalog.commands import Key
-from registry.catalog.instances.merging import canonical
-from registry.catalog.records import key_of
 from registry.model import Status
+from registry.state.catalog.commands import Key
+from registry.state.catalog.instances.merging import canonical
+from registry.state.catalog.records import key_of
 from tests.programs.simulation.duty_replica import DutyReplica
 from tests.programs.simulation.services import Mood, SimService
 from tests.support.simulation.node import SimNode

@@ -16,7 +16,9 @@ import msgspec
 import structlog
 
 from cluster.errors import ClusterError
-from registry.catalog.commands import (
+from registry.errors import RegistryError
+from registry.model import ServiceId
+from registry.state.catalog.commands import (
     AnyCommand,
     Deregister,
     Drain,
@@ -25,9 +27,7 @@ from registry.catalog.commands import (
     Renew,
     Undrain,
 )
-from registry.catalog.outcomes import Code
-from registry.errors import RegistryError
-from registry.model import ServiceId
+from registry.state.catalog.outcomes import Code
 from tests.programs.simulation.clients import Ask, Caller
 from tests.programs.simulation.duty_replica import DutyReplica, Scene
 from tests.programs.simulation.lease_calm import Calm, replica_of

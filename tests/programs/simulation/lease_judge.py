@@ -12,8 +12,9 @@ from itertools import count
 
 import msgspec
 
-from registry.catalog import outcomes
-from registry.catalog.commands import (
+from registry.model import CheckState, ServiceId, Status
+from registry.state.catalog import outcomes
+from registry.state.catalog.commands import (
     AnyCommand,
     Deregister,
     Expire,
@@ -23,11 +24,10 @@ from registry.catalog.commands import (
     Renew,
     SetStatus,
 )
-from registry.catalog.instances.merging import canonical
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.outcomes import Code, Outcome
-from registry.model import CheckState, ServiceId, Status
-from registry.names.addresses import canonical_host
+from registry.state.catalog.instances.merging import canonical
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.outcomes import Code, Outcome
+from registry.support.names.addresses import canonical_host
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.services import SimService
 

@@ -1,8 +1,8 @@
 """The catalog of the leases workload: its commands are signed (``LeaseJudge.sign``)."""
 
-from registry.catalog.instances.new_instances import register_new
-from registry.catalog.limits import Limits
-from registry.catalog.machine import CatalogMachine
+from registry.state.catalog.instances.new_instances import register_new
+from registry.state.catalog.limits import Limits
+from registry.state.catalog.machine import CatalogMachine
 from tests.programs.simulation.lease_judge import NONCE_BYTES, LeaseJudge
 
 

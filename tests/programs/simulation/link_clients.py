@@ -8,9 +8,9 @@ command. When all is calm the links are silent, and their leases must end all co
 import asyncio
 from collections.abc import Callable, Mapping
 
-from registry.catalog.commands import AnyCommand, Register, Renew
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.outcomes import Outcome
+from registry.state.catalog.commands import AnyCommand, Register, Renew
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.outcomes import Outcome
 from tests.programs.simulation.clients import Ask, Caller
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.lease_calm import replica_of

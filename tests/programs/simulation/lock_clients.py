@@ -12,7 +12,11 @@ from functools import partial
 from itertools import count, cycle
 from typing import TypeVar
 
-from registry.catalog.commands import (
+from registry.coordination.locks.requests import Contender, Locks
+from registry.errors import LockHeld, LockNotHeld
+from registry.model import ServiceId, ServiceName, Status
+from registry.replication.proposals import Proposable
+from registry.state.catalog.commands import (
     AnyCommand,
     Deregister,
     Drain,
@@ -20,13 +24,9 @@ from registry.catalog.commands import (
     SetStatus,
     Undrain,
 )
-from registry.catalog.outcomes import Code
-from registry.errors import LockHeld, LockNotHeld
-from registry.keys.state.commands import Operation, Transact, Verb
-from registry.keys.state.snapshot import without_keys
-from registry.locks.requests import Contender, Locks
-from registry.model import ServiceId, ServiceName, Status
-from registry.replication.proposals import Proposable
+from registry.state.catalog.outcomes import Code
+from registry.state.keys.commands import Operation, Transact, Verb
+from registry.state.keys.snapshot import without_keys
 from registry.wire.locks import Lock
 from tests.programs.simulation.clients import Ask, Caller
 from tests.programs.simulation.duty_replica import DutyReplica

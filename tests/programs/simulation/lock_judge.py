@@ -13,7 +13,7 @@ from dataclasses import dataclass
 from itertools import combinations
 from math import inf
 
-from registry.locks.requests import Contender
+from registry.coordination.locks.requests import Contender
 
 
 @dataclass(slots=True)

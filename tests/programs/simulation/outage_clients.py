@@ -21,9 +21,10 @@ from itertools import count
 
 from msgspec.structs import replace
 
-from registry.callers.lookups import READ, WATCH, Lookups, Seen
-from registry.callers.reporter import CallerReporter
-from registry.catalog.commands import (
+from registry.model import Status
+from registry.routing.callers.lookups import READ, WATCH, Lookups, Seen
+from registry.routing.callers.reporter import CallerReporter
+from registry.state.catalog.commands import (
     Deregister,
     Dismiss,
     Drain,
@@ -32,8 +33,7 @@ from registry.catalog.commands import (
     SetMaintenance,
     SetStatus,
 )
-from registry.catalog.outages.callers import ITSELF
-from registry.model import Status
+from registry.state.catalog.outages.callers import ITSELF
 from tests.programs.simulation.clients import Ask, Caller
 from tests.programs.simulation.duty_replica import DutyReplica
 from tests.programs.simulation.lease_calm import replica_of

@@ -12,7 +12,11 @@ from types import SimpleNamespace
 
 from msgspec import UNSET
 
-from registry.catalog.commands import (
+from registry.diagnosis.service_states.verdict import verdict_of
+from registry.model import Status
+from registry.routing.traffic.failing_calls import FailingCalls
+from registry.routing.traffic.meter import Calls
+from registry.state.catalog.commands import (
     AnyCommand,
     Deregister,
     Dismiss,
@@ -23,14 +27,10 @@ from registry.catalog.commands import (
     Register,
     Renew,
 )
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.records import POSITION_BITS
-from registry.catalog.views import Catalog
-from registry.model import Status
-from registry.service_states.verdict import verdict_of
-from registry.traffic.failing_calls import FailingCalls
-from registry.traffic.meter import Calls
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.outcomes import Code, Outcome
+from registry.state.catalog.records import POSITION_BITS
+from registry.state.catalog.views import Catalog
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.lease_judge import Decision, LeaseJudge
 

@@ -7,10 +7,10 @@ from itertools import takewhile
 from random import Random
 from typing import TYPE_CHECKING
 
-from registry.catalog.instances.named_checks import NOT_PROBED
-from registry.catalog.views import Catalog
 from registry.model import CheckState, NamedCheck
 from registry.ports import ProbeResult, ProbeTarget
+from registry.state.catalog.instances.named_checks import NOT_PROBED
+from registry.state.catalog.views import Catalog
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.lease_judge import ROUNDING_S, Decision
 from tests.support.simulation.network import SimNetwork

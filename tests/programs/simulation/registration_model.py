@@ -9,7 +9,8 @@ each but None --Deregister--> None
 from collections.abc import Hashable, Iterator
 from dataclasses import dataclass, replace
 
-from registry.catalog.commands import (
+from registry.model import ServiceId, Status
+from registry.state.catalog.commands import (
     AnyCommand,
     Deregister,
     Expire,
@@ -17,8 +18,7 @@ from registry.catalog.commands import (
     Renew,
     SetStatus,
 )
-from registry.catalog.outcomes import Code, Outcome
-from registry.model import ServiceId, Status
+from registry.state.catalog.outcomes import Code, Outcome
 from tests.support.oracles.history import Operation
 from tests.support.oracles.wgl import IMPOSSIBLE
 

@@ -1,8 +1,8 @@
 """The judge of what leaders do to splits by themselves."""
 
-from registry.catalog.commands import SetPolicy
-from registry.catalog.records import PolicyRecord
 from registry.model import ServiceName
+from registry.state.catalog.commands import SetPolicy
+from registry.state.catalog.records import PolicyRecord
 from tests.programs.simulation.judge import Judge
 
 RELEASED = ServiceName("released")

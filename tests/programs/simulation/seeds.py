@@ -14,8 +14,8 @@ from cluster.ports import Surroundings
 from cluster.raft import library
 from cluster.replica import Replica
 from cluster.state_machine import StateMachine
-from registry.catalog.commands import SCHEMA
 from registry.node.leader_duties import Duties
+from registry.state.catalog.commands import SCHEMA
 from tests.programs.simulation.call_stage import CallStage
 from tests.programs.simulation.catalog_clients import CatalogWorkload, SimCatalog
 from tests.programs.simulation.check_clients import CheckWorkload

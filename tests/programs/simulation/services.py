@@ -18,8 +18,8 @@ from typing import Protocol
 
 from msgspec.structs import astuple, replace
 
-from registry.catalog.commands import Key, Register
 from registry.model import Check, NamedCheck, ServiceId, ServiceName, Status
+from registry.state.catalog.commands import Key, Register
 from tests.programs.simulation.spellings import address, spelled
 
 INTERVALS_S = (1.0, 2.0)

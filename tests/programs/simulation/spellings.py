@@ -6,9 +6,9 @@ The workloads and their judges know each service by its canonical host.
 from itertools import chain
 from random import Random
 
-from registry.catalog.commands import Key
-from registry.catalog.instances.merging import canonical
-from registry.catalog.views import Catalog
+from registry.state.catalog.commands import Key
+from registry.state.catalog.instances.merging import canonical
+from registry.state.catalog.views import Catalog
 from tests.programs.simulation.judge import Judge
 
 

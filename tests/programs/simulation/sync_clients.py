@@ -22,13 +22,13 @@ from typing import Any, NoReturn
 
 import structlog
 
-from registry.catalog.commands import Deregister, Register, SetStatus
-from registry.catalog.outcomes import Code
-from registry.catalog.syncs.syncs import GONE_S, REPORT_EACH_S
-from registry.copying.sync.source_listing import WantedInstance
+from registry.discovery.copies.coordinator import TAKE_OVER_S
 from registry.model import Status
 from registry.ports import ProbeResult, ProbeTarget
-from registry.syncs.coordinator import TAKE_OVER_S
+from registry.state.catalog.commands import Deregister, Register, SetStatus
+from registry.state.catalog.outcomes import Code
+from registry.state.catalog.syncs.syncs import GONE_S, REPORT_EACH_S
+from registry.sync.source_listing import WantedInstance
 from tests.programs.simulation.clients import Ask, Caller
 from tests.programs.simulation.duty_replica import PROBE_TAKES_S, SimProber
 from tests.programs.simulation.lease_calm import replica_of

@@ -8,8 +8,9 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from math import inf
 
-from registry.catalog.causes.cause_kinds import CauseKind, kind_of
-from registry.catalog.commands import (
+from registry.model import Registration, Status
+from registry.state.catalog.causes.cause_kinds import CauseKind, kind_of
+from registry.state.catalog.commands import (
     AnyCommand,
     Deregister,
     EndCopies,
@@ -23,11 +24,10 @@ from registry.catalog.commands import (
     SetStatus,
     SyncReport,
 )
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.records import key_of
-from registry.catalog.syncs.syncs import GONE_S
-from registry.model import Registration, Status
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.outcomes import Code, Outcome
+from registry.state.catalog.records import key_of
+from registry.state.catalog.syncs.syncs import GONE_S
 from tests.programs.simulation.judge import Judge
 from tests.programs.simulation.lease_judge import (
     ROUNDING_S,

@@ -14,18 +14,18 @@ from typing import Any
 import msgspec
 
 from registry.client import Unavailable
-from registry.copying.sync import following, reconciler, source
-from registry.copying.sync.source import Source
-from registry.copying.sync.source_listing import SourceListing, WantedInstance
-from registry.copying.sync.target_registry import TargetRegistry
+from registry.discovery.copies.coordinator import SyncWriter
+from registry.discovery.copies.reservations import NameReserver
 from registry.discovery.reads import CONSISTENT
+from registry.discovery.registration.registrar import Registrar, RegistrationDefaults
 from registry.errors import NotPermitted, SelfRegistered, ServiceIdTaken
 from registry.http.warnings import ignore
 from registry.protocols.native.messages import syncs as messages
 from registry.protocols.registrations.registration import Terms
-from registry.registration.registrar import Registrar, RegistrationDefaults
-from registry.syncs.coordinator import SyncWriter
-from registry.syncs.reservations import NameReserver
+from registry.sync import following, reconciler, source
+from registry.sync.source import Source
+from registry.sync.source_listing import SourceListing, WantedInstance
+from registry.sync.target_registry import TargetRegistry
 from registry.wire.reading import decode
 from registry.wire.syncs import Copy, CopyRemark
 from tests.programs.simulation.duty_replica import DutyReplica

@@ -17,10 +17,10 @@ from random import Random
 from typing import TypeVar
 
 from cluster.errors import ClusterError
-from registry.catalog.rules import SchemaOf
-from registry.catalog.tokens.store import UNMARKED_ANNOUNCED
 from registry.errors import RegistryError, TokensNotReady, UpgradePending
 from registry.http.access.entries import CLUSTER_PREFIX
+from registry.state.catalog.rules import SchemaOf
+from registry.state.catalog.tokens.store import UNMARKED_ANNOUNCED
 from tests.programs.simulation import profiles
 from tests.programs.simulation.clients import Ask, Caller
 from tests.programs.simulation.lease_calm import replica_of

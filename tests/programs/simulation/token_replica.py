@@ -3,7 +3,6 @@
 from functools import partial
 from typing import Any
 
-from registry.catalog.tokens.entries import TokenEntry
 from registry.errors import NotPermitted, TokenUnconfirmed, Unauthenticated
 from registry.http.access import token_file
 from registry.http.access.admission import Admission
@@ -11,6 +10,7 @@ from registry.http.access.gate import Gate
 from registry.http.access.grants import STRANGER, Right
 from registry.http.access.managing.manager import Author, TokenManager
 from registry.http.request import ConnectionPeer
+from registry.state.catalog.tokens.entries import TokenEntry
 from registry.wire.tokens import TokensConfirmed
 from tests.programs.simulation.duty_replica import DutyReplica
 from tests.programs.tokens.clients import ADMIN, FILE, Order

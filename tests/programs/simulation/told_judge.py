@@ -8,9 +8,9 @@ import asyncio
 from dataclasses import replace
 from random import Random
 
-from registry.catalog.event_log import CatalogEvent
-from registry.catalog.machine import CatalogMachine, Listener
 from registry.replication.context import ReplicaContext
+from registry.state.catalog.event_log import CatalogEvent
+from registry.state.catalog.machine import CatalogMachine, Listener
 from registry.telemetry.catalog_events import CatalogEventLogger
 from tests.programs.simulation.judge import Judge
 

@@ -5,8 +5,8 @@ it, so that any workload can be run in a cluster that is being upgraded.
 """
 
 from cluster.state_machine import UnknownCommand
-from registry.catalog.commands import SCHEMA
-from registry.catalog.rules import SchemaOf
+from registry.state.catalog.commands import SCHEMA
+from registry.state.catalog.rules import SchemaOf
 
 # The schema of a cluster that has none yet, and of all where there are no upgrades.
 FIRST = 1

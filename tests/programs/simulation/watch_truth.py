@@ -6,9 +6,9 @@ may know a service as it was then or later, whole, and never as it was before.
 
 from bisect import bisect_right, insort
 
-from registry.catalog.commands import Key
-from registry.catalog.machine import Listener
-from registry.catalog.views import Catalog
+from registry.state.catalog.commands import Key
+from registry.state.catalog.machine import Listener
+from registry.state.catalog.views import Catalog
 from tests.programs.simulation.judge import Judge
 from tests.support.oracles.event_picture import EventPicture
 

@@ -12,8 +12,8 @@ from typing import Protocol, TypeVar
 import msgspec
 
 from cluster.state_machine import StateMachine
-from registry.catalog.machine import CatalogMachine
 from registry.replication.state_machine import ReplicatedCatalog
+from registry.state.catalog.machine import CatalogMachine
 from tests.programs.simulation.judge import Judge, place
 from tests.programs.simulation.versions import FIRST, understood
 from tests.support.one_by_one import OneByOne

@@ -11,10 +11,10 @@ from random import Random
 import msgspec
 
 from cluster.errors import ClusterError
-from registry.catalog.policies.policy import Policy, for_picks
 from registry.discovery.reads import PLAIN
 from registry.errors import RegistryError
 from registry.protocols.native.stream.client_stream import Stream
+from registry.state.catalog.policies.policy import Policy, for_picks
 from tests.programs.simulation.clients import Caller
 from tests.programs.simulation.duty_replica import DutyReplica
 from tests.programs.simulation.watch_truth import JudgedPicture, WatchTruth, facts_of

@@ -3,10 +3,10 @@
 from contextlib import AbstractAsyncContextManager
 from typing import Any
 
-from registry.catalog.commands import SCHEMA
 from registry.config.settings import Config
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.consul.reading.query_cache import Bounds
+from registry.state.catalog.commands import SCHEMA
 from tests.support.api.harness import Harness
 from tests.support.api.protocols import running_protocol
 

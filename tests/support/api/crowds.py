@@ -9,9 +9,8 @@ from click.testing import CliRunner, Result
 from msgspec.structs import replace
 from structlog.testing import capture_logs
 
-from registry.catalog.commands import SetStatus
 from registry.commands.root import root
-from registry.machines.records import record_request
+from registry.discovery.machines.records import record_request
 from registry.model import (
     CheckFinding,
     CheckState,
@@ -23,6 +22,7 @@ from registry.model import (
 )
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.eureka.frontend import EurekaFrontend
+from registry.state.catalog.commands import SetStatus
 from tests.support.api.harness import Harness, running
 
 DB = NamedCheck(

@@ -16,16 +16,16 @@ from multidict import CIMultiDict
 from bench.fakes.catalog import AgreedMachine
 from bench.fakes.clock import LoopClock
 from bench.launchers.ports import ReservedPorts
-from registry.catalog.commands import SCHEMA, SetBreaker
-from registry.catalog.limits import LIMITS, Limits
 from registry.config.settings import Config
+from registry.discovery.registration.registrar import RegistrationDefaults
 from registry.http.access.gate import Gate
 from registry.http.connections.request_queue import SHARES, Priority
 from registry.http.connections.turn_queue import Share
 from registry.http.server import ApiServer
 from registry.model import BreakerState
 from registry.protocols.frontend import Context, Frontend
-from registry.registration.registrar import RegistrationDefaults
+from registry.state.catalog.commands import SCHEMA, SetBreaker
+from registry.state.catalog.limits import LIMITS, Limits
 from tests.support.api.surface import context_of, server_of
 from tests.support.api.use_cases import UseCases
 from tests.support.registrations import registration

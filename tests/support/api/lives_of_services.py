@@ -6,20 +6,20 @@ A word is a method of ``Platform``, and ``=down:lost`` is a state and its first 
 import asyncio
 from contextlib import asynccontextmanager
 
-from registry.catalog.commands import (
+from registry.client.credentials import Authorization
+from registry.discovery.registration.registrar import RegistrationDefaults
+from registry.model import Status
+from registry.protocols.consul.frontend import ConsulFrontend
+from registry.protocols.eureka.frontend import EurekaFrontend
+from registry.protocols.xds.frontend import XdsFrontend
+from registry.state.catalog.commands import (
     CheckExpiry,
     Expire,
     ExpireChecks,
     Expiry,
     SetStatus,
 )
-from registry.client.credentials import Authorization
-from registry.copying.sync.target_registry import TargetRegistry
-from registry.model import Status
-from registry.protocols.consul.frontend import ConsulFrontend
-from registry.protocols.eureka.frontend import EurekaFrontend
-from registry.protocols.xds.frontend import XdsFrontend
-from registry.registration.registrar import RegistrationDefaults
+from registry.sync.target_registry import TargetRegistry
 from tests.support.api.outages import Bed
 from tests.support.api.protocols import running_protocol
 from tests.support.until import until

@@ -3,11 +3,11 @@
 from contextlib import nullcontext
 from dataclasses import replace
 
-from registry.catalog.commands import SetToken
-from registry.catalog.outcomes import Code
-from registry.catalog.tokens.entries import StoredToken
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
+from registry.state.catalog.commands import SetToken
+from registry.state.catalog.outcomes import Code
+from registry.state.catalog.tokens.entries import StoredToken
 
 
 def move_tokens(monkeypatch):

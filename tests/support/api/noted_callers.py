@@ -3,9 +3,14 @@
 from collections.abc import Iterable
 from math import log
 
-from registry.catalog.commands import CallCounts, Dependency, NoteCallers, NoteTraffic
-from registry.catalog.outages.callers import ADDRESS, ITSELF
-from registry.traffic.latencies import BUCKET_FACTOR
+from registry.routing.traffic.latencies import BUCKET_FACTOR
+from registry.state.catalog.commands import (
+    CallCounts,
+    Dependency,
+    NoteCallers,
+    NoteTraffic,
+)
+from registry.state.catalog.outages.callers import ADDRESS, ITSELF
 from tests.support.api.harness import Harness
 
 SPAN_S = 10

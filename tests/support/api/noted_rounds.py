@@ -3,14 +3,14 @@
 from math import log
 from typing import NamedTuple
 
-from registry.catalog.commands import (
+from registry.routing.traffic.instance_rows import packed
+from registry.routing.traffic.latencies import BUCKET_FACTOR, add_latencies
+from registry.state.catalog.commands import (
     InstanceCounts,
     NoteVersions,
     ServiceCounts,
     VersionCounts,
 )
-from registry.traffic.instance_rows import packed
-from registry.traffic.latencies import BUCKET_FACTOR, add_latencies
 from tests.support.api.harness import Harness
 from tests.support.api.noted_callers import SPAN_S
 

@@ -4,8 +4,8 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 
 from bench.fakes.clock import LoopClock
-from registry.callers.reporter import ROUND_S, CallerReporter
-from registry.catalog.outages.setbacks import LOOKS_OF_A_MISS
+from registry.routing.callers.reporter import ROUND_S, CallerReporter
+from registry.state.catalog.outages.setbacks import LOOKS_OF_A_MISS
 from tests.support.api.harness import running
 from tests.support.api.tokens import by, gate_of
 

@@ -8,12 +8,12 @@ from aiohttp import ClientSession, ClientTimeout, web
 from multidict import CIMultiDict
 
 from bench.fakes.clock import LoopClock
-from registry.catalog.commands import SetBreaker, SetPolicy
-from registry.catalog.outcomes import Code
-from registry.catalog.policies.policy import Policy
 from registry.model import BreakerState, ServiceId, ServiceName
 from registry.ports import Clock
 from registry.protocols.native.endpoints.route import RouteApi
+from registry.state.catalog.commands import SetBreaker, SetPolicy
+from registry.state.catalog.outcomes import Code
+from registry.state.catalog.policies.policy import Policy
 from tests.support.api.harness import Answer
 from tests.support.api.surface import app_of, context_of
 from tests.support.api.use_cases import UseCases

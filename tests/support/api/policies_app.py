@@ -13,12 +13,12 @@ from multidict import CIMultiDict
 from structlog.testing import capture_logs
 
 from bench.fakes.clock import LoopClock
-from registry.catalog.commands import SetBreaker
-from registry.catalog.machine import CatalogMachine
 from registry.commands.root import root
 from registry.model import BreakerState, ServiceName
 from registry.protocols.native.endpoints.breakers import BreakerApi
 from registry.protocols.native.endpoints.policies import PolicyApi
+from registry.state.catalog.commands import SetBreaker
+from registry.state.catalog.machine import CatalogMachine
 from tests.support.api.harness import LOOPBACK, Answer
 from tests.support.api.surface import app_of, context_of
 from tests.support.api.use_cases import UseCases

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from hypothesis import strategies as st
 
-from registry.catalog import limits
+from registry.state.catalog import limits
 
 # As JSON has them, about every bound and every limit of a machine's number.
 NUMBERS = (

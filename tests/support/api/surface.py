@@ -7,8 +7,8 @@ from typing import Any
 from aiohttp import web
 from msgspec.structs import replace
 
-from registry.canaries.versions import Versions
 from registry.config.settings import Config
+from registry.diagnosis.service_states.charts.last_hour import LastHour
 from registry.http.access.gate import Gate
 from registry.http.access.rules import OPEN
 from registry.http.app import create_app
@@ -21,8 +21,8 @@ from registry.protocols.frontend import Context, Frontend
 from registry.protocols.host_addresses import HostAddresses
 from registry.protocols.native.endpoints import Endpoints
 from registry.protocols.native.frontend import NativeFrontend
-from registry.service_states.charts.last_hour import LastHour
-from registry.traffic.meter import TrafficMeter
+from registry.routing.canaries.versions import Versions
+from registry.routing.traffic.meter import TrafficMeter
 from tests.support.api.use_cases import UseCases
 
 

@@ -3,13 +3,13 @@
 from contextlib import asynccontextmanager
 
 from registry.client.credentials import Authorization
-from registry.copying.sync.reconciler import Reconciler
-from registry.copying.sync.source import Source
-from registry.copying.sync.source_listing import SourceListing, WantedInstance
-from registry.copying.sync.target_registry import TargetRegistry
 from registry.http.access import token_file
 from registry.http.access.grants import Right
 from registry.protocols.consul.frontend import ConsulFrontend
+from registry.sync.reconciler import Reconciler
+from registry.sync.source import Source
+from registry.sync.source_listing import SourceListing, WantedInstance
+from registry.sync.target_registry import TargetRegistry
 from tests.support.api.harness import running
 from tests.support.api.tokens import TOKENS
 from tests.support.oracles import catalog_invariants

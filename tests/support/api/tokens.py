@@ -1,12 +1,12 @@
 """Clients with tokens, for tests of permissions."""
 
-from registry.catalog.commands import SetToken
-from registry.catalog.outcomes import Code
-from registry.catalog.tokens.entries import StoredToken, TokenEntry
-from registry.catalog.tokens.store import NO_HOLDER
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Grant, Right
+from registry.state.catalog.commands import SetToken
+from registry.state.catalog.outcomes import Code
+from registry.state.catalog.tokens.entries import StoredToken, TokenEntry
+from registry.state.catalog.tokens.store import NO_HOLDER
 
 TOKENS = {name: token_file.mint() for name in ("shop", "guest", "policy", "ops")}
 ENTRIES = {

@@ -10,16 +10,21 @@ from bench.fakes.catalog import AgreedMachine
 from bench.fakes.clock import FakeClock
 from bench.fakes.consensus import FakeConsensus
 from bench.fakes.context import replica_context
-from registry.catalog.commands import SCHEMA, AnyCommand, Renew
-from registry.catalog.outcomes import Code, Outcome
 from registry.diagnosis.refusals import Refusals
 from registry.diagnosis.vitals import Vitals
 from registry.diagnosis.why.explainer import Why
 from registry.discovery.reads import Discovery
+from registry.discovery.registration.drains import Drains
+from registry.discovery.registration.registrar import (
+    CheckRules,
+    Registrar,
+    RegistrationDefaults,
+    StatusReport,
+)
 from registry.discovery.watch import Watch
+from registry.health.leases.check_plan import CheckSettings
+from registry.health.leases.heartbeats import HeartbeatBatcher
 from registry.health.networks import NetworkRules
-from registry.leases.check_plan import CheckSettings
-from registry.leases.heartbeats import HeartbeatBatcher
 from registry.model import (
     RegistrationRequest,
     ServiceId,
@@ -28,14 +33,9 @@ from registry.model import (
 from registry.node.routing import Routing
 from registry.ports import Applied, Clock
 from registry.protocols import known_ids
-from registry.registration.drains import Drains
-from registry.registration.registrar import (
-    CheckRules,
-    Registrar,
-    RegistrationDefaults,
-    StatusReport,
-)
 from registry.replication.proposals import Proposals
+from registry.state.catalog.commands import SCHEMA, AnyCommand, Renew
+from registry.state.catalog.outcomes import Code, Outcome
 from registry.telemetry.activity import Activity
 from registry.telemetry.metrics import Metrics
 from tests.support.registrations import registration

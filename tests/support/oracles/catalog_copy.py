@@ -2,11 +2,11 @@
 
 from msgspec.structs import replace
 
-from registry.catalog.commands import InstanceKey, Key
-from registry.catalog.machine import CatalogMachine, Listener
-from registry.catalog.records import instance_key
-from registry.catalog.views import is_listed
 from registry.model import CheckState, Instance, ServiceName
+from registry.state.catalog.commands import InstanceKey, Key
+from registry.state.catalog.machine import CatalogMachine, Listener
+from registry.state.catalog.records import instance_key
+from registry.state.catalog.views import is_listed
 from tests.support.oracles.catalog_invariants import all_slots
 from tests.support.oracles.naive_failovers import stand_ins
 

@@ -10,28 +10,6 @@ from fnmatch import fnmatchcase
 
 from msgspec.structs import replace
 
-from registry.catalog.causes.cause_texts import in_maintenance, of_machine
-from registry.catalog.commands import InstanceKey, Key
-from registry.catalog.event_log import NEVER_SHIPPED
-from registry.catalog.expiring import ExpiringMap, Retention
-from registry.catalog.indexes import INDEXED, stands_for
-from registry.catalog.instances.footprint import Footprint
-from registry.catalog.instances.history import History
-from registry.catalog.instances.name_claims import claims_of
-from registry.catalog.instances.named_checks import shown_status
-from registry.catalog.outages.setbacks import MAX_ADDRESSES
-from registry.catalog.policies.policies import routes_bytes
-from registry.catalog.policies.policy_history import MAX_UNDONE, size_of
-from registry.catalog.records import (
-    POSITION_BITS,
-    Lease,
-    SeparateSlot,
-    Slot,
-    StoredService,
-)
-from registry.catalog.state import State
-from registry.catalog.syncs.syncs import CopyIndex, checksum_of
-from registry.catalog.views import Catalog
 from registry.model import (
     CUT_OFF,
     BreakerState,
@@ -42,7 +20,29 @@ from registry.model import (
     Status,
     Transition,
 )
-from registry.names.addresses import canonical_host
+from registry.state.catalog.causes.cause_texts import in_maintenance, of_machine
+from registry.state.catalog.commands import InstanceKey, Key
+from registry.state.catalog.event_log import NEVER_SHIPPED
+from registry.state.catalog.expiring import ExpiringMap, Retention
+from registry.state.catalog.indexes import INDEXED, stands_for
+from registry.state.catalog.instances.footprint import Footprint
+from registry.state.catalog.instances.history import History
+from registry.state.catalog.instances.name_claims import claims_of
+from registry.state.catalog.instances.named_checks import shown_status
+from registry.state.catalog.outages.setbacks import MAX_ADDRESSES
+from registry.state.catalog.policies.policies import routes_bytes
+from registry.state.catalog.policies.policy_history import MAX_UNDONE, size_of
+from registry.state.catalog.records import (
+    POSITION_BITS,
+    Lease,
+    SeparateSlot,
+    Slot,
+    StoredService,
+)
+from registry.state.catalog.state import State
+from registry.state.catalog.syncs.syncs import CopyIndex, checksum_of
+from registry.state.catalog.views import Catalog
+from registry.support.names.addresses import canonical_host
 from tests.support.oracles import naive_failovers
 from tests.support.oracles.naive_unlisting import NaiveUnlisting
 

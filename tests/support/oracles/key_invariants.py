@@ -1,6 +1,6 @@
 """The derived indexes of the store of keys equal those rebuilt from its records."""
 
-from registry.keys.state.store import ROOT, Store
+from registry.state.keys.store import ROOT, Store
 
 
 def check(store: Store) -> None:

@@ -1,10 +1,10 @@
 """The locks agree with each other, and with the leaders that the catalog shows."""
 
-from registry.locks.state.limits import elected_service
-from registry.locks.state.machine import EVERY_LOCK
 from registry.model import LockEnd
-from registry.names.addresses import canonical_host
 from registry.replication.state_machine import ReplicatedCatalog
+from registry.state.locks.limits import elected_service
+from registry.state.locks.machine import EVERY_LOCK
+from registry.support.names.addresses import canonical_host
 from tests.support.oracles import key_invariants
 
 

@@ -12,7 +12,9 @@ from hashlib import sha256
 import msgspec
 from msgspec.structs import astuple, replace
 
-from registry.catalog.commands import (
+from registry.model import CheckFinding, CheckState, Registration, Status
+from registry.model import Drain as Drained
+from registry.state.catalog.commands import (
     AnyCommand,
     CheckExpiry,
     Deregister,
@@ -55,11 +57,9 @@ from registry.catalog.commands import (
     Trim,
     Undrain,
 )
-from registry.catalog.instances.named_checks import MarkedResult
-from registry.catalog.instances.tombstones import Gone
-from registry.catalog.outcomes import Code, Outcome
-from registry.model import CheckFinding, CheckState, Registration, Status
-from registry.model import Drain as Drained
+from registry.state.catalog.instances.named_checks import MarkedResult
+from registry.state.catalog.instances.tombstones import Gone
+from registry.state.catalog.outcomes import Code, Outcome
 from tests.support.oracles import naive_checks
 from tests.support.oracles.naive_checks import failing
 from tests.support.oracles.naive_claims import permits

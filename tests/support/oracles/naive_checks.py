@@ -2,8 +2,8 @@
 
 from msgspec.structs import replace
 
-from registry.catalog.instances.named_checks import MarkedResult
 from registry.model import CheckFinding, CheckResult, CheckState, Status
+from registry.state.catalog.instances.named_checks import MarkedResult
 from tests.support.oracles.naive_memory import Entry, Health, Now
 
 PASSING, WARNING, FAILING = CheckState.PASSING, CheckState.WARNING, CheckState.FAILING

@@ -4,8 +4,8 @@ import json
 import re
 from math import inf
 
-from registry.catalog.limits import Limits
 from registry.model import Bar, Registration
+from registry.state.catalog.limits import Limits
 
 # A service's name, and a tag or one of the three words below.
 Claim = tuple[str, str]

@@ -1,16 +1,16 @@
-"""The rules of ``registry.catalog.failovers``, worked out from the stored instances."""
+"""The rules of ``state.catalog.failovers``, worked out from the stored instances."""
 
 import json
 from fnmatch import fnmatchcase
 
 from msgspec.structs import replace
 
-from registry.catalog.commands import EndCopies, EndSync, Key, Register
-from registry.catalog.outages.caller_handlers import outage_of
-from registry.catalog.state import State
-from registry.catalog.syncs.syncs import GONE_S, TAKE_OVER_S
-from registry.catalog.views import Catalog
 from registry.model import Bar, BreakerState, Instance, Registration, Status
+from registry.state.catalog.commands import EndCopies, EndSync, Key, Register
+from registry.state.catalog.outages.caller_handlers import outage_of
+from registry.state.catalog.state import State
+from registry.state.catalog.syncs.syncs import GONE_S, TAKE_OVER_S
+from registry.state.catalog.views import Catalog
 
 
 def _instances(state: State, name: str) -> list[Instance]:

@@ -2,8 +2,8 @@
 
 from msgspec.structs import replace
 
-from registry.catalog.outcomes import Code
-from registry.keys.state.commands import (
+from registry.state.catalog.outcomes import Code
+from registry.state.keys.commands import (
     AnyKeyCommand,
     DestroySession,
     ExpireSessions,
@@ -13,8 +13,8 @@ from registry.keys.state.commands import (
     Transact,
     Verb,
 )
-from registry.keys.state.limits import KeyLimits
-from registry.keys.state.records import LockDelay, NodeSession, Pair, Session
+from registry.state.keys.limits import KeyLimits
+from registry.state.keys.records import LockDelay, NodeSession, Pair, Session
 
 Pairs = dict[str, Pair]
 

@@ -10,7 +10,6 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from registry.catalog.instances.tombstones import Gone
 from registry.model import (
     CheckResult,
     Drain,
@@ -19,6 +18,7 @@ from registry.model import (
     Status,
     Transition,
 )
+from registry.state.catalog.instances.tombstones import Gone
 
 Address = tuple[str, str, int]
 # Names an instance: its address, and its id if it is separate, or else "".

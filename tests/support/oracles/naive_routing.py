@@ -6,17 +6,17 @@ this is a part of.
 
 from msgspec.structs import replace
 
-from registry.catalog.causes.cause_texts import policy_changed
-from registry.catalog.commands import NoteApplied, SetBreaker, SetPolicy
-from registry.catalog.outcomes import Code
-from registry.catalog.policies.policy import Policy
-from registry.catalog.policies.policy_history import (
+from registry.model import Breaker, Instance, ServiceId, Status
+from registry.state.catalog.causes.cause_texts import policy_changed
+from registry.state.catalog.commands import NoteApplied, SetBreaker, SetPolicy
+from registry.state.catalog.outcomes import Code
+from registry.state.catalog.policies.policy import Policy
+from registry.state.catalog.policies.policy_history import (
     PolicyChange,
     default_route,
     size_of,
 )
-from registry.catalog.records import PolicyRecord
-from registry.model import Breaker, Instance, ServiceId, Status
+from registry.state.catalog.records import PolicyRecord
 from tests.support.oracles.naive_memory import Address
 from tests.support.oracles.naive_state import NaiveState
 from tests.support.oracles.naive_unlisting import CAUSE, NaiveUnlisting

@@ -9,14 +9,14 @@ from collections.abc import Iterable
 
 from msgspec.structs import replace
 
-from registry.catalog.commands import SCHEMA
-from registry.catalog.instances.tombstones import Gone
-from registry.catalog.limits import LIMITS, Limits
-from registry.catalog.outcomes import Code
-from registry.catalog.policies.policy_history import PolicyChange
-from registry.catalog.records import PolicyRecord
-from registry.catalog.syncs.syncs import SyncRecord
 from registry.model import Breaker, Drain, Instance, Registration, Status, Transition
+from registry.state.catalog.commands import SCHEMA
+from registry.state.catalog.instances.tombstones import Gone
+from registry.state.catalog.limits import LIMITS, Limits
+from registry.state.catalog.outcomes import Code
+from registry.state.catalog.policies.policy_history import PolicyChange
+from registry.state.catalog.records import PolicyRecord
+from registry.state.catalog.syncs.syncs import SyncRecord
 from tests.support.oracles.naive_checks import with_results
 from tests.support.oracles.naive_claims import NaiveClaims, permits
 from tests.support.oracles.naive_memory import (

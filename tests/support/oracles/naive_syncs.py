@@ -2,7 +2,8 @@
 
 from msgspec.structs import replace
 
-from registry.catalog.commands import (
+from registry.model import Registration, Status
+from registry.state.catalog.commands import (
     EndCopies,
     EndSync,
     Fence,
@@ -11,9 +12,8 @@ from registry.catalog.commands import (
     ReportSync,
     ReserveNames,
 )
-from registry.catalog.outcomes import Code, Outcome
-from registry.catalog.syncs.syncs import SyncRecord
-from registry.model import Registration, Status
+from registry.state.catalog.outcomes import Code, Outcome
+from registry.state.catalog.syncs.syncs import SyncRecord
 from tests.support.oracles.naive_memory import Address, Entry, address_of, respelled
 from tests.support.oracles.naive_state import NaiveState
 from tests.support.oracles.naive_unlisting import CAUSE

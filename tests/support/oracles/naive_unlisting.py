@@ -2,10 +2,10 @@
 
 from msgspec.structs import replace
 
-from registry.catalog.policies.policy import Policy
-from registry.catalog.policies.subsets import is_in
-from registry.catalog.records import instance_key
 from registry.model import Instance, Status
+from registry.state.catalog.policies.policy import Policy
+from registry.state.catalog.policies.subsets import is_in
+from registry.state.catalog.records import instance_key
 
 CAUSE = "its version is rolled back and unlisted"
 

@@ -1,8 +1,8 @@
 """How the naive catalog merges spellings (schema 6) and splits instances (schema 9)."""
 
-from registry.catalog.commands import Separation
-from registry.catalog.outcomes import Code
 from registry.model import Breaker, BreakerState, Status
+from registry.state.catalog.commands import Separation
+from registry.state.catalog.outcomes import Code
 from tests.support.oracles import naive_checks
 from tests.support.oracles.naive_memory import Address, Entry, Health, respelled
 from tests.support.oracles.naive_routing import CUT_OFF, state_of

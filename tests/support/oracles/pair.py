@@ -6,8 +6,9 @@ from itertools import zip_longest
 import msgspec
 
 from bench.fakes.catalog import AgreedMachine
-from registry.catalog import outcomes
-from registry.catalog.commands import (
+from registry.model import Drain, Instance, ServiceId, ServiceName
+from registry.state.catalog import outcomes
+from registry.state.catalog.commands import (
     SCHEMA,
     AnyCommand,
     Expire,
@@ -21,17 +22,16 @@ from registry.catalog.commands import (
     Undrain,
     needing,
 )
-from registry.catalog.limits import Limits
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.outcomes import Code, Outcome
-from registry.model import Drain, Instance, ServiceId, ServiceName
+from registry.state.catalog.limits import Limits
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.outcomes import Code, Outcome
 from tests.support.one_by_one import apply_one
 from tests.support.oracles import catalog_invariants
 from tests.support.oracles.catalog_copy import CatalogCopy
 from tests.support.oracles.naive_catalog import NaiveCatalog
 from tests.support.oracles.naive_memory import Entry
 from tests.support.oracles.naive_routing import listed
-from tests.unit.registry.catalog.histories import (
+from tests.unit.registry.state.catalog.histories import (
     KEYS,
     LIMITS,
     NAMES,

@@ -5,10 +5,10 @@ The judge compares all registrations with each other, and knows no index of the 
 
 from fnmatch import fnmatchcase
 
-from registry.catalog.commands import AnyCommand, Register
-from registry.catalog.rules import SchemaOf
-from registry.catalog.state import State
 from registry.model import Registration
+from registry.state.catalog.commands import AnyCommand, Register
+from registry.state.catalog.rules import SchemaOf
+from registry.state.catalog.state import State
 
 
 def reached_by(registration: Registration) -> set[str]:

@@ -17,7 +17,7 @@ FOLDERS = {
     "e2e": "e2e",
     "integration/registry/commands": "slow",
     "integration/registry/client": "slow",
-    "integration/registry/copying": "slow",
+    "integration/registry/sync": "slow",
     "integration/cluster/transport": "slow",
     "integration/registry/console": "before_release",
     "integration/registry/health/probes": "slow",

@@ -4,7 +4,7 @@ The second version of a rolling upgrade. It goes into an image made from the oth
 and is the only file that is added there.
 """
 
-from registry.catalog import commands
+from registry.state.catalog import commands
 
 _needing = commands.needing
 

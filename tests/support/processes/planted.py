@@ -20,18 +20,18 @@ from cluster.raft.nearness import Nearness
 from cluster.replica import Replica
 from cluster.state_machine import Applied
 from cluster.storage import files
-from registry.catalog import machine
-from registry.catalog.commands import Deregister
-from registry.catalog.outcomes import Code, Outcome, encode
-from registry.catalog.state import State
 from registry.cli import main
+from registry.coordination.keys.barriers import SharedBarriers
 from registry.discovery.reads import Consistency, Discovery, Provenance
+from registry.health.leases.clock import LeaseClock
 from registry.http.access.cluster_tokens import ClusterTokens
-from registry.keys.barriers import SharedBarriers
-from registry.leases.clock import LeaseClock
 from registry.node.leader_duties import Duties
 from registry.protocols.consul.keys import session_terms
 from registry.replication.confirmations import Confirmations
+from registry.state.catalog import machine
+from registry.state.catalog.commands import Deregister
+from registry.state.catalog.outcomes import Code, Outcome, encode
+from registry.state.catalog.state import State
 
 # How long the hasty one waits for the log before it answers all the same.
 HASTE_S = 0.001

@@ -9,7 +9,7 @@ import pytest
 
 from bench.fakes.instances import FakeInstances, Seen, fake_instances, host
 from bench.peers.processes import certificate
-from registry.outbound import client_tls
+from registry.support.outbound import client_tls
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="needs Linux")
 

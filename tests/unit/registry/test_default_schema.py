@@ -4,8 +4,8 @@ from pathlib import Path
 
 from bench.fakes.catalog import AgreedMachine
 from bench.fakes.consensus import LEADING
-from registry.catalog.commands import SCHEMA
-from registry.catalog.machine import CatalogMachine
+from registry.state.catalog.commands import SCHEMA
+from registry.state.catalog.machine import CatalogMachine
 from tests.programs.simulation.list_machine import ListMachine
 from tests.programs.simulation.seeds import WORKLOADS
 from tests.support.api.harness import running
@@ -13,10 +13,10 @@ from tests.support.api.use_cases import UseCases
 from tests.support.catalog_driver import CatalogDriver
 from tests.support.dns_bed import DnsBed
 from tests.support.oracles.pair import Pair
-from tests.unit.registry.callers import world as callers
 from tests.unit.registry.health import world as health
-from tests.unit.registry.leases import world as leases
+from tests.unit.registry.health.leases import world as leases
 from tests.unit.registry.routing.breakers import outlier_world
+from tests.unit.registry.routing.callers import world as callers
 from tests.unit.registry.routing.outcomes import outcomes_world
 
 TESTS = Path(__file__).parents[2]

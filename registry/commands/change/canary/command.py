@@ -7,7 +7,6 @@ from itertools import pairwise
 
 import click
 
-from registry.catalog.policies.policy_history import ReleasePhase
 from registry.commands.arguments.known_names import service_names, version_names
 from registry.commands.arguments.options import Seconds
 from registry.commands.asking.replicas import parse_urls, target_options
@@ -23,8 +22,9 @@ from registry.commands.failures import CommandFailed, Unavailable, WrongSetting
 from registry.commands.look.services import similar_names
 from registry.commands.printing.output import note, print_json, print_result
 from registry.errors import CanaryRefused
-from registry.names.remote_names import datacenter_of
-from registry.parsing import scalars
+from registry.state.catalog.policies.policy_history import ReleasePhase
+from registry.support.names.remote_names import datacenter_of
+from registry.support.parsing import scalars
 from registry.wire.traffic import (
     MAX_INSTANCES,
     MAX_PCT,

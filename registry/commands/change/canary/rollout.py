@@ -18,8 +18,8 @@ from enum import Enum, auto
 from math import ceil
 from typing import NamedTuple
 
-from registry.catalog.policies.policy_history import ReleasePhase
 from registry.commands.change.canary.cut_off import CutOffWatch, cut_off_by
+from registry.state.catalog.policies.policy_history import ReleasePhase
 from registry.wire.traffic import (
     MAX_CRASH_WAIT_S,
     MIN_PCT,

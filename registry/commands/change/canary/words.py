@@ -2,14 +2,14 @@
 
 from collections.abc import Iterator
 
-from registry.catalog.policies.policy_history import ReleasePhase
 from registry.commands.arguments import login_files
 from registry.commands.change.canary.rollout import HOW_TO_REPORT, duration, shortage
 from registry.commands.look.outages import some_of
 from registry.commands.printing.output import is_terminal, note, print_table
+from registry.state.catalog.policies.policy_history import ReleasePhase
+from registry.support.wording.enumerations import listed
+from registry.support.wording.phrases import age
 from registry.wire.traffic import ServiceTraffic, VersionTraffic, VersionVerdict
-from registry.wording.enumerations import listed
-from registry.wording.phrases import age
 
 COLUMNS = ("version", "instances", "share", "calls", "errors", "p95", "verdict")
 INSTANCE_COLUMNS = ("address", "version", "calls", "errors", "p95")

@@ -29,11 +29,11 @@ from registry.commands.printing.output import (
 )
 from registry.commands.printing.waiting import end_notices
 from registry.errors import NotFound, NotPermitted
-from registry.keys.state.limits import MAX_VALUE_BYTES
-from registry.names.prefix_patterns import prefix_of
-from registry.parsing.streams import read_at_most
+from registry.state.keys.limits import MAX_VALUE_BYTES
+from registry.support.names.prefix_patterns import prefix_of
+from registry.support.parsing.streams import read_at_most
+from registry.support.wording.visible import visible
 from registry.wire.keys import Keys
-from registry.wording.visible import visible
 
 COLUMNS = ("name", "keys", "size_bytes", "session")
 PARTIAL = "registry: this covers only the keys that your token may read"

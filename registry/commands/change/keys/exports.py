@@ -3,9 +3,9 @@
 from base64 import b64decode, b64encode
 
 from registry.commands.asking.keys import MAX_JSON_BYTES, StoredKey
-from registry.keys.names import key_mistake
-from registry.keys.state.limits import MAX_VALUE_BYTES
-from registry.parsing.text_files import decode, parse_json
+from registry.coordination.keys.names import key_mistake
+from registry.state.keys.limits import MAX_VALUE_BYTES
+from registry.support.parsing.text_files import decode, parse_json
 
 MAX_FLAGS = 2**64 - 1
 TOO_LARGE = f"a value may have at most {MAX_VALUE_BYTES} bytes"

@@ -8,8 +8,6 @@ from itertools import islice
 
 import click
 
-from registry.catalog.policies.policy import DEFAULT
-from registry.catalog.policies.policy_history import default_route
 from registry.commands.asking.replicas import parse_urls, target_options
 from registry.commands.change.expect import unknown_name
 from registry.commands.change.settings import cluster
@@ -29,12 +27,14 @@ from registry.commands.look.outages import callers_of
 from registry.commands.look.services import is_known
 from registry.commands.look.states import state_of
 from registry.commands.printing.output import note, print_json, say
-from registry.copying.sync.files.scan import MAX_NAMED
 from registry.errors import NotPermitted
-from registry.names.prefix_patterns import matches
 from registry.routing.policies import wording
+from registry.state.catalog.policies.policy import DEFAULT
+from registry.state.catalog.policies.policy_history import default_route
+from registry.support.names.prefix_patterns import matches
+from registry.support.wording.enumerations import listed
+from registry.sync.files.scan import MAX_NAMED
 from registry.wire.cluster import Access
-from registry.wording.enumerations import listed
 
 # Longer values are shown whole, as the time for a diff grows with their square.
 MAX_DIFF_LINES = 2_000

@@ -11,12 +11,17 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import NamedTuple, Self
 
-from registry.catalog.policies.policy import DEFAULT, Policy
-from registry.catalog.policies.policy_history import default_route
 from registry.commands.asking.keys import StoredKey
 from registry.commands.change.settings.files import FileSettings
-from registry.names.prefix_patterns import matches
-from registry.traffic.splits import ANY, split_of, with_default_route, without_split
+from registry.routing.traffic.splits import (
+    ANY,
+    split_of,
+    with_default_route,
+    without_split,
+)
+from registry.state.catalog.policies.policy import DEFAULT, Policy
+from registry.state.catalog.policies.policy_history import default_route
+from registry.support.names.prefix_patterns import matches
 
 _GUESSED = (
     "`apply` cannot tell whether the file's shares have changed, and guesses from the"

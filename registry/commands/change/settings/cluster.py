@@ -7,7 +7,6 @@ from itertools import groupby
 
 import msgspec
 
-from registry.catalog.policies.policy import DEFAULT, Policy
 from registry.client.asking.addresses import path_of
 from registry.commands.asking import keys
 from registry.commands.asking.replicas import ask, each_page
@@ -24,15 +23,16 @@ from registry.commands.change.settings.changes import (
 )
 from registry.commands.change.settings.files import FileSettings
 from registry.commands.failures import CommandFailed
-from registry.copying.sync.files.scan import MAX_NAMED
 from registry.errors import NotFound, PolicyChanged
-from registry.names.prefix_patterns import prefix_of
 from registry.routing.policies.document import differing, full
-from registry.traffic.splits import without_split
+from registry.routing.traffic.splits import without_split
+from registry.state.catalog.policies.policy import DEFAULT, Policy
+from registry.support.names.prefix_patterns import prefix_of
+from registry.support.wording.enumerations import listed
+from registry.sync.files.scan import MAX_NAMED
 from registry.wire.cluster import Access
 from registry.wire.policies import OwnPolicies, OwnPolicy, PolicyChanges, PolicyPreview
 from registry.wire.states import Expectations
-from registry.wording.enumerations import listed
 
 
 def access_at(urls: list[str]) -> Access:

@@ -4,7 +4,6 @@ from collections.abc import Sequence
 
 import click
 
-from registry.catalog.policies.policy import DEFAULT
 from registry.commands.asking.replicas import parse_urls, target_options
 from registry.commands.change.settings import cluster
 from registry.commands.change.settings.apply import patterns_in
@@ -18,10 +17,11 @@ from registry.commands.change.settings.files import (
 )
 from registry.commands.failures import CommandFailed, WrongSetting
 from registry.commands.printing.output import json_text, note
-from registry.copying.sync.files.scan import MAX_NAMED
 from registry.errors import NotPermitted
-from registry.names.prefix_patterns import matches, overlaps
-from registry.wording.enumerations import listed
+from registry.state.catalog.policies.policy import DEFAULT
+from registry.support.names.prefix_patterns import matches, overlaps
+from registry.support.wording.enumerations import listed
+from registry.sync.files.scan import MAX_NAMED
 
 
 @click.command()

@@ -9,20 +9,20 @@ from dataclasses import dataclass, field
 import click
 import yaml
 
-from registry.catalog.limits import MAX_EXPECTED
-from registry.catalog.policies.policy import Policy
 from registry.commands.change.policy_lines import retry_notes
 from registry.commands.failures import WrongSetting
 from registry.commands.printing.output import note
-from registry.copying.sync.files import scan
-from registry.copying.sync.files.formats import Place, Text, letters, place_of
+from registry.coordination.keys.names import key_mistake
 from registry.errors import InvalidField
-from registry.fields import SERVICE, whole
-from registry.keys.names import key_mistake
-from registry.keys.state.limits import MAX_VALUE_BYTES
-from registry.parsing.streams import read_at_most
 from registry.routing.policies import rules
 from registry.routing.policies.document import Document, differing, full
+from registry.state.catalog.limits import MAX_EXPECTED
+from registry.state.catalog.policies.policy import Policy
+from registry.state.keys.limits import MAX_VALUE_BYTES
+from registry.support.parsing.streams import read_at_most
+from registry.sync.files import scan
+from registry.sync.files.formats import Place, Text, letters, place_of
+from registry.wire.fields import SERVICE, whole
 
 MAX_BYTES = scan.MAX_TOTAL_BYTES
 MAX_MISTAKES = 20

@@ -12,8 +12,8 @@ from registry.commands.failures import CommandFailed
 from registry.commands.printing.output import note
 from registry.config.settings import Address
 from registry.http.access.grants import EVERY, Grant, Right
-from registry.names.addresses import is_wildcard
 from registry.selection.defaults import DEFAULTS_HEADER, Defaults
+from registry.support.names.addresses import is_wildcard
 from registry.wire.cluster import Access
 from registry.wire.versions import is_before_0_5
 

@@ -25,7 +25,7 @@ from registry.commands.failures import WrongSetting
 from registry.commands.printing.output import json_text, note, print_json
 from registry.config import parsers
 from registry.config.settings import Address
-from registry.names.addresses import host_port
+from registry.support.names.addresses import host_port
 
 _CERTIFICATE = re.compile("-+BEGIN CERTIFICATE-+[^-]+-+END CERTIFICATE-+")
 

@@ -5,10 +5,10 @@ from collections.abc import Iterable
 from dataclasses import dataclass, field
 from typing import NamedTuple
 
-from registry.catalog.limits import NAME_PATTERN
 from registry.commands.failures import WrongSetting
 from registry.config.settings import Address
-from registry.names.remote_names import SUFFIX_PATTERN
+from registry.state.catalog.limits import NAME_PATTERN
+from registry.support.names.remote_names import SUFFIX_PATTERN
 
 # Envoy compares normalized paths, which have no empty segment, "." or "..".
 _PATH = r"(?:/(?!\.\.?(?:[/=]|$))[\w.~:@+,-]+)*/?"

@@ -20,7 +20,7 @@ from registry.commands.connect.supervising.guarded import GuardedProgram, why_lo
 from registry.commands.connect.supervising.program import tell
 from registry.commands.connect.supervising.role_file import RoleFile
 from registry.commands.connect.supervising.watchdog import now_s
-from registry.locks.state.limits import ELECTION_PREFIX
+from registry.state.locks.limits import ELECTION_PREFIX
 
 if TYPE_CHECKING:
     from registry.client import Registered

@@ -43,7 +43,7 @@ from registry.commands.connect.supervising.watchdog import (
     signal_all,
 )
 from registry.commands.failures import CommandFailed
-from registry.wording.visible import visible
+from registry.support.wording.visible import visible
 
 # The exit code after the loss of a lock. The code before it means "the lock is held".
 LOST = 76

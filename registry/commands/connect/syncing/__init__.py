@@ -1,1 +1,1 @@
-"""The commands of `registry sync`. Their engine is ``registry.copying.sync``."""
+"""The commands of `registry sync`. Their engine is ``registry.sync``."""

@@ -20,7 +20,7 @@ from registry.commands.printing.output import (
     say,
 )
 from registry.errors import NotFound
-from registry.names.remote_names import linked_datacenter
+from registry.support.names.remote_names import linked_datacenter
 from registry.wire.syncs import Sync, SyncRemoved
 
 COLUMNS = ("name", "kind", "state", "copies", "holder", "reported at")

@@ -7,18 +7,18 @@ from urllib.parse import quote
 
 import click
 
-from registry.catalog import limits
 from registry.commands.arguments.options import Count
 from registry.commands.asking.replicas import parse_urls
 from registry.commands.connect.syncing.starting import start, sync_options
 from registry.commands.failures import WrongSetting
-from registry.copying.errors import UnusableSetting
-from registry.names.prefix_patterns import overlaps
-from registry.names.remote_names import (
+from registry.state.catalog import limits
+from registry.support.names.prefix_patterns import overlaps
+from registry.support.names.remote_names import (
     DATACENTER_PATTERN,
     DATACENTER_RULE,
     linked_datacenter,
 )
+from registry.sync.errors import UnusableSetting
 
 # The patterns of --service stand in each URL, which may have 8 KiB.
 MAX_SERVICES_CHARS = 4_096
@@ -92,8 +92,8 @@ def datacenter(
       registry sync datacenter west --from https://west-a:8100 --failover
     """
     # Imported here, as they bring aiohttp, which other commands do not need.
-    from registry.copying.sync.datacenter.replicas import Replicas
-    from registry.copying.sync.datacenter.source import GRACE_S, DatacenterSource
+    from registry.sync.datacenter.replicas import Replicas
+    from registry.sync.datacenter.source import GRACE_S, DatacenterSource
 
     name = checked_datacenter(name)
     if extra := click.get_current_context().args:

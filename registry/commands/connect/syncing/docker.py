@@ -8,7 +8,7 @@ import click
 from registry.commands.asking.replicas import parse_urls
 from registry.commands.connect.syncing.starting import checked_name, start, sync_options
 from registry.commands.failures import WrongSetting
-from registry.copying.errors import UnusableSetting
+from registry.sync.errors import UnusableSetting
 
 
 @click.command()
@@ -46,9 +46,9 @@ def docker(
       registry sync docker --host 10.0.0.7
     """
     # Imported here, as they bring aiohttp, which other commands do not need.
-    from registry.copying.sync.docker.engine import Address
-    from registry.copying.sync.docker.labels import HOST_RULE, callable_host
-    from registry.copying.sync.docker.source import DockerSource
+    from registry.sync.docker.engine import Address
+    from registry.sync.docker.labels import HOST_RULE, callable_host
+    from registry.sync.docker.source import DockerSource
 
     if host is not None and not callable_host(host):
         raise WrongSetting(f"--host {host!r} must be {HOST_RULE}")

@@ -7,7 +7,7 @@ import click
 from registry.commands.asking.replicas import parse_urls
 from registry.commands.connect.syncing.starting import checked_name, start, sync_options
 from registry.commands.failures import WrongSetting
-from registry.names.addresses import is_wildcard
+from registry.support.names.addresses import is_wildcard
 
 
 @click.command()
@@ -40,8 +40,8 @@ def files(folder: str, name: str | None, host: str, **options: Any) -> None:
       registry sync files /etc/consul.d --host 10.0.0.7
     """
     # Imported here, as they bring the server's parsers.
-    from registry.copying.sync.files.source import FileSource
     from registry.http.reading.hosts import is_host
+    from registry.sync.files.source import FileSource
 
     if not folder:
         raise WrongSetting("DIR is empty: name a folder, or . for the current one")

@@ -10,7 +10,7 @@ import click
 
 from registry.commands.connect.syncing.starting import checked_name, start, sync_options
 from registry.commands.failures import WrongSetting
-from registry.names.addresses import is_loopback
+from registry.support.names.addresses import is_loopback
 
 _NAMESPACE = re.compile(r"[a-z0-9]([-a-z0-9]{0,61}[a-z0-9])?")
 _FILE = click.Path(dir_okay=False, path_type=Path)
@@ -79,9 +79,9 @@ def kubernetes(
       registry sync kubernetes --cluster prod --all-namespaces
     """
     # Imported here, as they bring aiohttp, which other commands do not need.
-    from registry.copying.sync.kubernetes.api import Api, ApiError
-    from registry.copying.sync.kubernetes.source import KubernetesSource
-    from registry.kubernetes.pod import Pod
+    from registry.support.kubernetes.pod import Pod
+    from registry.sync.kubernetes.api import Api, ApiError
+    from registry.sync.kubernetes.source import KubernetesSource
 
     name = checked_name(f"kubernetes-{checked_name(cluster, '--cluster')}", "--cluster")
     followed = _namespaces(namespace, "--namespace")

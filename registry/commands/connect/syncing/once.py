@@ -9,10 +9,10 @@ from registry.commands import failures
 from registry.commands.asking.replicas import waiting_for_cluster
 from registry.commands.printing.output import plain, print_json, say
 from registry.commands.printing.waiting import waiting_for
-from registry.copying.sync.reconciler import Change, Reconciler
-from registry.copying.sync.source import Source
-from registry.copying.sync.target_registry import TargetRegistry
-from registry.names.addresses import host_port
+from registry.support.names.addresses import host_port
+from registry.sync.reconciler import Change, Reconciler
+from registry.sync.source import Source
+from registry.sync.target_registry import TargetRegistry
 from registry.wire.syncs import Copy
 
 FIRST_LIST_S = 120.0

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 import click
 from click.core import ParameterSource
 
-from registry.catalog import limits
 from registry.commands.arguments.options import F, Seconds
 from registry.commands.asking.own_replica import named_authorities
 from registry.commands.asking.replicas import (
@@ -17,10 +16,11 @@ from registry.commands.asking.replicas import (
     target_options,
 )
 from registry.commands.failures import WrongSetting
-from registry.copying.errors import UnusableSetting
+from registry.state.catalog import limits
+from registry.sync.errors import UnusableSetting
 
 if TYPE_CHECKING:
-    from registry.copying.sync.source import Source
+    from registry.sync.source import Source
 
 # Four heartbeats fit into the shortest TTL, and a standby has time to take over.
 MIN_TTL_S = 20.0
@@ -78,9 +78,9 @@ def start(
     import uvloop
 
     from registry.commands.connect.syncing.once import apply_once
-    from registry.copying.sync.following import follow
-    from registry.copying.sync.target_registry import TargetRegistry
-    from registry.private_apis.uvloop_repair import RepairedUvloop
+    from registry.support.private_apis.uvloop_repair import RepairedUvloop
+    from registry.sync.following import follow
+    from registry.sync.target_registry import TargetRegistry
     from registry.telemetry import logs
 
     given = click.get_current_context().get_parameter_source("ttl_s")

@@ -3,12 +3,12 @@
 import re
 from collections.abc import Collection, Iterable, Iterator
 
-from registry.advice import OTHER_CLUSTER, finding
 from registry.commands.asking.all_replicas import ClusterState
 from registry.diagnosis.replica_rules import OTHER_HISTORY
+from registry.support.wording.enumerations import in_words, listed
+from registry.wire.advice import OTHER_CLUSTER, finding
 from registry.wire.cluster import Cluster
 from registry.wire.findings import Finding
-from registry.wording.enumerations import in_words, listed
 
 # The id of a restored cluster: a checksum of its first state, other digits, and where
 # its log begins. Older versions wrote random digits instead of the checksum.

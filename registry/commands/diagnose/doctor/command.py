@@ -3,7 +3,7 @@
 To add a finding, write a check for it in a module of this folder, and add that to
 CHECKS. A rule about a single replica belongs in `registry.diagnosis.replica_rules`, so
 that `GET /cluster` shares it. If replicas report the problem themselves, by a code in
-``degraded``, add a row to COMPLAINTS in `registry.advice` instead. All advice
+``degraded``, add a row to COMPLAINTS in `registry.wire.advice` instead. All advice
 is in that module, too.
 
 Services are judged separately, in `outages` and `services` of this folder.
@@ -40,8 +40,8 @@ from registry.commands.look.states import say_causes
 from registry.commands.printing.output import is_terminal, plain, print_json, say
 from registry.diagnosis.client_troubles import CODES
 from registry.diagnosis.refused_tokens import TOKEN_REFUSED
+from registry.support.wording.enumerations import in_words
 from registry.wire.findings import Finding
-from registry.wording.enumerations import in_words
 
 WELL = "all is well"
 # The verdict instead of WELL if there are notes about services, clients or syncs.

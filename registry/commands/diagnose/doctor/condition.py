@@ -8,7 +8,6 @@ from itertools import combinations
 
 from msgspec import UNSET
 
-from registry.advice import COMPLAINTS, OTHER_CLUSTER, finding
 from registry.commands.asking.all_replicas import ClusterState
 from registry.commands.diagnose.doctor.clusters import conflicts_of, in_use
 from registry.commands.diagnose.doctor.reachability import (
@@ -17,11 +16,12 @@ from registry.commands.diagnose.doctor.reachability import (
     not_running,
 )
 from registry.diagnosis import replica_rules as rules
-from registry.names.addresses import host_port
+from registry.support.names.addresses import host_port
+from registry.support.wording.enumerations import in_words, listed
+from registry.wire.advice import COMPLAINTS, OTHER_CLUSTER, finding
 from registry.wire.cluster import LEADER_SILENT, WaitingCode
 from registry.wire.findings import Finding
 from registry.wire.versions import NONE_YET
-from registry.wording.enumerations import in_words, listed
 
 SKEW_S = 1.0
 

@@ -5,7 +5,6 @@ import shlex
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
-from registry.advice import ADVICE, finding
 from registry.client import file_options
 from registry.client.asking.addresses import path_of
 from registry.client.authorities import CA_SETTING
@@ -14,11 +13,12 @@ from registry.commands.asking.all_replicas import ClusterState
 from registry.commands.asking.replicas import ask
 from registry.commands.diagnose.doctor.services import current_urls
 from registry.commands.failures import CommandFailed
+from registry.support.wording.enumerations import listed
+from registry.support.wording.phrases import ago
+from registry.wire.advice import ADVICE, finding
 from registry.wire.cluster import KeyUsage
 from registry.wire.findings import Finding
 from registry.wire.keys import KeySession, Sessions
-from registry.wording.enumerations import listed
-from registry.wording.phrases import ago
 
 ENDLESS = "endless_session"
 # These findings are notes.

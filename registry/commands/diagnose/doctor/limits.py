@@ -4,13 +4,13 @@ import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 
-from registry.advice import ADVICE
-from registry.budgets.fair_share import WARNING_SHARE
 from registry.commands.arguments.login_files import command_line
 from registry.commands.asking.all_replicas import ClusterState, ask_each
 from registry.commands.asking.replicas import authorization_for
 from registry.commands.failures import Unavailable
 from registry.diagnosis.replica_rules import BEHIND_ENTRIES, MIB
+from registry.limits.budgets.fair_share import WARNING_SHARE
+from registry.wire.advice import ADVICE
 from registry.wire.cluster import Cluster
 from registry.wire.findings import Finding
 from registry.wire.leaks import LEAK_SHARE, Limits

@@ -2,9 +2,9 @@
 
 from collections.abc import Iterator
 
-from registry.advice import finding
 from registry.commands.asking.all_replicas import ClusterState
-from registry.locks.state.limits import MAX_TTL_S
+from registry.state.locks.limits import MAX_TTL_S
+from registry.wire.advice import finding
 from registry.wire.findings import Finding
 
 # These findings are notes.

@@ -5,7 +5,6 @@ from urllib.parse import urlsplit
 
 from msgspec import UnsetType
 
-from registry.advice import ADVICE, finding
 from registry.client.asking import reasons
 from registry.client.asking.addresses import URL_SETTING
 from registry.client.asking.reasons import NOT_LISTENING, UNKNOWN_HOST
@@ -19,10 +18,11 @@ from registry.commands.asking.all_replicas import (
 from registry.commands.diagnose.doctor.clusters import conflicts_of, in_use
 from registry.commands.diagnose.doctor.security import is_certificate_refused
 from registry.diagnosis import replica_rules as rules
-from registry.names.addresses import is_loopback, split_host_port
+from registry.support.names.addresses import is_loopback, split_host_port
+from registry.support.wording.enumerations import listed
+from registry.wire.advice import ADVICE, finding
 from registry.wire.cluster import Cluster, Member, TroubleCode, WaitingCode
 from registry.wire.findings import Finding
-from registry.wording.enumerations import listed
 
 DUPLICATE = "duplicate_id"
 NO_ANSWER = reasons.reason(TimeoutError())

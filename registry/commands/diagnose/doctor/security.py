@@ -3,14 +3,14 @@
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
-from registry.advice import finding
 from registry.commands.asking.all_replicas import ClusterState, ask_each
 from registry.commands.asking.replicas import authorization_for
 from registry.commands.failures import Unavailable
 from registry.diagnosis.replica_rules import other_tokens
+from registry.support.wording.enumerations import listed
+from registry.wire.advice import finding
 from registry.wire.cluster import Member, SnapshotAccess, TroubleCode
 from registry.wire.findings import Finding
-from registry.wording.enumerations import listed
 
 # How a replica authenticates others, in ``raft_security`` and ``secured_by``.
 CERTIFICATE, KEY = "certificate", "key"

@@ -11,8 +11,6 @@ from dataclasses import dataclass
 
 from msgspec.structs import asdict
 
-from registry.advice import ADVICE
-from registry.catalog.causes.cause_wording import cause_after_status
 from registry.client.asking.addresses import path_of
 from registry.commands.asking.all_replicas import ClusterState
 from registry.commands.asking.answer import read_as
@@ -25,12 +23,14 @@ from registry.commands.look.service_state import ServiceState, service_state
 from registry.commands.look.states import status_word
 from registry.commands.printing.output import address_of, plain
 from registry.model import CUT_OFF, Status
+from registry.state.catalog.causes.cause_wording import cause_after_status
+from registry.support.wording.enumerations import listed
+from registry.wire.advice import ADVICE
 from registry.wire.explanations import Found
 from registry.wire.findings import Finding
 from registry.wire.instances import ServiceCounts
 from registry.wire.machines import Machines
 from registry.wire.routing import Breakers
-from registry.wording.enumerations import listed
 
 # How many services are looked at one by one, and how many of those are described.
 MAX_EXAMINED = 20

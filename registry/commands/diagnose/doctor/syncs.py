@@ -3,7 +3,6 @@
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 
-from registry.advice import finding
 from registry.commands.asking.all_replicas import ClusterState
 from registry.commands.asking.answer import read_as
 from registry.commands.asking.replicas import ask, ask_pages
@@ -11,7 +10,8 @@ from registry.commands.diagnose.doctor.services import current_urls
 from registry.commands.diagnose.why import link_line
 from registry.commands.failures import CommandFailed, Unavailable
 from registry.config.settings import ConsulConfig
-from registry.names.remote_names import datacenter_of, is_remote
+from registry.support.names.remote_names import datacenter_of, is_remote
+from registry.wire.advice import finding
 from registry.wire.cluster import Cluster
 from registry.wire.findings import Finding
 from registry.wire.syncs import Sync

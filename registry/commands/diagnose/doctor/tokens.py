@@ -2,12 +2,12 @@
 
 from collections.abc import Iterator
 
-from registry.advice import finding
-from registry.budgets.fair_share import WARNING_SHARE
 from registry.commands.asking.all_replicas import ClusterState
+from registry.limits.budgets.fair_share import WARNING_SHARE
+from registry.support.wording.enumerations import listed
+from registry.wire.advice import finding
 from registry.wire.cluster import TokenUsage
 from registry.wire.findings import Finding
-from registry.wording.enumerations import listed
 
 
 def stored_tokens(state: ClusterState) -> Iterator[Finding]:

@@ -35,7 +35,7 @@ from registry.commands.look.states import Headlines
 from registry.commands.printing.live_view import Frame, show
 from registry.commands.printing.output import say
 from registry.config.rules import state_directory
-from registry.wording.extras import install_advice
+from registry.support.wording.extras import install_advice
 
 REFRESH_S = 0.5
 DEFAULT_BASE_PORT = 8100

@@ -72,7 +72,7 @@ class Credentials:
 
     def _prepare_certificates(self, node_ids: Sequence[str]) -> None:
         # Imported here, as `registry --help` loads every command.
-        from registry.certificates.folder import Folder
+        from registry.support.certificates.folder import Folder
 
         folder = Folder(self.path)
         # Each certificate names the loopback addresses anyway.

@@ -25,7 +25,7 @@ from registry.commands.printing.output import say
 from registry.config.load import load, read_unchecked
 from registry.config.rules import LONE_NODE_ID
 from registry.config.settings import Config
-from registry.wording.enumerations import listed
+from registry.support.wording.enumerations import listed
 
 USER = "service-registry"
 UNIT = "service-registry.service"

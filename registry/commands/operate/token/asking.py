@@ -7,8 +7,8 @@ from registry.commands.asking.answer import JsonAnswer
 from registry.commands.asking.replicas import MAX_PAGES, PAGE, ask, parse_urls
 from registry.commands.failures import CommandFailed
 from registry.errors import UnknownTokenName
+from registry.support.wording.enumerations import listed
 from registry.wire.tokens import TokenList, TokensConfirmed, TokenWritten
-from registry.wording.enumerations import listed
 
 # A replica waits some seconds for silent members, before and after a write.
 TIMEOUT_S = 20.0

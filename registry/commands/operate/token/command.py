@@ -31,7 +31,7 @@ from registry.commands.printing.output import json_text, note, print_json, print
 from registry.config.parsers import items
 from registry.errors import MembersUnknown, TokenConflict, UpgradePending
 from registry.http.access.token_file import mint
-from registry.parsing import scalars
+from registry.support.parsing import scalars
 from registry.wire.tokens import TokenWritten
 
 

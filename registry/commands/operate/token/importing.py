@@ -7,20 +7,20 @@ from pathlib import Path
 import click
 import msgspec
 
-from registry.catalog.tokens.entries import TokenEntry
 from registry.commands.asking.replicas import target_options
 from registry.commands.failures import CommandFailed
 from registry.commands.operate.token.asking import ask_tokens, gaps
 from registry.commands.operate.token.in_file import MAX_NAMED
 from registry.commands.printing.output import note, print_result
 from registry.http.access.token_file import read_tokens
+from registry.state.catalog.tokens.entries import TokenEntry
+from registry.support.wording.enumerations import listed
 from registry.wire.tokens import (
     MAX_IMPORT_BYTES,
     MAX_IMPORTED,
     ImportedToken,
     TokensImported,
 )
-from registry.wording.enumerations import listed
 
 _FATES = {
     "present": "in the cluster already",

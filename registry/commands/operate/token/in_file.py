@@ -17,7 +17,7 @@ from registry.commands.printing.output import note, print_table
 from registry.http.access import token_file
 from registry.http.access.grants import EVERY, PER_KEY, PER_SERVICE, Grant, Right
 from registry.http.access.token_file import Tokens, read_tokens
-from registry.wording.enumerations import listed
+from registry.support.wording.enumerations import listed
 
 MAX_NAMED = 10
 # The file of a folder to which `create` adds.

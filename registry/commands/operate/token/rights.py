@@ -10,8 +10,8 @@ from registry.commands.failures import WrongSetting
 from registry.commands.printing.output import note
 from registry.config.parsers import items
 from registry.http.access.grants import EVERY, PER_KEY, PER_NAME, Right
-from registry.names.prefix_patterns import prefix_of
-from registry.parsing.text_files import toml_texts
+from registry.support.names.prefix_patterns import prefix_of
+from registry.support.parsing.text_files import toml_texts
 
 # The field of each option, with the value that takes it away.
 CLEARED: dict[str, object] = {

@@ -5,8 +5,8 @@ from collections import Counter
 from registry.commands.arguments.login_files import to_copy
 from registry.commands.operate.token.rights import CLEARED, as_word
 from registry.commands.printing.output import note, print_table
+from registry.support.wording.enumerations import listed
 from registry.wire.tokens import Token, TokenList
-from registry.wording.enumerations import listed
 
 _KNOWN_BY = ("certificate", "service_account", "subject", "issuer")
 

@@ -25,7 +25,7 @@ options.debounceRendering = (draw) => queueMicrotask(() => {
   if (focused?.isConnected && focused !== document.activeElement && document.activeElement === document.body) focused.focus({ preventScroll: true });
 });
 
-// Like registry/wording/visible.py: what cannot be seen is shown as an escape. Joiners stay where a script or emoji needs them.
+// Like registry/support/wording/visible.py: what cannot be seen is shown as an escape. Joiners stay where a script or emoji needs them.
 const JOINED = "[\\u0600-\\u1fff\\u2100-\\u2bff\\ua000-\\ud7ff\\ufb50-\\ufe0f\\u{10000}-\\u{1ffff}]";
 export const HIDDEN = new RegExp(
   `(${JOINED}[\\u200c\\u200d](?=${JOINED}))`

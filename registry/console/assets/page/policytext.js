@@ -3,7 +3,7 @@
 
 import { plural } from "./words.js";
 
-// The defaults of registry/catalog/policies/policy.py. A document may leave out any field that has its default.
+// The defaults of registry/state/catalog/policies/policy.py. A document may leave out any field that has its default.
 export const DEFAULTS = /* from files.py */ {};
 const ANSWERED = ["service_name", "default", "position", "updated_at", "warnings"]; // not part of the policy
 

@@ -1,4 +1,4 @@
-// The names of what a link has copied, as in registry/names/remote_names.py: shop@west is the service shop of the west.
+// The names of what a link has copied, as in registry/support/names/remote_names.py: shop@west is the service shop of the west.
 
 export const isRemote = (name) => name.includes("@");
 export const plainName = (name) => name.split("@")[0];

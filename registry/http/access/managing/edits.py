@@ -8,11 +8,11 @@ from collections.abc import Container, Mapping, Sequence
 import msgspec
 from msgspec.structs import replace
 
-from registry.catalog.tokens.entries import StoredToken, TokenEntry
 from registry.errors import InvalidField, TokenConflict, UnknownTokenName
 from registry.http.access.entries import mistakes
-from registry.wording.enumerations import listed
-from registry.wording.redaction import redact
+from registry.state.catalog.tokens.entries import StoredToken, TokenEntry
+from registry.support.wording.enumerations import listed
+from registry.support.wording.redaction import redact
 
 # All entries of a name must fit into one command.
 MAX_ENTRIES, MAX_NAME_BYTES = 200, 120_000

@@ -15,16 +15,6 @@ from typing import Any, NamedTuple
 
 from msgspec.structs import replace
 
-from registry.catalog.commands import MarkTokens, SetToken
-from registry.catalog.outcomes import Code
-from registry.catalog.tokens.entries import StoredToken, TokenEntry
-from registry.catalog.tokens.store import (
-    NO_HOLDER,
-    RESTORED,
-    UNMARKED_ALLOWED,
-    UNMARKED_ANNOUNCED,
-    StoredTokens,
-)
 from registry.errors import (
     InternalRefusal,
     InvalidField,
@@ -41,6 +31,16 @@ from registry.http.access.managing.edits import Entries
 from registry.http.access.managing.survey import Concerned, TokenSurvey
 from registry.ports import AllMembers, Consensus
 from registry.replication.context import ReplicaContext
+from registry.state.catalog.commands import MarkTokens, SetToken
+from registry.state.catalog.outcomes import Code
+from registry.state.catalog.tokens.entries import StoredToken, TokenEntry
+from registry.state.catalog.tokens.store import (
+    NO_HOLDER,
+    RESTORED,
+    UNMARKED_ALLOWED,
+    UNMARKED_ANNOUNCED,
+    StoredTokens,
+)
 from registry.wire.tokens import (
     MAX_IMPORTED,
     Fate,

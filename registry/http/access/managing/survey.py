@@ -8,13 +8,13 @@ import msgspec
 from msgspec import Struct
 from msgspec.msgpack import decode, encode
 
-from registry.catalog.tokens.entries import StoredToken, TokenEntry
-from registry.catalog.tokens.store import COUNTED_SINCE_MS, RESTORED
 from registry.http.access.accounts import KUBERNETES, Account
 from registry.http.access.gate import Gate
 from registry.http.access.token_file import GrantsOfAccount, Tokens
 from registry.ports import AllMembers, Consensus
 from registry.replication.context import ReplicaContext
+from registry.state.catalog.tokens.entries import StoredToken, TokenEntry
+from registry.state.catalog.tokens.store import COUNTED_SINCE_MS, RESTORED
 from registry.wire.times import Time, time_of
 from registry.wire.tokens import Token, TokenList
 

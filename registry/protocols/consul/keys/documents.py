@@ -6,7 +6,7 @@ import orjson
 
 from registry.http.answers import JSON_TYPE, Headers, Reply
 from registry.http.request import Request
-from registry.keys.state.records import Pair, Session
+from registry.state.keys.records import Pair, Session
 
 Document = dict[str, object]
 

@@ -4,21 +4,21 @@ from functools import partial
 
 import orjson
 
-from registry.budgets.cache import Cache
+from registry.coordination.keys.watches import Kind
 from registry.http.access.grants import Right
 from registry.http.answers import JSON_TYPE, Answer, Reply
 from registry.http.guard import permit
 from registry.http.request import Request
 from registry.http.warnings import HEADER
-from registry.keys.state.limits import KIB, MIB
-from registry.keys.state.records import Pair
-from registry.keys.state.store import NEVER_CHANGED
-from registry.keys.watches import Kind
+from registry.limits.budgets.cache import Cache
 from registry.protocols.consul.keys import options, rights
 from registry.protocols.consul.keys.documents import pair_document
 from registry.protocols.consul.keys.queries import Queries
 from registry.protocols.consul.keys.tree_reads import TreeReads
 from registry.protocols.frontend import Context
+from registry.state.keys.limits import KIB, MIB
+from registry.state.keys.records import Pair
+from registry.state.keys.store import NEVER_CHANGED
 
 # The readers of a larger value share its JSON: a change may wake thousands of them.
 SHARED_FROM_BYTES, MAX_SHARED_BYTES = 8 * KIB, 16 * MIB

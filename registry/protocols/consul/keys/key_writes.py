@@ -1,16 +1,16 @@
 """``PUT`` and ``DELETE /v1/kv/KEY``. Each is a transaction of one operation."""
 
-from registry.catalog.outcomes import Code
 from registry.errors import InvalidField, SessionRefused
 from registry.http.answers import Answer
 from registry.http.guard import user_of
 from registry.http.request import Request
-from registry.keys.state.commands import Operation, Verb
-from registry.keys.state.limits import MAX_VALUE_BYTES
 from registry.protocols.consul.keys import options, rights
 from registry.protocols.consul.keys.documents import boolean_reply
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
+from registry.state.catalog.outcomes import Code
+from registry.state.keys.commands import Operation, Verb
+from registry.state.keys.limits import MAX_VALUE_BYTES
 
 _VERBS = {
     "": Verb.SET,

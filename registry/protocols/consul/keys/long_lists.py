@@ -9,9 +9,9 @@ from typing import NamedTuple
 
 import orjson
 
-from registry.keys.state.limits import KIB
-from registry.keys.state.records import Pair
 from registry.protocols.consul.keys.documents import pair_document
+from registry.state.keys.limits import KIB
+from registry.state.keys.records import Pair
 
 # A piece ends after so many pairs, or once their keys and values have this size.
 PIECE_PAIRS, PIECE_BYTES = 250, 128 * KIB

@@ -8,18 +8,18 @@ This is decided when the session begins, because the settings and the replicas m
 changed by the time that its node goes.
 """
 
-from registry.catalog.indexes import host_value
 from registry.http.access.grants import Right
 from registry.http.answers import Headers
 from registry.http.request import Request
 from registry.http.warnings import header_of
-from registry.keys.state.records import NodeSession, Session, Terms
-from registry.keys.state.sessions import may_destroy
 from registry.protocols.consul import agents
 from registry.protocols.consul.keys import rights
 from registry.protocols.consul.writing.node_writes import for_each
 from registry.protocols.consul.writing.writer import FINALIZE, Writer
 from registry.protocols.frontend import Context
+from registry.state.catalog.indexes import host_value
+from registry.state.keys.records import NodeSession, Session, Terms
+from registry.state.keys.sessions import may_destroy
 
 _UNBOUND = (
     "they were not bound to the machine when they began. A new session is bound if it"

@@ -10,14 +10,14 @@ import re
 from itertools import islice
 from urllib.parse import unquote_to_bytes
 
+from registry.coordination.keys.names import cleaned, key_mistake
 from registry.errors import InvalidField
 from registry.http.access.pages import READS
 from registry.http.reading import parse
 from registry.http.request import Request
-from registry.keys.names import cleaned, key_mistake
-from registry.parsing.spelling import MAX_SEARCHED, Names
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
+from registry.support.parsing.spelling import MAX_SEARCHED, Names
 
 MAX_NUMBER = 2**64 - 1
 # Longer than every id that the registry makes.

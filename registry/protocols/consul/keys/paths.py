@@ -10,6 +10,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 
+from registry.coordination.keys.watches import Kind
 from registry.errors import RegistryError
 from registry.http.access.grants import STRANGER, Right
 from registry.http.access.rules import Rule
@@ -19,7 +20,6 @@ from registry.http.guard import judged_grant
 from registry.http.mounts import Route, RouteHandler
 from registry.http.request import Request
 from registry.http.warnings import warn
-from registry.keys.watches import Kind
 from registry.protocols.consul import conventions
 from registry.protocols.consul.keys import rights
 from registry.protocols.consul.keys.key_reads import KeyReads

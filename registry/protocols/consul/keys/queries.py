@@ -11,15 +11,15 @@ from functools import partial
 
 from aiohttp import web
 
-from registry.catalog.records import POSITION_BITS
+from registry.coordination.keys.watches import Subject
 from registry.errors import RegistryError
 from registry.http.answers import AWAITED, Headers, Held, Reply, Source
 from registry.http.request import Request
 from registry.http.watchers import HAS_WAITED
-from registry.keys.watches import Subject
 from registry.protocols.consul import conventions
 from registry.protocols.consul.reading import options
 from registry.protocols.frontend import Context
+from registry.state.catalog.records import POSITION_BITS
 
 # Set once a request has passed a barrier. Every later state is current enough for it.
 _HAS_PASSED = web.RequestKey("has_passed_barrier", bool)

@@ -3,16 +3,16 @@
 from collections.abc import AsyncGenerator, Callable, Iterator
 from functools import partial
 
-from registry.budgets.pacer import Lane
 from registry.http.answers import JSON_TYPE, Answer, Headers, Stream
 from registry.http.request import Request
-from registry.keys.state.commands import Verb
-from registry.keys.state.records import Pair
-from registry.keys.state.store import common_prefix
+from registry.limits.budgets.pacer import Lane
 from registry.protocols.consul.keys import rights
 from registry.protocols.consul.keys.documents import json_reply, pair_document
 from registry.protocols.consul.keys.long_lists import PIECE_BYTES, PIECE_PAIRS, piece_of
 from registry.protocols.frontend import Context
+from registry.state.keys.commands import Verb
+from registry.state.keys.records import Pair
+from registry.state.keys.store import common_prefix
 
 _WITH_VALUES = (Verb.GET, Verb.GET_OR_EMPTY, Verb.GET_TREE)
 

@@ -13,11 +13,11 @@ from registry.http.access.grants import EVERY, Right, home_of
 from registry.http.guard import grant_of, judged_grant
 from registry.http.reading import parse
 from registry.http.request import Request
-from registry.keys.state.commands import ON_TREES, STORING, WRITING, Operation, Verb
-from registry.names.prefix_patterns import matches_tree
 from registry.protocols.consul import conventions
 from registry.protocols.consul.writing.origin import origin_of
 from registry.protocols.frontend import Context
+from registry.state.keys.commands import ON_TREES, STORING, WRITING, Operation, Verb
+from registry.support.names.prefix_patterns import matches_tree
 from registry.wire.explanations import TroubleCode
 
 # Why a client gets no keys. The npm client shows only texts below 80 characters.

@@ -6,19 +6,19 @@ the same id, it would outlive its client.
 
 from collections.abc import Iterator, Sequence
 
-from registry.catalog.views import Catalog
 from registry.errors import SessionRefused
-from registry.keys.state.records import Tie
-from registry.leases.sessions.expiry import is_intact
+from registry.health.leases.sessions.expiry import is_intact
 from registry.model import Registration
-from registry.names.addresses import canonical_host
-from registry.names.prefix_patterns import matches
 from registry.protocols.consul import nodes
 from registry.protocols.consul.writing import ids
 from registry.protocols.consul.writing.checks import ID_PREFIX
 from registry.protocols.consul.writing.ids import Client, IdLookup, has_check
 from registry.protocols.scope import Scope
-from registry.wording.visible import visible
+from registry.state.catalog.views import Catalog
+from registry.state.keys.records import Tie
+from registry.support.names.addresses import canonical_host
+from registry.support.names.prefix_patterns import matches
+from registry.support.wording.visible import visible
 
 
 def tie_to(

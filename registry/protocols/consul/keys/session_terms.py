@@ -3,10 +3,10 @@
 from typing import cast
 
 from registry.errors import SessionRefused
-from registry.keys.state.records import Terms
 from registry.protocols.consul.writing.document import Document, go_seconds
 from registry.protocols.consul.writing.spelling import judge_session
 from registry.protocols.plain_errors import shown
+from registry.state.keys.records import Terms
 
 # As in Consul, a session lives for twice its TTL. Patroni counts on that: with less,
 # its primary would still take writes when the next one is promoted.

@@ -4,6 +4,7 @@ from collections.abc import AsyncGenerator, Iterable
 
 from msgspec.structs import replace
 
+from registry.coordination.keys.watches import ALL_SESSIONS, Kind
 from registry.errors import InvalidField, MethodNotAllowed, NotFound, UnknownSession
 from registry.http.access.grants import Right
 from registry.http.answers import JSON_TYPE, Answer, Reply, Stream, body_of
@@ -11,8 +12,6 @@ from registry.http.guard import judged_grant, user_of
 from registry.http.reading.json_body import optional_object
 from registry.http.request import Request
 from registry.http.warnings import bounded, header_of
-from registry.keys.state.records import Session, Tie
-from registry.keys.watches import ALL_SESSIONS, Kind
 from registry.protocols.consul import agents
 from registry.protocols.consul.keys import options, rights
 from registry.protocols.consul.keys.documents import (
@@ -30,6 +29,7 @@ from registry.protocols.consul.writing.ids import Client
 from registry.protocols.consul.writing.origin import client_of
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
+from registry.state.keys.records import Session, Tie
 
 # With more sessions, a list is made as its client reads. All may take 25 MB.
 MAX_UNSTREAMED = 500

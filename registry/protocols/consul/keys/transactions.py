@@ -3,16 +3,12 @@
 from base64 import b64decode
 from contextlib import suppress
 
-from registry.catalog.outcomes import Code
 from registry.errors import BodyTooLarge, InvalidField, InvalidJson, NotPermitted
 from registry.http.access.judged import judge_again
 from registry.http.answers import Answer, Headers
 from registry.http.guard import user_of
 from registry.http.reading.json_body import parse_json
 from registry.http.request import Request
-from registry.keys.state.commands import ON_TREES, STORING, WRITING, Operation, Verb
-from registry.keys.state.limits import MAX_OPERATIONS, MAX_TRANSACTION_BYTES
-from registry.keys.state.transactions import Failure, Report, transact
 from registry.protocols.consul.keys import options, rights
 from registry.protocols.consul.keys.documents import json_reply
 from registry.protocols.consul.keys.queries import Queries
@@ -20,7 +16,11 @@ from registry.protocols.consul.keys.results import results_answer
 from registry.protocols.consul.writing.document import Document, key_set
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
-from registry.wording.visible import visible
+from registry.state.catalog.outcomes import Code
+from registry.state.keys.commands import ON_TREES, STORING, WRITING, Operation, Verb
+from registry.state.keys.limits import MAX_OPERATIONS, MAX_TRANSACTION_BYTES
+from registry.state.keys.transactions import Failure, Report, transact
+from registry.support.wording.visible import visible
 
 _VERBS = {
     "set": Verb.SET,

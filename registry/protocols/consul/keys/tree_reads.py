@@ -7,16 +7,16 @@ stream. Only its beginning is shared; each client renders the rest as it reads.
 from collections.abc import AsyncGenerator, Callable, Hashable, Iterator
 from functools import partial
 
+from registry.coordination.keys.trees import Tree, Trees
+from registry.coordination.keys.watches import Kind
 from registry.http.access.grants import Right
 from registry.http.answers import JOINED_BYTES, JSON_TYPE, Answer, Reply, Stream
 from registry.http.request import Request
-from registry.keys.state.limits import KIB, MIB
-from registry.keys.trees import Tree, Trees
-from registry.keys.watches import Kind
 from registry.protocols.consul.keys import rights
 from registry.protocols.consul.keys.long_lists import Form, pieces_of_tree
 from registry.protocols.consul.keys.queries import Queries
 from registry.protocols.frontend import Context
+from registry.state.keys.limits import KIB, MIB
 
 MAX_SHARED_BYTES = 4 * MIB
 # Roughly the memory that a rendering needs in addition to its text.

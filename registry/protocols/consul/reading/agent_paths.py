@@ -13,8 +13,7 @@ from hashlib import blake2b
 import orjson
 from aiohttp import web
 
-from registry.budgets.pacer import Lane
-from registry.catalog.records import instance_key
+from registry.discovery.machines.records import is_within
 from registry.errors import Overloaded, UnknownService, UnknownServiceId
 from registry.http.access.grants import Right
 from registry.http.access.rules import KNOWN
@@ -22,7 +21,7 @@ from registry.http.answers import pieces_response
 from registry.http.connections.request_queue import Priority
 from registry.http.guard import judged_grant, may
 from registry.http.mounts import Route
-from registry.machines.records import is_within
+from registry.limits.budgets.pacer import Lane
 from registry.model import Registration
 from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.conventions import json_response
@@ -47,6 +46,7 @@ from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.protocols.scope import Scope
 from registry.protocols.writes import Rights
+from registry.state.catalog.records import instance_key
 
 # Answers about many registrations that are rendered at the same time.
 MAX_AT_ONCE = 2

@@ -9,14 +9,14 @@ from hashlib import blake2b
 import msgspec
 import orjson
 
-from registry.catalog.commands import InstanceKey
-from registry.catalog.records import POSITION_BITS, is_forced_open
 from registry.model import Registration, Status
 from registry.protocols.consul import annotations
 from registry.protocols.consul.reading.checks import PASSING
 from registry.protocols.consul.reading.documents import Document, node_service, stamped
 from registry.protocols.consul.reading.entries import ServiceEntry
 from registry.protocols.consul.reading.queries import Place, Query
+from registry.state.catalog.commands import InstanceKey
+from registry.state.catalog.records import POSITION_BITS, is_forced_open
 
 # An estimate of the memory of an item, or a note about an instance, beside its text.
 OVERHEAD_BYTES = 400

@@ -10,17 +10,17 @@ from collections.abc import Iterable
 from functools import partial
 from math import inf
 
-from registry.budgets.cache import Cache
-from registry.callers.lookups import BY_CONSUL, UNMATCHED, with_tags
-from registry.catalog.outages.callers import EVERYTHING
 from registry.http.callers import CALLER_HEADER, note
 from registry.http.request import Request
-from registry.names.remote_names import is_remote
+from registry.limits.budgets.cache import Cache
 from registry.protocols.consul.reading import queries
 from registry.protocols.consul.reading.queries import Query
 from registry.protocols.consul.reading.query_cache import UNUSED_S, CoveredServices
 from registry.protocols.frontend import Context
 from registry.protocols.spellings import absent
+from registry.routing.callers.lookups import BY_CONSUL, UNMATCHED, with_tags
+from registry.state.catalog.outages.callers import EVERYTHING
+from registry.support.names.remote_names import is_remote
 
 MAX_FOLLOWERS = 10_000
 _GO_AGENTS = ("Go-http-client", "consul-template", "Consul Template")

@@ -10,8 +10,6 @@ from math import inf
 import orjson
 from msgspec import structs
 
-from registry.callers.lookups import READ, WATCH
-from registry.catalog.indexes import host_value
 from registry.discovery.reads import Consistency
 from registry.errors import IndexUnknownHistory, InvalidField
 from registry.http.access.grants import Right
@@ -41,6 +39,8 @@ from registry.protocols.consul.writing.origin import client_of
 from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.replication.readiness import SILENT_AFTER_S
+from registry.routing.callers.lookups import READ, WATCH
+from registry.state.catalog.indexes import host_value
 
 # A share of the wait, so that clients that came together do not return together.
 JITTER = 1 / 16

@@ -16,12 +16,12 @@ For Fabio one passing check is enough, unless it sees a maintenance. So
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from registry.catalog.causes import cause_kinds, cause_texts
-from registry.catalog.causes.cause_kinds import SAID, CauseKind, kind_of
 from registry.model import Check, CheckState, Instance, NamedCheck, Status
 from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.reading.entries import ServiceEntry
 from registry.protocols.registrations.shared_annotations import WARNS
+from registry.state.catalog.causes import cause_kinds, cause_texts
+from registry.state.catalog.causes.cause_kinds import SAID, CauseKind, kind_of
 
 PASSING, WARNING, CRITICAL = "passing", "warning", "critical"
 

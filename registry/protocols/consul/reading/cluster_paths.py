@@ -7,7 +7,6 @@ from aiohttp import web
 
 from registry.http.access.rules import KNOWN, OPEN
 from registry.http.mounts import Route
-from registry.names.addresses import host_port
 from registry.ports import ClusterView, MemberView
 from registry.protocols.consul import agents
 from registry.protocols.consul.conventions import json_response
@@ -15,6 +14,7 @@ from registry.protocols.consul.reading.documents import Document, node_id
 from registry.protocols.consul.writing.origin import client_of
 from registry.protocols.frontend import Context
 from registry.replication.readiness import is_leader_silent
+from registry.support.names.addresses import host_port
 from registry.version import VERSION
 
 # The version of Consul whose API is followed. Some clients choose features by it.

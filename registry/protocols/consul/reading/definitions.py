@@ -5,11 +5,11 @@ A client that writes the definition back then keeps them: see ``hidden_values``.
 """
 
 from registry.model import PROBE_HEADER, NamedCheck, Registration
-from registry.names.addresses import host_port
 from registry.protocols.consul.durations import duration
 from registry.protocols.consul.reading.documents import Document
 from registry.protocols.consul.writing.definitions import stored_definition
-from registry.wording.redaction import HIDDEN, redact_query
+from registry.support.names.addresses import host_port
+from registry.support.wording.redaction import HIDDEN, redact_query
 
 
 def definition_of(check: NamedCheck, owner: Registration) -> Document:

@@ -12,7 +12,6 @@ import orjson
 
 from registry.discovery.reads import as_text
 from registry.model import Registration
-from registry.names.labels import labels_of
 from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.durations import duration
 from registry.protocols.consul.reading.checks import (
@@ -22,6 +21,7 @@ from registry.protocols.consul.reading.checks import (
 )
 from registry.protocols.consul.reading.entries import ServiceEntry
 from registry.protocols.schemes import scheme_of
+from registry.support.names.labels import labels_of
 
 Document = dict[str, Any]
 

@@ -4,13 +4,13 @@ from collections.abc import Iterator
 
 import msgspec
 
-from registry.catalog.causes import cause_texts
-from registry.catalog.commands import InstanceKey
-from registry.catalog.instances import named_checks
-from registry.catalog.records import POSITION_BITS, instance_key, is_machine
-from registry.catalog.views import Catalog, is_listed
 from registry.model import NO_SERVICE, Drain, Instance, Registration, ServiceId, Status
 from registry.protocols.consul import annotations, nodes, remote
+from registry.state.catalog.causes import cause_texts
+from registry.state.catalog.commands import InstanceKey
+from registry.state.catalog.instances import named_checks
+from registry.state.catalog.records import POSITION_BITS, instance_key, is_machine
+from registry.state.catalog.views import Catalog, is_listed
 
 
 class ServiceEntry(msgspec.Struct, frozen=True, gc=False):

@@ -27,10 +27,6 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import islice
 
-from registry.catalog.commands import InstanceKey
-from registry.catalog.records import instance_key
-from registry.catalog.views import Catalog
-from registry.names.remote_names import datacenter_of
 from registry.ports import Clock
 from registry.protocols.consul.reading.answer_items import AnswerItems
 from registry.protocols.consul.reading.entries import (
@@ -40,6 +36,10 @@ from registry.protocols.consul.reading.entries import (
     keys_on,
 )
 from registry.protocols.consul.reading.queries import Place, Query
+from registry.state.catalog.commands import InstanceKey
+from registry.state.catalog.records import instance_key
+from registry.state.catalog.views import Catalog
+from registry.support.names.remote_names import datacenter_of
 
 # Consul's clients take 0 for an error. The log's first entry is never a command.
 FIRST_INDEX = 1

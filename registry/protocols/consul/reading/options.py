@@ -7,12 +7,12 @@ from registry.errors import InvalidField
 from registry.http.access.grants import EVERY, Right
 from registry.http.guard import judged_grant
 from registry.http.request import Request
-from registry.names.prefix_patterns import matches
 from registry.protocols.consul.reading.filtering.expressions import Filter, parse_filter
 from registry.protocols.consul.reading.filtering.selectors import Fields
 from registry.protocols.consul.writing.document import go_seconds
 from registry.protocols.plain_errors import shown
 from registry.protocols.writes import Rights
+from registry.support.names.prefix_patterns import matches
 
 DEFAULT_WAIT_S = 300.0
 MAX_WAIT_S = 600.0

@@ -11,12 +11,9 @@ from functools import cached_property
 import msgspec
 import orjson
 
-from registry.catalog.instances.name_claims import barred_by
+from registry.discovery.machines.records import is_within
 from registry.http.access.grants import EVERY, Grant, Right
-from registry.machines.records import is_within
 from registry.model import Registration
-from registry.names.prefix_patterns import matches
-from registry.names.remote_names import remote_name
 from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.reading import documents
 from registry.protocols.consul.reading.checks import PASSING
@@ -25,6 +22,9 @@ from registry.protocols.consul.reading.entries import ServiceEntry
 from registry.protocols.consul.reading.filtering import selectors
 from registry.protocols.consul.reading.filtering.expressions import Filter
 from registry.protocols.consul.writing.definitions import stored_definition
+from registry.state.catalog.instances.name_claims import barred_by
+from registry.support.names.prefix_patterns import matches
+from registry.support.names.remote_names import remote_name
 
 # An item's place in the answer. Of several items with one place, one is shown.
 Place = tuple[str, ...]

@@ -10,21 +10,21 @@ from collections.abc import Callable, Iterable
 from contextlib import AbstractContextManager, ExitStack
 from dataclasses import dataclass
 
-from registry.budgets.cache import Cache
-from registry.budgets.holdings import Holdings, refusal
-from registry.budgets.pacer import Pacer
-from registry.catalog.commands import InstanceKey
-from registry.catalog.machine import Listener
-from registry.catalog.records import instance_key, is_machine
-from registry.catalog.views import Catalog
 from registry.errors import Overloaded
-from registry.names.remote_names import datacenter_of, is_remote, link_name
+from registry.limits.budgets.cache import Cache
+from registry.limits.budgets.holdings import Holdings, refusal
+from registry.limits.budgets.pacer import Pacer
 from registry.ports import Clock
 from registry.protocols.consul import annotations
 from registry.protocols.consul.reading.entries import entry_at
 from registry.protocols.consul.reading.live_query import Change, LiveQuery, QueryResult
 from registry.protocols.consul.reading.queries import Query
 from registry.protocols.spellings import Spellings
+from registry.state.catalog.commands import InstanceKey
+from registry.state.catalog.machine import Listener
+from registry.state.catalog.records import instance_key, is_machine
+from registry.state.catalog.views import Catalog
+from registry.support.names.remote_names import datacenter_of, is_remote, link_name
 
 # The services that one name may stand for.
 MAX_SPELLINGS = 100

@@ -9,11 +9,6 @@ from collections.abc import Iterable, Sequence
 import msgspec
 from msgspec.structs import replace
 
-from registry.catalog import limits
-from registry.catalog.causes.cause_kinds import SAID, kind_of
-from registry.catalog.records import Slot
-from registry.catalog.rules import SchemaRules
-from registry.fields import invalid
 from registry.model import (
     COPY_MARK,
     CheckState,
@@ -23,14 +18,19 @@ from registry.model import (
     Status,
     description_of,
 )
-from registry.names.addresses import canonical_host
-from registry.names.leader_tag import is_leader_tag, without_leader_tag
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing.checks import is_made_up
 from registry.protocols.consul.writing.definitions import without_definition
 from registry.protocols.consul.writing.ids import Chosen, Client
 from registry.protocols.consul.writing.services import SentService
 from registry.protocols.scope import annotations_for
+from registry.state.catalog import limits
+from registry.state.catalog.causes.cause_kinds import SAID, kind_of
+from registry.state.catalog.records import Slot
+from registry.state.catalog.rules import SchemaRules
+from registry.support.names.addresses import canonical_host
+from registry.support.names.leader_tag import is_leader_tag, without_leader_tag
+from registry.wire.fields import invalid
 
 # Enough for the machines of a rolling move that have not stopped yet.
 MAX_FORMER_ORIGINS = 8

@@ -4,11 +4,9 @@ from collections.abc import Callable, Sequence
 
 from msgspec.structs import replace
 
-from registry.catalog.instances.named_checks import awaits_report, place_of
+from registry.discovery.machines.records import record_request
 from registry.errors import UnknownCheck, UnknownServiceId
-from registry.fields import invalid
-from registry.leases.batch_delay import Sender
-from registry.machines.records import record_request
+from registry.health.leases.batch_delay import Sender
 from registry.model import CheckFinding, CheckState, NamedCheck, Registration
 from registry.protocols.consul import nodes
 from registry.protocols.consul.writing import changes, ids, look_ups
@@ -17,6 +15,8 @@ from registry.protocols.consul.writing.ids import has_check
 from registry.protocols.consul.writing.writer import Writer
 from registry.protocols.plain_errors import shown
 from registry.protocols.writes import repeated
+from registry.state.catalog.instances.named_checks import awaits_report, place_of
+from registry.wire.fields import invalid
 
 # Returns the checks that a registration is to have.
 ChangeChecks = Callable[[Registration], Sequence[NamedCheck]]

@@ -6,10 +6,8 @@ from urllib.parse import SplitResult
 
 from msgspec.structs import replace
 
-from registry.catalog import limits
 from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.model import REPORTED_KIND, CheckFinding, CheckState, NamedCheck
-from registry.parsing.check_settings import INTERVAL_S, TIMEOUT_S
 from registry.protocols.consul.writing.definitions import with_definition
 from registry.protocols.consul.writing.document import Document, key_set
 from registry.protocols.probe_urls import (
@@ -21,6 +19,8 @@ from registry.protocols.probe_urls import (
 )
 from registry.protocols.registrations.check_list import FRAMING_HEADERS, HTTP_TOKEN
 from registry.protocols.registrations.checks import MAX_TIMES
+from registry.state.catalog import limits
+from registry.support.parsing.check_settings import INTERVAL_S, TIMEOUT_S
 
 # These are Consul's values. Its users rely on MIN_REMOVE_AFTER_S: they ask for removal
 # after a few seconds, which would end a service that is still starting.

@@ -16,7 +16,12 @@ from registry.errors import InvalidField
 from registry.model import PROBE_HEADER, NamedCheck
 from registry.protocols.consul.durations import duration
 from registry.protocols.consul.writing.document import Document
-from registry.wording.redaction import HIDDEN, is_secret_header, redact, redact_url
+from registry.support.wording.redaction import (
+    HIDDEN,
+    is_secret_header,
+    redact,
+    redact_url,
+)
 
 MAX_BYTES = 4_096
 # Go's longest duration.

@@ -12,14 +12,14 @@ from collections.abc import Iterable
 from functools import lru_cache
 from typing import Self
 
-from registry import fields
 from registry.errors import InvalidField
-from registry.fields import kind_of
 from registry.http.reading.explanations import kept_text, parsed
 from registry.http.reading.json_body import Fields, json_object
 from registry.http.warnings import Warn, ignore
-from registry.parsing import scalars
-from registry.wording.visible import visible
+from registry.support.parsing import scalars
+from registry.support.wording.visible import visible
+from registry.wire import fields
+from registry.wire.fields import kind_of
 
 MAX_SHOWN_KEY_CHARS = 64
 # How many fields one warning names.

@@ -4,9 +4,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from functools import partial
 
-from registry.catalog import limits
 from registry.errors import InvalidField, UnknownCheck, UnknownServiceId
-from registry.fields import FLAG
 from registry.http.access.grants import Right
 from registry.http.access.rules import Rule
 from registry.http.answers import Answer, Reply
@@ -18,7 +16,6 @@ from registry.http.reading import explanations, parse
 from registry.http.request import Request
 from registry.http.warnings import warn
 from registry.model import CheckFinding, CheckState, NamedCheck, Registration
-from registry.parsing import scalars
 from registry.protocols.consul import agents, remote
 from registry.protocols.consul.conventions import NOT_COPIED, PREFIX
 from registry.protocols.consul.keys.node_sessions import end_sessions
@@ -41,6 +38,9 @@ from registry.protocols.frontend import Context
 from registry.protocols.plain_errors import shown
 from registry.protocols.probe_urls import Address
 from registry.protocols.writes import ROUTINE_WRITE, WRITE, Rights
+from registry.state.catalog import limits
+from registry.support.parsing import scalars
+from registry.wire.fields import FLAG
 
 # Ids may have slashes.
 _SERVICE, _CHECK = "{service_id:.+}", "{check_id:.+}"

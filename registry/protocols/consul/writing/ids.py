@@ -25,17 +25,17 @@ from itertools import chain, islice
 
 from msgspec import Struct
 
-from registry.catalog.causes.cause_kinds import CauseKind, kind_of
-from registry.catalog.instances.named_checks import place_of
-from registry.catalog.limits import MAX_REGISTRATIONS_PER_INSTANCE
-from registry.catalog.views import Catalog
-from registry.fields import SERVICE_ID
 from registry.model import Registration, ServiceId
-from registry.names.addresses import canonical_host
 from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.writing.checks import ID_PREFIX
 from registry.protocols.consul.writing.services import SentService
 from registry.protocols.scope import Scope, wanted_id
+from registry.state.catalog.causes.cause_kinds import CauseKind, kind_of
+from registry.state.catalog.instances.named_checks import place_of
+from registry.state.catalog.limits import MAX_REGISTRATIONS_PER_INSTANCE
+from registry.state.catalog.views import Catalog
+from registry.support.names.addresses import canonical_host
+from registry.wire.fields import SERVICE_ID
 
 # Clients find their registrations by derived ids, so none of this can ever change.
 _READABLE_CHARS = 100

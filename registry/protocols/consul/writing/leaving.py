@@ -9,9 +9,8 @@ from functools import partial
 
 from msgspec.structs import replace
 
-from registry.catalog.indexes import LEFT, host_value
-from registry.machines.left_machines import is_vacant
-from registry.machines.records import is_maintenance
+from registry.discovery.machines.left_machines import is_vacant
+from registry.discovery.machines.records import is_maintenance
 from registry.model import CheckState, NamedCheck, Registration, Status
 from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.writing import changes, look_ups
@@ -21,6 +20,7 @@ from registry.protocols.consul.writing.node_writes import for_each
 from registry.protocols.consul.writing.nodes import with_checks
 from registry.protocols.consul.writing.writer import Writer
 from registry.protocols.writes import repeated
+from registry.state.catalog.indexes import LEFT, host_value
 
 
 async def leave(writer: Writer) -> str:

@@ -7,16 +7,16 @@ check is repeated behind a barrier. It finds only what the client's token may re
 from collections.abc import Callable
 from itertools import islice
 
-from registry.catalog.instances.machines import record_id
+from registry.discovery.machines.records import is_within
 from registry.errors import UnknownCheck, UnknownServiceId
-from registry.machines.records import is_within
 from registry.model import Registration
-from registry.names.prefix_patterns import matches
 from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.writing import ids
 from registry.protocols.consul.writing.ids import IdLookup, has_check
 from registry.protocols.consul.writing.writer import Writer
 from registry.protocols.plain_errors import shown
+from registry.state.catalog.instances.machines import record_id
+from registry.support.names.prefix_patterns import matches
 
 # How many owners of a check are looked at, only to explain a refusal.
 MAX_EXPLAINED = 100

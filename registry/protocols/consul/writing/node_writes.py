@@ -4,10 +4,9 @@ import asyncio
 from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
+from registry.discovery.machines.records import is_maintenance
 from registry.errors import NotPermitted, Overloaded
-from registry.machines.records import is_maintenance
 from registry.model import NamedCheck, Registration
-from registry.names.addresses import canonical_host
 from registry.protocols.consul import annotations, nodes
 from registry.protocols.consul.writing import changes, check_writes, look_ups
 from registry.protocols.consul.writing import nodes as records
@@ -15,6 +14,7 @@ from registry.protocols.consul.writing.ids import Client
 from registry.protocols.consul.writing.services import CatalogEntry
 from registry.protocols.consul.writing.writer import Writer
 from registry.protocols.writes import repeated
+from registry.support.names.addresses import canonical_host
 
 # The registrations, or sessions, that one request for a whole node ends or moves.
 MAX_OF_A_NODE = 1_000

@@ -8,7 +8,7 @@ from collections.abc import Collection, Sequence
 
 from msgspec.structs import replace
 
-from registry.machines.records import record_request
+from registry.discovery.machines.records import record_request
 from registry.model import NamedCheck, Registration, RegistrationRequest, Status
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing import changes

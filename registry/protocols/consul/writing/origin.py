@@ -13,9 +13,9 @@ from registry.http.access.forwarded import named_address
 from registry.http.guard import is_forwarded
 from registry.http.reading.hosts import is_host
 from registry.http.request import Request
-from registry.names.addresses import canonical_host, is_loopback, is_wildcard
 from registry.protocols.consul.annotations import SOCKET, machine_at
 from registry.protocols.consul.writing.ids import Client
+from registry.support.names.addresses import canonical_host, is_loopback, is_wildcard
 
 
 def client_of(request: Request, config: Config) -> Client:

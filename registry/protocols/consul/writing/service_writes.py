@@ -2,19 +2,19 @@
 
 from msgspec.structs import replace
 
-from registry.catalog.causes.cause_kinds import CauseKind, kind_of
-from registry.catalog.commands import UNUSED_ID
 from registry.diagnosis.client_troubles import ENDED_BY_OTHER, trouble_of
 from registry.errors import RegistrationChanged, UnknownServiceId
 from registry.model import COPY_MARK, Registration, RegistrationRequest, Status
-from registry.names.addresses import canonical_host
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing import changes, check_writes, ids, look_ups
 from registry.protocols.consul.writing.services import EXCLUSIVE_KEY, SentService
 from registry.protocols.consul.writing.writer import FINALIZE, Writer
 from registry.protocols.writes import repeated
+from registry.state.catalog.causes.cause_kinds import CauseKind, kind_of
+from registry.state.catalog.commands import UNUSED_ID
+from registry.support.names.addresses import canonical_host
+from registry.support.wording.enumerations import listed
 from registry.wire.explanations import ClientTrouble
-from registry.wording.enumerations import listed
 
 _OR_AGENTS = ", or a check, or set SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE=true"
 

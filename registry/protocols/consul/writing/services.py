@@ -9,17 +9,17 @@ import orjson
 from msgspec import Struct
 from msgspec.structs import replace
 
-from registry.catalog import limits
 from registry.errors import InvalidField
 from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.model import CheckFinding, MetadataValue, NamedCheck, RegistrationRequest
-from registry.names.addresses import is_wildcard
-from registry.parsing import scalars
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing import checks
 from registry.protocols.consul.writing.document import Document, key_set
 from registry.protocols.probe_urls import Address
 from registry.protocols.writes import by_our_rule, labels_in
+from registry.state.catalog import limits
+from registry.support.names.addresses import is_wildcard
+from registry.support.parsing import scalars
 
 # A service's id must leave room for the default ids of its checks.
 MAX_ID_LENGTH = limits.MAX_CHECK_ID_LENGTH - len(

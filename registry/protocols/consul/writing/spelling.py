@@ -9,9 +9,9 @@ the fields of answers are accepted. A field that no translation reads gets a war
 from ``Document``, unless the registry fills it in itself.
 """
 
-from registry.catalog import limits
-from registry.parsing.spelling import MAX_SEARCHED, Names
 from registry.protocols.consul.writing.document import Document, key_set
+from registry.state.catalog import limits
+from registry.support.parsing.spelling import MAX_SEARCHED, Names
 
 _EVERYWHERE = """
     CreateIndex Datacenter Locality ModifyIndex Namespace Partition PeerName Token

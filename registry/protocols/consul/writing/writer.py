@@ -6,15 +6,15 @@ registration is written only if what it replaces is still there (compare-and-set
 
 from msgspec.structs import replace
 
-from registry.catalog.indexes import LEFT
+from registry.discovery.machines.writer import MachineWriter
 from registry.http.warnings import Warn
-from registry.machines.writer import MachineWriter
 from registry.model import Registration, RegistrationRequest
 from registry.protocols.consul.writing import changes
 from registry.protocols.consul.writing.changes import Former
 from registry.protocols.consul.writing.ids import Client
 from registry.protocols.frontend import Context
 from registry.protocols.writes import BaseWriter, Rights
+from registry.state.catalog.indexes import LEFT
 from registry.wire.versions import feature_is_off
 
 FINALIZE = "`registry upgrade finalize`"

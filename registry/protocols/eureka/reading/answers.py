@@ -6,10 +6,10 @@ from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass
 from functools import cache
 
-from registry.budgets.cache import Cache
-from registry.budgets.pacer import Pacer
 from registry.errors import Overloaded
 from registry.http.access.grants import Grant, Right
+from registry.limits.budgets.cache import Cache
+from registry.limits.budgets.pacer import Pacer
 from registry.ports import Clock
 from registry.protocols.eureka.reading import documents
 from registry.protocols.eureka.reading.documents import Format

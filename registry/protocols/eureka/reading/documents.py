@@ -13,7 +13,6 @@ import orjson
 
 from registry.discovery.reads import as_text
 from registry.model import Registration
-from registry.names.labels import labels_of
 from registry.protocols.eureka.reading.entries import Mirrored, described
 from registry.protocols.eureka.reading.lists import (
     Application,
@@ -23,7 +22,8 @@ from registry.protocols.eureka.reading.lists import (
     parts,
 )
 from registry.protocols.eureka.stored import ANNOTATION, EurekaStatus, Original
-from registry.wording.redaction import redact_url
+from registry.support.names.labels import labels_of
+from registry.support.wording.redaction import redact_url
 
 # The lease shown for a registration without a TTL: the largest of Java's integers.
 ENDLESS_S = 2**31 - 1

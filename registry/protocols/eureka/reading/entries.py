@@ -4,11 +4,7 @@ from collections.abc import Callable
 
 import msgspec
 
-from registry.catalog.commands import InstanceKey
-from registry.catalog.instances.name_claims import SPELLING
-from registry.catalog.views import Catalog, is_listed
 from registry.model import Instance, Registration, Status
-from registry.names.remote_names import is_remote, plain_name, remote_name
 from registry.protocols.eureka.stored import (
     EurekaStatus,
     Original,
@@ -16,6 +12,10 @@ from registry.protocols.eureka.stored import (
     override_of,
 )
 from registry.protocols.schemes import scheme_of
+from registry.state.catalog.commands import InstanceKey
+from registry.state.catalog.instances.name_claims import SPELLING
+from registry.state.catalog.views import Catalog, is_listed
+from registry.support.names.remote_names import is_remote, plain_name, remote_name
 
 # The application and the id.
 Identity = tuple[str, str]

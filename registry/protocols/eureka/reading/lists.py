@@ -11,9 +11,9 @@ from itertools import chain
 from operator import attrgetter
 from typing import TypeVar
 
-from registry.catalog.indexes import stands_for
 from registry.protocols.eureka.reading.entries import Address, Identity, Mirrored
 from registry.protocols.eureka.reading.mirror import State
+from registry.state.catalog.indexes import stands_for
 
 # The instances to handle between two yields.
 STEP = 50

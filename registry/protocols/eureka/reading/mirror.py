@@ -18,20 +18,8 @@ from math import inf
 
 from msgspec.structs import replace
 
-from registry.budgets.pacer import Pacer
-from registry.catalog.commands import InstanceKey
-from registry.catalog.failovers.failovers import FAILED_OVER
-from registry.catalog.instances.name_claims import barred_by
-from registry.catalog.machine import Listener
-from registry.catalog.records import instance_key, is_machine, key_of
-from registry.catalog.views import Catalog
+from registry.limits.budgets.pacer import Pacer
 from registry.model import Instance, Registration, ServiceName, Status, Transition
-from registry.names.remote_names import (
-    datacenter_of,
-    is_remote,
-    plain_name,
-    remote_name,
-)
 from registry.ports import Clock
 from registry.protocols.eureka.reading.entries import (
     Mirrored,
@@ -39,6 +27,18 @@ from registry.protocols.eureka.reading.entries import (
     Sighting,
     entry_of,
     sighting_at,
+)
+from registry.state.catalog.commands import InstanceKey
+from registry.state.catalog.failovers.failovers import FAILED_OVER
+from registry.state.catalog.instances.name_claims import barred_by
+from registry.state.catalog.machine import Listener
+from registry.state.catalog.records import instance_key, is_machine, key_of
+from registry.state.catalog.views import Catalog
+from registry.support.names.remote_names import (
+    datacenter_of,
+    is_remote,
+    plain_name,
+    remote_name,
 )
 
 # How long a change stays in the delta, as in Netflix's server.

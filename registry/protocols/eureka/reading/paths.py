@@ -6,9 +6,6 @@ from collections.abc import Awaitable, Callable, Hashable, Iterable
 from dataclasses import replace
 from functools import partial
 
-from registry.callers.lookups import BY_EUREKA, READ
-from registry.catalog.outages.callers import EVERYTHING
-from registry.catalog.records import instance_key
 from registry.errors import NotFound, Overloaded, UnknownServiceId
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import KNOWN
@@ -25,7 +22,10 @@ from registry.protocols.eureka.reading.documents import JSON, XML, Format
 from registry.protocols.eureka.reading.mirror import By, Mirror, RemoteMirror, term_of
 from registry.protocols.frontend import Context
 from registry.protocols.spellings import absent
-from registry.wording.visible import visible
+from registry.routing.callers.lookups import BY_EUREKA, READ
+from registry.state.catalog.outages.callers import EVERYTHING
+from registry.state.catalog.records import instance_key
+from registry.support.wording.visible import visible
 
 ANSWER_WITHIN_S = 30.0
 # Without a leader, deltas end after this time. It is the clients' default for polling,

@@ -24,7 +24,7 @@ from registry.protocols.eureka.writing.translation import request_of
 from registry.protocols.eureka.writing.writer import Writer, unchanged
 from registry.protocols.frontend import Context
 from registry.protocols.writes import ROUTINE_WRITE, WRITE, Rights, by_our_rule
-from registry.wording.redaction import has_hidden
+from registry.support.wording.redaction import has_hidden
 
 _INSTANCE = "/apps/{app}/{instance_id}"
 # Clients repeat these in their queries. Where no handler reads one, it means nothing to

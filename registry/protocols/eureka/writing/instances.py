@@ -11,15 +11,15 @@ from dataclasses import dataclass, replace
 
 from msgspec import structs
 
-from registry.catalog import limits
 from registry.discovery.reads import as_text
 from registry.errors import InvalidField
-from registry.fields import invalid, kind_of, printable, whole_number
 from registry.http.reading.json_body import Fields
 from registry.http.warnings import Warn, ignore
-from registry.parsing import scalars
 from registry.protocols.eureka.stored import EurekaStatus, Original
 from registry.protocols.plain_errors import shown
+from registry.state.catalog import limits
+from registry.support.parsing import scalars
+from registry.wire.fields import invalid, kind_of, printable, whole_number
 
 # These are Eureka's defaults.
 DEFAULT_LEASE_S = 90

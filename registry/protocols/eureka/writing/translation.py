@@ -12,10 +12,7 @@ from typing import Any
 import msgspec
 import orjson
 
-from registry.catalog import limits
-from registry.catalog.outages.declarations import EXPECT, OWNER, RUNBOOK
 from registry.errors import InvalidField
-from registry.fields import FLAG, invalid
 from registry.http.reading.hosts import HOST_RULE, is_host
 from registry.http.warnings import Warn, ignore
 from registry.model import (
@@ -25,16 +22,19 @@ from registry.model import (
     RegistrationRequest,
     Status,
 )
-from registry.names.addresses import canonical_host, is_wildcard
-from registry.names.labels import LABEL_NAMES, ZONE
-from registry.parsing import scalars
 from registry.protocols.eureka import stored
 from registry.protocols.eureka.stored import EurekaStatus, Original
 from registry.protocols.eureka.writing.instances import SentInstance
 from registry.protocols.plain_errors import shown
 from registry.protocols.probe_urls import Address, requesting
 from registry.protocols.writes import by_our_rule, labels_in
-from registry.wording.redaction import has_hidden, redact_url, restored_url
+from registry.state.catalog import limits
+from registry.state.catalog.outages.declarations import EXPECT, OWNER, RUNBOOK
+from registry.support.names.addresses import canonical_host, is_wildcard
+from registry.support.names.labels import LABEL_NAMES, ZONE
+from registry.support.parsing import scalars
+from registry.support.wording.redaction import has_hidden, redact_url, restored_url
+from registry.wire.fields import FLAG, invalid
 
 # With this key of the metadata an instance asks to be probed.
 PROBE_KEY = "registry.check"

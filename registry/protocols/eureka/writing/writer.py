@@ -16,16 +16,10 @@ from dataclasses import replace
 
 from msgspec import structs
 
-from registry.catalog.causes.cause_kinds import CauseKind, kind_of
-from registry.catalog.indexes import stands_for
-from registry.catalog.instances.named_checks import awaits_report
-from registry.catalog.records import key_of
-from registry.catalog.views import Catalog
 from registry.discovery.reads import as_text
 from registry.errors import RegistrationChanged, UnknownCheck, UnknownServiceId
-from registry.fields import invalid
+from registry.health.leases.batch_delay import Sender
 from registry.http.warnings import Warn
-from registry.leases.batch_delay import Sender
 from registry.model import (
     COPY_MARK,
     CheckFinding,
@@ -34,7 +28,6 @@ from registry.model import (
     RegistrationRequest,
     ServiceId,
 )
-from registry.names.remote_names import is_remote
 from registry.protocols.eureka import stored
 from registry.protocols.eureka.stored import EurekaStatus, Original
 from registry.protocols.eureka.writing.instances import (
@@ -53,6 +46,13 @@ from registry.protocols.hidden_values import formers_of
 from registry.protocols.plain_errors import shown
 from registry.protocols.scope import annotations_for
 from registry.protocols.writes import BaseWriter, Rights, repeated
+from registry.state.catalog.causes.cause_kinds import CauseKind, kind_of
+from registry.state.catalog.indexes import stands_for
+from registry.state.catalog.instances.named_checks import awaits_report
+from registry.state.catalog.records import key_of
+from registry.state.catalog.views import Catalog
+from registry.support.names.remote_names import is_remote
+from registry.wire.fields import invalid
 
 # For this long after a registration, a request with an older stamp counts as delayed.
 LATE_WITHIN_S = 30.0

@@ -5,7 +5,7 @@ from dataclasses import KW_ONLY, dataclass, field
 from types import GenericAlias
 from typing import ClassVar, TypeVar
 
-from registry.fields import Schema, Table
+from registry.discovery.copies.linked import refuse_copy
 from registry.http.access.rules import OPEN, Rule
 from registry.http.connections.request_queue import Priority
 from registry.http.guard import full_id
@@ -16,7 +16,7 @@ from registry.protocols.frontend import Context
 from registry.protocols.native.messages import parameters
 from registry.protocols.native.problems import Problems
 from registry.protocols.native.rules import METRICS
-from registry.syncs.linked import refuse_copy
+from registry.wire.fields import Schema, Table
 
 Method = TypeVar("Method")
 

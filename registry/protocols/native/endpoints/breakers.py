@@ -11,8 +11,7 @@ from functools import partial
 from aiohttp import web
 from msgspec import UNSET
 
-from registry.catalog.causes.cause_kinds import kind_of
-from registry.catalog.causes.cause_texts import BreakerCause
+from registry.discovery.copies.linked import refuse_copy
 from registry.discovery.reads import CONSISTENT
 from registry.errors import (
     AmbiguousId,
@@ -28,13 +27,14 @@ from registry.http.connections.request_queue import Priority
 from registry.http.request import Request
 from registry.http.warnings import warn
 from registry.model import Breaker, BreakerState, Instance, ServiceName
-from registry.names.addresses import canonical_host, split_host_port
 from registry.protocols.native import problems
 from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import options, orders, parameters
 from registry.protocols.native.messages.permitted import part_headers, part_of
 from registry.protocols.native.rules import listed
-from registry.syncs.linked import refuse_copy
+from registry.state.catalog.causes.cause_kinds import kind_of
+from registry.state.catalog.causes.cause_texts import BreakerCause
+from registry.support.names.addresses import canonical_host, split_host_port
 from registry.wire import routing as wire
 from registry.wire.times import time_of
 

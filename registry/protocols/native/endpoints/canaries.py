@@ -8,8 +8,6 @@ from functools import partial
 
 from aiohttp import web
 
-from registry.canaries.keeper import planner_of
-from registry.canaries.plans import Plan, Planner
 from registry.discovery.nearest import nearest_names
 from registry.discovery.reads import CONSISTENT
 from registry.errors import (
@@ -32,6 +30,8 @@ from registry.protocols.native.endpoints.traffic import traffic_answer
 from registry.protocols.native.messages import orders
 from registry.protocols.native.problems import Problems
 from registry.protocols.native.rules import SET_POLICY
+from registry.routing.canaries.keeper import planner_of
+from registry.routing.canaries.plans import Plan, Planner
 from registry.routing.policies.policies import NONE, WHATEVER
 from registry.wire.traffic import ServiceTraffic
 from registry.wire.versions import feature_is_off

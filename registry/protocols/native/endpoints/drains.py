@@ -10,6 +10,7 @@ from functools import partial
 from aiohttp import web
 
 from registry.discovery.reads import CONSISTENT, Consistency
+from registry.discovery.registration.drains import Drained, DrainRequest
 from registry.errors import (
     IndexNotReached,
     InvalidField,
@@ -23,13 +24,12 @@ from registry.http.access.rules import ADMIN, Rule
 from registry.http.answers import INDEX_HEADER, Reply, struct_response
 from registry.http.guard import judged_service, user_of
 from registry.http.warnings import warn
-from registry.locks.state.limits import ELECTION_PREFIX
-from registry.names.remote_names import only_its_link
 from registry.protocols.native import problems
 from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import orders, parameters, render
 from registry.protocols.native.problems import Problems
-from registry.registration.drains import Drained, DrainRequest
+from registry.state.locks.limits import ELECTION_PREFIX
+from registry.support.names.remote_names import only_its_link
 from registry.wire.instances import HostWritten, Written
 from registry.wire.locks import Lock
 

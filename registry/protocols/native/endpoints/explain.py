@@ -13,15 +13,15 @@ from aiohttp import web
 from msgspec import UNSET, UnsetType
 from msgspec.structs import asdict, replace
 
-from registry.catalog.instances.tombstones import Gone
-from registry.catalog.records import POSITION_BITS, Lease
 from registry.diagnosis.refusals import Refusal
+from registry.diagnosis.service_states.answers import States
+from registry.diagnosis.service_states.dependencies import Dependencies
 from registry.diagnosis.why.explainer import Why
 from registry.diagnosis.why.findings import Explanation
 from registry.diagnosis.why.why_links import link_states
 from registry.discovery.hidden_names import Sees, cause_for, line_for
 from registry.errors import AmbiguousId, InvalidField, UnknownServiceId
-from registry.fields import ANY_NAME
+from registry.health.leases.check_plan import Plan
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import KNOWN, Rule
 from registry.http.answers import json_response, read_headers, struct_response
@@ -29,9 +29,7 @@ from registry.http.connections.request_queue import Priority
 from registry.http.guard import may, permit, permit_found, seen_by
 from registry.http.problems import problem_response
 from registry.http.warnings import warn
-from registry.leases.check_plan import Plan
 from registry.model import Drain, Instance, Transition
-from registry.names.remote_names import is_among, is_remote
 from registry.protocols.frontend import Context
 from registry.protocols.native import problems
 from registry.protocols.native.endpoints import Endpoint, Endpoints
@@ -48,14 +46,16 @@ from registry.protocols.native.rules import ALL, READ, READ_SOME, watched
 from registry.protocols.registrations.checks import lenient_fields
 from registry.protocols.schemes import app_protocol_of, scheme_of
 from registry.replication.readiness import degraded
-from registry.service_states.answers import States
-from registry.service_states.dependencies import Dependencies
+from registry.state.catalog.instances.tombstones import Gone
+from registry.state.catalog.records import POSITION_BITS, Lease
+from registry.support.names.remote_names import is_among, is_remote
+from registry.support.wording.redaction import redact_url
 from registry.wire import explanations as wire
+from registry.wire.fields import ANY_NAME
 from registry.wire.instances import Drain as ShownDrain
 from registry.wire.instances import Registered, Registrations
 from registry.wire.states import HealthState
 from registry.wire.times import time_of
-from registry.wording.redaction import redact_url
 
 MAX_HISTORY = 50
 # The beginning of an IP address. Such a text would also be a valid service name.

@@ -6,6 +6,7 @@ from typing import cast
 import msgspec
 from aiohttp import web
 
+from registry.discovery.copies.export import Cursor, ExportPages, Page, Scope
 from registry.errors import IndexUnknownHistory, NoLeader, NotPermitted, TooManyWatchers
 from registry.http.access.grants import EVERY, Right, home_of
 from registry.http.answers import INDEX_HEADER, json_response
@@ -16,7 +17,6 @@ from registry.protocols.native import problems
 from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import export
 from registry.protocols.native.rules import READ_SOME
-from registry.syncs.export import Cursor, ExportPages, Page, Scope
 from registry.wire.syncs import Export, ExportedAddress
 
 # After a change that the reader does not get, it looks again so much later. Otherwise

@@ -12,18 +12,18 @@ from operator import attrgetter
 
 from aiohttp import web
 
+from registry.coordination.keys.folders import Folders
 from registry.discovery.hidden_names import token_name_for
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import Rule
 from registry.http.answers import read_headers, struct_response
 from registry.http.connections.request_queue import Priority
 from registry.http.guard import judged_grant, may, seen_by
-from registry.keys.folders import Folders
-from registry.keys.state.records import Pair, Session
 from registry.protocols.frontend import Context
 from registry.protocols.native import problems
 from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import options
+from registry.state.keys.records import Pair, Session
 from registry.wire.keys import KeyFolder, KeyHolder, KeyName, Keys, KeySession, Sessions
 from registry.wire.times import time_of
 

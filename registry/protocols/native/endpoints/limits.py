@@ -9,12 +9,12 @@ from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import KNOWN
 from registry.http.answers import struct_response
 from registry.http.guard import may
-from registry.locks.state.limits import elected_service
-from registry.names.prefix_patterns import matches_tree, prefix_of
+from registry.limits.quotas.shared_limits import Limit
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.endpoints.keys import readable_keys
-from registry.quotas.shared_limits import Limit
+from registry.state.locks.limits import elected_service
+from registry.support.names.prefix_patterns import matches_tree, prefix_of
 from registry.wire.leaks import LEAK_SHARE, Limits
 from registry.wire.limits import LimitUse
 

@@ -11,7 +11,8 @@ from typing import cast
 import msgspec
 from aiohttp import web
 
-from registry.catalog.records import POSITION_BITS
+from registry.coordination.keys.watches import ALL_SESSIONS, Kind, Subject
+from registry.coordination.locks.requests import Contender
 from registry.diagnosis.barred_names import barred_warnings
 from registry.discovery.hidden_names import token_name_for
 from registry.discovery.reads import CONSISTENT
@@ -42,16 +43,15 @@ from registry.http.reading.parse import SUBJECT
 from registry.http.request import Client, Request
 from registry.http.warnings import warn
 from registry.http.watchers import HAS_WAITED
-from registry.keys.watches import ALL_SESSIONS, Kind, Subject
-from registry.locks.requests import Contender
-from registry.locks.state.limits import elected_service
-from registry.locks.state.machine import EVERY_LOCK
 from registry.protocols.frontend import Context
 from registry.protocols.native import problems
 from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import locks, options, parameters
 from registry.protocols.native.problems import Problems
 from registry.protocols.native.rules import READ_SOME
+from registry.state.catalog.records import POSITION_BITS
+from registry.state.locks.limits import elected_service
+from registry.state.locks.machine import EVERY_LOCK
 from registry.wire.locks import Lock, LockList
 
 _OF_HOLDER: Problems = (*problems.WRITE, InvalidField, LockNotHeld)

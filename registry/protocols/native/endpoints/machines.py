@@ -11,8 +11,18 @@ from aiohttp import web
 from msgspec import UNSET
 from msgspec.structs import asdict
 
-from registry.catalog.indexes import host_value
+from registry.discovery.copies.coordinator import sync_findings
 from registry.discovery.hidden_names import Sees
+from registry.discovery.machines.listing import MachineList
+from registry.discovery.machines.records import (
+    MAX_AT_AN_ADDRESS,
+    Machine,
+    Record,
+    as_one,
+    is_maintenance,
+    machines_known_as,
+)
+from registry.discovery.machines.writer import MachineWriter
 from registry.discovery.reads import CONSISTENT
 from registry.errors import (
     InvalidField,
@@ -29,24 +39,15 @@ from registry.http.connections.request_queue import Priority
 from registry.http.guard import seen_by
 from registry.http.reading.hosts import is_host
 from registry.http.warnings import warn
-from registry.machines.listing import MachineList
-from registry.machines.records import (
-    MAX_AT_AN_ADDRESS,
-    Machine,
-    Record,
-    as_one,
-    is_maintenance,
-    machines_known_as,
-)
-from registry.machines.writer import MachineWriter
 from registry.model import Registration, Status
-from registry.names.addresses import split_host_port
 from registry.protocols.native import problems
 from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import explained, options, orders, parameters
 from registry.protocols.native.rules import READ_SOME
 from registry.protocols.writes import Rights
-from registry.syncs.coordinator import sync_findings
+from registry.state.catalog.indexes import host_value
+from registry.support.names.addresses import split_host_port
+from registry.support.wording.enumerations import listed
 from registry.wire.machines import (
     ListedMachine,
     Machines,
@@ -54,7 +55,6 @@ from registry.wire.machines import (
     MachineWritten,
 )
 from registry.wire.versions import feature_is_off
-from registry.wording.enumerations import listed
 
 MAX_NAMED = 5
 _WIDER = "was written with a token for more services, and only such a token"

@@ -2,7 +2,6 @@
 
 from aiohttp import web
 
-from registry.advice import ADVICE, COMPLAINTS
 from registry.errors import AskAnotherMember, ChangeRefused, InvalidField, UnknownMember
 from registry.http.access.rules import ADMIN
 from registry.http.answers import struct_response
@@ -10,6 +9,7 @@ from registry.protocols.native import problems
 from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages.parameters import NODE_ID
 from registry.protocols.native.problems import Problems
+from registry.wire.advice import ADVICE, COMPLAINTS
 from registry.wire.cluster import Roster, RosterAfterAdding
 
 # Refusals from before the replica was added, which no longer apply.

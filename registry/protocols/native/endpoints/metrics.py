@@ -2,10 +2,10 @@
 
 from aiohttp import web
 
+from registry.diagnosis.service_states.series import ServiceSeries
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.rules import METRICS
-from registry.service_states.series import ServiceSeries
 from registry.telemetry.metrics import CONTENT_TYPE, services_text
 
 

@@ -5,11 +5,10 @@ from collections.abc import Hashable
 import msgspec
 from aiohttp import web
 
-from registry.budgets.cache import Cache
-from registry.callers.suggestions import Suggestions
-from registry.catalog.commands import Dismiss
-from registry.catalog.outages.outage_kinds import ServiceState
-from registry.catalog.outcomes import Code
+from registry.diagnosis.service_states.answers import can_dismiss, ends_elections
+from registry.diagnosis.service_states.dependencies import Dependencies
+from registry.diagnosis.service_states.verdict import verdict_of
+from registry.discovery.machines.failures import failures_of
 from registry.discovery.reads import CONSISTENT, Consistency
 from registry.errors import InvalidField, NotDown
 from registry.http.access.grants import Right
@@ -21,15 +20,16 @@ from registry.http.answers import (
 )
 from registry.http.connections.request_queue import Priority
 from registry.http.guard import judged_grant, seen_by
-from registry.machines.failures import failures_of
+from registry.limits.budgets.cache import Cache
 from registry.protocols.frontend import Context
 from registry.protocols.native import problems
 from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import options, parameters
 from registry.protocols.native.rules import DECLARE, READ, READ_SOME
-from registry.service_states.answers import can_dismiss, ends_elections
-from registry.service_states.dependencies import Dependencies
-from registry.service_states.verdict import verdict_of
+from registry.routing.callers.suggestions import Suggestions
+from registry.state.catalog.commands import Dismiss
+from registry.state.catalog.outages.outage_kinds import ServiceState
+from registry.state.catalog.outcomes import Code
 from registry.wire.machines import Failures
 from registry.wire.outages import Dismissed, Edges, OutageList, ServiceCallers
 from registry.wire.states import HealthState

@@ -15,10 +15,6 @@ import msgspec
 import orjson
 from aiohttp import web
 
-from registry.catalog.instances.name_claims import WITH_PORT
-from registry.catalog.policies.policy import DEFAULT, Policy, Route
-from registry.catalog.policies.policy_history import default_route
-from registry.catalog.records import PolicyRecord
 from registry.discovery.reads import CONSISTENT
 from registry.errors import (
     InvalidField,
@@ -44,8 +40,6 @@ from registry.http.guard import judged_grant, may, permit, seen_by, user_of
 from registry.http.reading.json_body import Fields, json_object
 from registry.http.warnings import warn
 from registry.model import ServiceName
-from registry.names.remote_names import is_remote, plain_name
-from registry.parsing.spelling import Names
 from registry.protocols.native import problems
 from registry.protocols.native.endpoints import (
     POLICY,
@@ -67,6 +61,12 @@ from registry.routing.policies.history import history_of
 from registry.routing.policies.policies import NONE, WHATEVER, PolicyWritten, parsed
 from registry.routing.policies.preview import Previewer
 from registry.routing.policies.wording import ending
+from registry.state.catalog.instances.name_claims import WITH_PORT
+from registry.state.catalog.policies.policy import DEFAULT, Policy, Route
+from registry.state.catalog.policies.policy_history import default_route
+from registry.state.catalog.records import PolicyRecord
+from registry.support.names.remote_names import is_remote, plain_name
+from registry.support.parsing.spelling import Names
 from registry.wire.policies import (
     AppliedRoute,
     OwnPolicies,

@@ -9,7 +9,6 @@ from aiohttp import web
 from registry.discovery.hidden_names import token_name_for
 from registry.discovery.reads import CONSISTENT
 from registry.errors import InvalidField, PolicyChanged
-from registry.fields import STRING, Kind, one_of, pattern_schema
 from registry.http.access.gate import LOCAL
 from registry.http.access.grants import Right
 from registry.http.answers import without_encoding
@@ -18,6 +17,7 @@ from registry.model import ServiceName
 from registry.protocols.frontend import Context
 from registry.protocols.native.messages.parameters import Header
 from registry.routing.policies.policies import NONE, WHATEVER
+from registry.wire.fields import STRING, Kind, one_of, pattern_schema
 
 # The name of a service account comes from its issuer, and may be longer.
 MAX_AUTHOR_LENGTH = 100

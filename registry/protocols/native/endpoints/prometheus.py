@@ -25,15 +25,15 @@ from registry.http.answers import pieces_response, read_headers
 from registry.http.connections.request_queue import Priority
 from registry.http.warnings import warn
 from registry.model import Instance
-from registry.names.addresses import host_port
-from registry.names.labels import labels_of
-from registry.names.remote_names import is_remote
 from registry.protocols.frontend import Context
 from registry.protocols.native import problems
 from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import datacenters, options
 from registry.protocols.native.messages.permitted import part_headers, part_of
 from registry.protocols.native.rules import watched
+from registry.support.names.addresses import host_port
+from registry.support.names.labels import labels_of
+from registry.support.names.remote_names import is_remote
 from registry.wire.instances import Targets
 
 # Far more than one Prometheus can scrape.

@@ -12,10 +12,8 @@ from typing import NamedTuple
 
 from aiohttp import web
 
-from registry.catalog.causes.cause_texts import UNDRAINED
-from registry.catalog.commands import Deregister, Dismiss, Expect, SetPolicy, Undrain
-from registry.catalog.indexes import host_value
-from registry.catalog.records import POSITION_BITS, Lease
+from registry.diagnosis.service_states.standby import is_called
+from registry.diagnosis.service_states.verdict import verdict_of
 from registry.discovery.reads import CONSISTENT
 from registry.errors import InvalidField
 from registry.http.access.gate import demand_tree
@@ -25,12 +23,7 @@ from registry.http.answers import struct_response
 from registry.http.connections.request_queue import Priority
 from registry.http.guard import judged_grant, may, permit
 from registry.http.reading.parse import SUBJECT
-from registry.keys.state.commands import DestroySession, Operation, Transact, Verb
-from registry.locks.state.commands import BreakLock
 from registry.model import Status
-from registry.names.addresses import host_port
-from registry.names.prefix_patterns import matches, prefix_of
-from registry.names.remote_names import is_remote
 from registry.protocols.frontend import Context
 from registry.protocols.native import problems
 from registry.protocols.native.endpoints import Endpoint, Endpoints
@@ -39,8 +32,21 @@ from registry.protocols.native.messages import purge
 from registry.protocols.native.messages import purge as options
 from registry.replication.command_groups import MAX_IN_GROUP, CommandGroups
 from registry.replication.proposals import Proposable, with_schema
-from registry.service_states.standby import is_called
-from registry.service_states.verdict import verdict_of
+from registry.state.catalog.causes.cause_texts import UNDRAINED
+from registry.state.catalog.commands import (
+    Deregister,
+    Dismiss,
+    Expect,
+    SetPolicy,
+    Undrain,
+)
+from registry.state.catalog.indexes import host_value
+from registry.state.catalog.records import POSITION_BITS, Lease
+from registry.state.keys.commands import DestroySession, Operation, Transact, Verb
+from registry.state.locks.commands import BreakLock
+from registry.support.names.addresses import host_port
+from registry.support.names.prefix_patterns import matches, prefix_of
+from registry.support.names.remote_names import is_remote
 from registry.wire.leaks import Examples, Purged, PurgePreview
 from registry.wire.states import HealthState
 

@@ -4,8 +4,8 @@ from functools import partial
 from typing import Any
 
 from registry.diagnosis.barred_names import barred_warnings
+from registry.discovery.machines.records import maintenance_warnings
 from registry.errors import InvalidField
-from registry.fields import SERVICE_ID
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import Rule
 from registry.http.answers import (
@@ -23,7 +23,6 @@ from registry.http.guard import (
 from registry.http.reading.parse import SUBJECT
 from registry.http.request import Request
 from registry.http.warnings import warn
-from registry.machines.records import maintenance_warnings
 from registry.model import NamedCheck
 from registry.protocols.hidden_values import checks_at_address, is_written_back
 from registry.protocols.native import problems
@@ -37,6 +36,7 @@ from registry.protocols.registrations import registration
 from registry.protocols.registrations.check_list import may_have_results
 from registry.protocols.registrations.registration import Terms
 from registry.protocols.writes import Rights, current_formers, with_secrets
+from registry.wire.fields import SERVICE_ID
 from registry.wire.instances import Written
 
 WRITE_ID = Rule(Right.REGISTER, is_by_id=True)

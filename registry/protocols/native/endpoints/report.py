@@ -11,9 +11,7 @@ from itertools import compress
 import msgspec
 import orjson
 
-from registry.budgets.pacer import SLICE
 from registry.errors import InvalidField, NotCaughtUp, NotPermitted
-from registry.fields import ANY_NAME
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import Rule
 from registry.http.answers import JSON_TYPE, Reply
@@ -23,12 +21,14 @@ from registry.http.guard import judged_grant, may, permit
 from registry.http.reading import parse
 from registry.http.request import PlainRequest, Request
 from registry.http.warnings import warn
+from registry.limits.budgets.pacer import SLICE
 from registry.protocols.frontend import Context
 from registry.protocols.native import problems
 from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import report_rules
 from registry.protocols.native.messages.report_rules import reporter_of
 from registry.routing.outcomes.reports import Report
+from registry.wire.fields import ANY_NAME
 from registry.wire.routing import ReportAnswer
 
 # Larger than for other requests, so that a thousand reports fit.

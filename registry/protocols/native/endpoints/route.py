@@ -12,8 +12,7 @@ import orjson
 from aiohttp import web
 from msgspec.structs import asdict
 
-from registry.budgets.cache import Cache
-from registry.callers.lookups import FOUND, PICK, UNMATCHED
+from registry.discovery.copies.linked import source_of
 from registry.discovery.reads import EVERY, PLAIN, Consistency
 from registry.errors import NoAvailableInstance, RegistryError, UnknownService
 from registry.http.access.grants import Right
@@ -35,8 +34,8 @@ from registry.http.guard import permit, user_of
 from registry.http.problems import problem_document, problem_response
 from registry.http.request import Request
 from registry.http.warnings import warn
+from registry.limits.budgets.cache import Cache
 from registry.model import BreakerState, Instance
-from registry.names.labels import labels_of
 from registry.protocols.frontend import Context
 from registry.protocols.native import problems
 from registry.protocols.native.endpoints import Endpoint, Endpoints
@@ -49,9 +48,10 @@ from registry.protocols.native.messages import (
 from registry.protocols.native.problems import Problems
 from registry.protocols.native.rules import READ, named
 from registry.protocols.schemes import shown_scheme
+from registry.routing.callers.lookups import FOUND, PICK, UNMATCHED
 from registry.routing.picks.request import Candidacy, Picked, PickRequest
 from registry.selection.pools import ROUND_ROBIN
-from registry.syncs.linked import source_of
+from registry.support.names.labels import labels_of
 from registry.wire import routing as wire
 
 PICK_HEADER = "X-Registry-Pick"

@@ -5,9 +5,7 @@ import zlib
 from collections.abc import Callable
 from functools import partial
 
-from registry.callers.lookups import FOUND, READ, UNMATCHED, WATCH, with_tags
-from registry.catalog.policies.policy import ZoneUse
-from registry.catalog.records import POSITION_BITS
+from registry.discovery.copies.linked import link_age_ms, source_of
 from registry.discovery.reads import EVERY as EVERY_INSTANCE
 from registry.discovery.reads import HEALTHY, PLAIN, InstanceFilter
 from registry.discovery.watch import Watched
@@ -43,7 +41,9 @@ from registry.protocols.native.messages import (
 from registry.protocols.native.messages.permitted import part_headers, part_of
 from registry.protocols.native.messages.service_lists import Body, ServiceBodies
 from registry.protocols.native.messages.short_lists import ShortList
-from registry.syncs.linked import link_age_ms, source_of
+from registry.routing.callers.lookups import FOUND, READ, UNMATCHED, WATCH, with_tags
+from registry.state.catalog.policies.policy import ZoneUse
+from registry.state.catalog.records import POSITION_BITS
 from registry.wire.instances import Service, Services
 
 POLICY_HEADER = "X-Registry-Policy"

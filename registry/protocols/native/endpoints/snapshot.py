@@ -22,8 +22,6 @@ from typing import cast
 import structlog
 from aiohttp import web
 
-from registry.catalog.rules import rules_of
-from registry.catalog.snapshots.snapshot import without_tokens
 from registry.errors import Overloaded
 from registry.http.access.gate import LOCAL
 from registry.http.access.grants import Right
@@ -38,13 +36,15 @@ from registry.http.answers import (
 from registry.http.connections.connection import ApiProtocol
 from registry.http.connections.request_queue import Priority
 from registry.http.guard import caller_of, judged_grant
-from registry.keys.state.snapshot import without_keys
 from registry.ports import Clock
 from registry.protocols.frontend import Context
 from registry.protocols.native import problems
 from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import options
 from registry.protocols.native.rules import BACKUP
+from registry.state.catalog.rules import rules_of
+from registry.state.catalog.snapshots.snapshot import without_tokens
+from registry.state.keys.snapshot import without_keys
 from registry.wire.cluster import SnapshotSaved
 
 # Each snapshot keeps its state in memory until the client has read it.

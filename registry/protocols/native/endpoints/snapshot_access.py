@@ -14,8 +14,8 @@ from registry.model import Instance
 from registry.protocols.hidden_values import may_hold_secret
 from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.rules import ALL
+from registry.support.wording.redaction import redact_url
 from registry.wire.cluster import SnapshotAccess, SnapshotReaders
-from registry.wording.redaction import redact_url
 
 # A URL in the JSON of an annotation.
 _URL = re.compile(r'"(https?://[^"]*)')

@@ -5,21 +5,21 @@ from functools import partial
 from aiohttp import web
 from msgspec.structs import replace
 
-from registry.catalog.commands import Expect
-from registry.catalog.outcomes import Code
+from registry.diagnosis.service_states.answers import States
+from registry.diagnosis.service_states.expectations import expectations_of
 from registry.errors import ExpectationChanged, InvalidField, TooManyExpectations
 from registry.http.answers import INDEX_HEADER, fast_struct_response, read_headers
 from registry.http.connections.request_queue import Priority
 from registry.http.guard import seen_by, user_of
 from registry.http.warnings import warn
+from registry.limits.quotas.shared_limits import Limit, service
 from registry.model import ServiceName
 from registry.protocols.native import problems
 from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import options, orders, parameters
 from registry.protocols.native.rules import DECLARE, READ, READ_SOME
-from registry.quotas.shared_limits import Limit, service
-from registry.service_states.answers import States
-from registry.service_states.expectations import expectations_of
+from registry.state.catalog.commands import Expect
+from registry.state.catalog.outcomes import Code
 from registry.wire.states import Expectation, Expectations, HealthList, ServiceHealth
 
 SHOWN_STATES = 100

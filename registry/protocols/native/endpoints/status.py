@@ -17,7 +17,6 @@ from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import KNOWN, OPEN
 from registry.http.answers import struct_response
 from registry.http.guard import may
-from registry.names.addresses import canonical_host
 from registry.ports import ClusterView
 from registry.protocols.frontend import Context
 from registry.protocols.native.endpoints import Endpoint, Endpoints
@@ -25,6 +24,7 @@ from registry.protocols.native.endpoints.keys import readable_keys
 from registry.protocols.native.messages import options
 from registry.protocols.native.messages.cluster import cluster_answer
 from registry.replication.readiness import DISK_FAILED, degraded, unready
+from registry.support.names.addresses import canonical_host
 from registry.telemetry import logs
 from registry.telemetry.activity import EVERY_S, Sample
 from registry.telemetry.metrics import Metrics
@@ -38,7 +38,7 @@ from registry.wire.cluster import (
 )
 from registry.wire.times import time_of
 
-# As in COMPLAINTS of ``registry.advice``.
+# As in COMPLAINTS of ``registry.wire.advice``.
 TASK_FAILING = "task_failing"
 LOG_LINES_LOST = "log_lines_lost"
 

@@ -13,9 +13,10 @@ from aiohttp import web
 from msgspec import UNSET, UnsetType
 from msgspec.structs import replace
 
-from registry.catalog import limits
-from registry.catalog.commands import Fence
 from registry.diagnosis.barred_names import barred_warnings
+from registry.discovery.copies.coordinator import SyncWriter, sync_metrics
+from registry.discovery.copies.reservations import NO_ROOM, NameReserver
+from registry.discovery.machines.records import maintenance_warnings
 from registry.discovery.reads import CONSISTENT
 from registry.errors import (
     BadRequest,
@@ -33,17 +34,13 @@ from registry.errors import (
     UnknownSync,
     UpgradePending,
 )
-from registry.fields import invalid
 from registry.http.access.grants import Right
 from registry.http.access.rules import Rule
 from registry.http.answers import INDEX_HEADER, read_headers, struct_response
 from registry.http.connections.request_queue import Priority
 from registry.http.guard import judged_grant, permit
 from registry.http.warnings import Warn, warn
-from registry.machines.records import maintenance_warnings
 from registry.model import RegistrationRequest, ServiceName
-from registry.names.addresses import host_port
-from registry.names.remote_names import datacenter_of, is_remote
 from registry.protocols.frontend import Context
 from registry.protocols.hidden_values import is_written_back
 from registry.protocols.native import problems
@@ -52,9 +49,12 @@ from registry.protocols.native.messages import export, options, parameters, sync
 from registry.protocols.native.rules import ALL, DECLARE
 from registry.protocols.registrations.registration import Terms
 from registry.protocols.writes import Rights, with_secrets
-from registry.syncs.coordinator import SyncWriter, sync_metrics
-from registry.syncs.reservations import NO_ROOM, NameReserver
+from registry.state.catalog import limits
+from registry.state.catalog.commands import Fence
+from registry.support.names.addresses import host_port
+from registry.support.names.remote_names import datacenter_of, is_remote
 from registry.wire import syncs as wire
+from registry.wire.fields import invalid
 from registry.wire.syncs import CopyRemark
 from registry.wire.versions import feature_is_off
 

@@ -12,7 +12,6 @@ from registry.errors import (
     TooManyTokens,
     UnknownTokenName,
 )
-from registry.fields import Table, described
 from registry.http.access.gate import demand
 from registry.http.access.grants import EVERY, Right
 from registry.http.access.managing.manager import Author, TokenManager
@@ -28,6 +27,7 @@ from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.messages import options, parameters, tokens
 from registry.protocols.native.problems import Problems
 from registry.protocols.native.rules import READ_ADMIN
+from registry.wire.fields import Table, described
 from registry.wire.tokens import (
     DEFAULT_OVERLAP_S,
     MAX_IMPORT_BYTES,

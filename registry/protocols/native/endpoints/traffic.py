@@ -5,6 +5,7 @@ from heapq import nsmallest
 
 from aiohttp import web
 
+from registry.diagnosis.service_states.dependencies import Dependencies
 from registry.http.answers import fast_struct_response, read_headers
 from registry.http.connections.request_queue import Priority
 from registry.http.guard import seen_by
@@ -19,7 +20,6 @@ from registry.protocols.native.endpoints.policy_conditions import (
 from registry.protocols.native.endpoints.snapshot import COMMAND_AGENT
 from registry.protocols.native.messages import options, parameters
 from registry.protocols.native.rules import READ, READ_SOME
-from registry.service_states.dependencies import Dependencies
 from registry.wire.traffic import (
     ServiceTraffic,
     TotalHistory,

@@ -7,16 +7,16 @@ proxies add some.
 from aiohttp import web
 from aiohttp.typedefs import Handler
 
-from registry.catalog.views import Catalog
-from registry.fields import invalid, unfilled
 from registry.http.reading.known_fields import MAX_SHOWN_CHARS
 from registry.http.request import PlainRequest, Request
 from registry.http.warnings import warn, warnings_of
-from registry.parsing.spelling import MAX_SEARCHED
 from registry.protocols.native.hints.known_options import ALL, BY_REQUEST, Options
 from registry.protocols.native.hints.nearly_right import is_right
 from registry.protocols.native.hints.wrong_paths import refusal
 from registry.protocols.native.messages.parameters import NO_VALUES
+from registry.state.catalog.views import Catalog
+from registry.support.parsing.spelling import MAX_SEARCHED
+from registry.wire.fields import invalid, unfilled
 
 # Some libraries send an empty body with a GET: {}, [] or "".
 MAX_EMPTY_BYTES = 2

@@ -3,10 +3,10 @@
 from collections.abc import Iterable
 from typing import Any
 
-from registry.fields import other_words
-from registry.parsing.spelling import Names
 from registry.protocols.native.api import ENDPOINTS
 from registry.protocols.native.messages.parameters import Option
+from registry.support.parsing.spelling import Names
+from registry.wire.fields import other_words
 
 
 class Options:

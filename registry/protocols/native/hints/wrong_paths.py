@@ -6,9 +6,9 @@ from typing import NamedTuple
 from aiohttp import web
 
 from registry.errors import MethodNotAllowed, NotFound, RegistryError
-from registry.fields import invalid
-from registry.parsing.spelling import Names
 from registry.protocols.native.api import ENDPOINTS
+from registry.support.parsing.spelling import Names
+from registry.wire.fields import invalid
 
 # A longer path is none of ours.
 MAX_SEGMENTS = 8

@@ -2,12 +2,12 @@
 
 from collections.abc import Iterable
 
+from registry.discovery.copies.linked import link_age_ms, source_of
 from registry.http.request import Request
 from registry.http.warnings import warn
-from registry.names.remote_names import ALL_DATACENTERS, datacenter_of
 from registry.protocols.frontend import Context
-from registry.syncs.linked import link_age_ms, source_of
-from registry.wording.enumerations import listed
+from registry.support.names.remote_names import ALL_DATACENTERS, datacenter_of
+from registry.support.wording.enumerations import listed
 
 DATACENTER_HEADER = "X-Registry-Datacenter"
 # Not the replica's own age, for which clients leave it: all replicas have these copies.

@@ -9,17 +9,17 @@ from typing import Any, TypeVar
 from msgspec import UNSET
 from msgspec.structs import asdict, replace
 
-from registry.catalog.records import key_of
 from registry.diagnosis.why.explainer import Why
 from registry.diagnosis.why.findings import is_well
-from registry.machines.records import Machine, Record
+from registry.discovery.machines.records import Machine, Record
 from registry.model import Instance, Registration, Status
-from registry.names.leader_tag import LEADER
 from registry.protocols.native.messages.render import (
     cause_fields,
     check_fields,
     instance_fields,
 )
+from registry.state.catalog.records import key_of
+from registry.support.names.leader_tag import LEADER
 from registry.wire import machines as wire
 from registry.wire.explanations import Probe
 from registry.wire.instances import Explained, Registered

@@ -8,24 +8,24 @@ from typing import Any
 import msgspec
 from msgspec import UNSET, UnsetType
 
-from registry.catalog import limits
-from registry.catalog.commands import Key
-from registry.catalog.instances.name_claims import SPELLING, WHOLE, WITH_PORT
-from registry.catalog.policies.policy import DEFAULT
-from registry.catalog.views import Catalog, is_listed
+from registry.discovery.copies.export import Cursor
 from registry.errors import InvalidField
-from registry.fields import FLAG, Kind, invalid, list_schema, text
 from registry.model import Instance, Registration, Status
-from registry.names.labels import labels_of
-from registry.names.leader_tag import is_leader_tag
-from registry.names.remote_names import plain_name
 from registry.protocols.native.messages.parameters import Option
 from registry.protocols.native.messages.syncs import PATTERN
 from registry.protocols.registrations import shared_annotations
 from registry.protocols.schemes import implied_metadata
 from registry.protocols.writes import by_our_rule
 from registry.selection.routes import UNROUTED, Split, ordinary_split
-from registry.syncs.export import Cursor
+from registry.state.catalog import limits
+from registry.state.catalog.commands import Key
+from registry.state.catalog.instances.name_claims import SPELLING, WHOLE, WITH_PORT
+from registry.state.catalog.policies.policy import DEFAULT
+from registry.state.catalog.views import Catalog, is_listed
+from registry.support.names.labels import labels_of
+from registry.support.names.leader_tag import is_leader_tag
+from registry.support.names.remote_names import plain_name
+from registry.wire.fields import FLAG, Kind, invalid, list_schema, text
 from registry.wire.syncs import ExportedAddress, ExportedInstance
 
 # How long a request waits for a change. Soon after, a link notices a dead connection.

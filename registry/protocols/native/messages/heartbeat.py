@@ -2,17 +2,8 @@
 
 from functools import partial
 
-from registry.catalog.limits import MAX_CAUSE_LENGTH, MAX_CHECK_ID_LENGTH
+from registry.discovery.registration.registrar import StatusReport
 from registry.errors import BodyTimeout, BodyTooLarge, EncodedBody, InvalidJson
-from registry.fields import (
-    HEALTHY_WORDS,
-    Field,
-    Kind,
-    Table,
-    described,
-    reordered,
-    text,
-)
 from registry.http.context import ServerContext
 from registry.http.reading import explanations
 from registry.http.reading.explanations import Explained
@@ -21,8 +12,17 @@ from registry.http.reading.known_fields import KnownFields
 from registry.http.request import Request
 from registry.http.warnings import Warn, ignore, warn
 from registry.model import CheckState, Status
-from registry.parsing.spelling import Names
-from registry.registration.registrar import StatusReport
+from registry.state.catalog.limits import MAX_CAUSE_LENGTH, MAX_CHECK_ID_LENGTH
+from registry.support.parsing.spelling import Names
+from registry.wire.fields import (
+    HEALTHY_WORDS,
+    Field,
+    Kind,
+    Table,
+    described,
+    reordered,
+    text,
+)
 
 _REPORTED = (Status.HEALTHY.value, Status.UNHEALTHY.value)
 _NOTE = explanations.explanation(MAX_CAUSE_LENGTH)

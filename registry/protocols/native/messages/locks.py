@@ -4,8 +4,22 @@ import re
 from itertools import islice
 from typing import NamedTuple
 
-from registry.catalog import limits
-from registry.fields import (
+from registry.http.reading.json_body import optional_object
+from registry.http.reading.known_fields import MAX_SHOWN_CHARS, KnownFields
+from registry.http.warnings import ignore
+from registry.protocols.native.messages.parameters import Option, Query
+from registry.state.catalog import limits
+from registry.state.locks.limits import (
+    DEFAULT_TTL_S,
+    ELECTION_PREFIX,
+    MAX_HOLDER_CHARS,
+    MAX_TTL_S,
+    MIN_TTL_S,
+    elected_service,
+)
+from registry.support.names.addresses import canonical_host, host_port, split_host_port
+from registry.support.parsing.spelling import MAX_SEARCHED, Names
+from registry.wire.fields import (
     NAME,
     SERVICE_ID,
     Field,
@@ -18,20 +32,6 @@ from registry.fields import (
     text,
     whole,
 )
-from registry.http.reading.json_body import optional_object
-from registry.http.reading.known_fields import MAX_SHOWN_CHARS, KnownFields
-from registry.http.warnings import ignore
-from registry.locks.state.limits import (
-    DEFAULT_TTL_S,
-    ELECTION_PREFIX,
-    MAX_HOLDER_CHARS,
-    MAX_TTL_S,
-    MIN_TTL_S,
-    elected_service,
-)
-from registry.names.addresses import canonical_host, host_port, split_host_port
-from registry.parsing.spelling import MAX_SEARCHED, Names
-from registry.protocols.native.messages.parameters import Option, Query
 
 _ID = matching(SERVICE_ID, limits.SERVICE_ID_RULE)
 

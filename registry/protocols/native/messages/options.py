@@ -12,11 +12,31 @@ from typing import Any
 
 from yarl import URL
 
-from registry.catalog import limits
-from registry.catalog.commands import Key
 from registry.diagnosis.refusals import KEPT
 from registry.discovery.reads import EVERY, HEALTHY, PLAIN, Consistency, InstanceFilter
-from registry.fields import (
+from registry.http.reading.explanations import kept_ends
+from registry.http.warnings import Warn
+from registry.model import BreakerState, Instance, ServiceName, Status
+from registry.protocols.native.messages import route_options
+from registry.protocols.native.messages.parameters import (
+    ANY_NAME,
+    IGNORED,
+    Header,
+    Option,
+    Query,
+    values,
+)
+from registry.protocols.native.messages.route_options import METADATA, TAG
+from registry.routing.breakers.control import BreakerWanted
+from registry.state.catalog import limits
+from registry.state.catalog.commands import Key
+from registry.state.keys.limits import MAX_KEY_BYTES
+from registry.support.names.addresses import split_host_port
+from registry.support.names.labels import LABEL_NAMES, ZONE
+from registry.support.names.member_list import MEMBERS_HEADER
+from registry.wire.audit import KINDS
+from registry.wire.explanations import MAX_QUERY_CHARS
+from registry.wire.fields import (
     ANY_SERVICE,
     FLAG,
     STRING,
@@ -32,26 +52,6 @@ from registry.fields import (
     text,
     whole,
 )
-from registry.http.reading.explanations import kept_ends
-from registry.http.warnings import Warn
-from registry.keys.state.limits import MAX_KEY_BYTES
-from registry.model import BreakerState, Instance, ServiceName, Status
-from registry.names.addresses import split_host_port
-from registry.names.labels import LABEL_NAMES, ZONE
-from registry.names.member_list import MEMBERS_HEADER
-from registry.protocols.native.messages import route_options
-from registry.protocols.native.messages.parameters import (
-    ANY_NAME,
-    IGNORED,
-    Header,
-    Option,
-    Query,
-    values,
-)
-from registry.protocols.native.messages.route_options import METADATA, TAG
-from registry.routing.breakers.control import BreakerWanted
-from registry.wire.audit import KINDS
-from registry.wire.explanations import MAX_QUERY_CHARS
 from registry.wire.outages import MAX_OUTAGES
 from registry.wire.states import MAX_STATES
 from registry.wire.traffic import MAX_INSTANCES

@@ -4,8 +4,18 @@ Drains call the time limit ``seconds``, breakers ``limit_seconds``. Each also ta
 other name.
 """
 
-from registry.catalog.limits import MAX_EXPECTED, MAX_LABEL_LENGTH, MAX_REASON_LENGTH
-from registry.fields import (
+from registry.discovery.registration.drains import DrainRequest
+from registry.http.reading.explanations import Explained, explanation, parsed
+from registry.http.reading.json_body import optional_object
+from registry.http.reading.known_fields import KnownFields
+from registry.http.warnings import Warn, ignore
+from registry.routing.breakers.control import BreakerAction, Order
+from registry.state.catalog.limits import (
+    MAX_EXPECTED,
+    MAX_LABEL_LENGTH,
+    MAX_REASON_LENGTH,
+)
+from registry.wire.fields import (
     FLAG,
     Field,
     Reading,
@@ -17,12 +27,6 @@ from registry.fields import (
     text,
     whole,
 )
-from registry.http.reading.explanations import Explained, explanation, parsed
-from registry.http.reading.json_body import optional_object
-from registry.http.reading.known_fields import KnownFields
-from registry.http.warnings import Warn, ignore
-from registry.registration.drains import DrainRequest
-from registry.routing.breakers.control import BreakerAction, Order
 from registry.wire.traffic import MAX_PCT, MIN_PCT
 
 MIN_SECONDS = 1.0

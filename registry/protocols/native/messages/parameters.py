@@ -12,11 +12,18 @@ from typing import Any, cast, get_args
 
 from multidict import MultiMapping
 
-from registry import fields
-from registry.catalog import limits
 from registry.config.parsers import parse_node_id
 from registry.errors import UnknownServiceId
-from registry.fields import (
+from registry.http.reading.hosts import HOST_RULE, is_host
+from registry.http.request import Request
+from registry.model import ServiceId, ServiceName
+from registry.protocols.native.messages import report_rules
+from registry.routing.breakers.control import BreakerAction
+from registry.state.catalog import limits
+from registry.state.locks.limits import ELECTION_PREFIX, elected_service
+from registry.support.names.remote_names import DATACENTER_PATTERN
+from registry.wire import fields
+from registry.wire.fields import (
     ANY_SERVICE,
     SERVICE,
     SERVICE_ID,
@@ -30,13 +37,6 @@ from registry.fields import (
     tested,
     text,
 )
-from registry.http.reading.hosts import HOST_RULE, is_host
-from registry.http.request import Request
-from registry.locks.state.limits import ELECTION_PREFIX, elected_service
-from registry.model import ServiceId, ServiceName
-from registry.names.remote_names import DATACENTER_PATTERN
-from registry.protocols.native.messages import report_rules
-from registry.routing.breakers.control import BreakerAction
 from registry.wire.leaks import PurgeKind
 
 Query = MultiMapping[str]

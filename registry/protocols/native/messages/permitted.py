@@ -6,8 +6,8 @@ A client must ask for that, or it would take the missing services for gone.
 from registry.http.access.grants import EVERY, Right
 from registry.http.guard import judged_grant, permit
 from registry.http.request import Request
-from registry.names.parts import Part
 from registry.protocols.native.messages import options
+from registry.support.names.parts import Part
 
 
 def part_of(request: Request) -> Part | None:

@@ -2,11 +2,11 @@
 
 from dataclasses import dataclass
 
-from registry.fields import FLAG, any_text, invalid, whole
 from registry.http.request import Request
-from registry.keys.state.limits import MAX_KEY_BYTES
 from registry.protocols.native.messages import parameters
 from registry.protocols.native.messages.parameters import Option
+from registry.state.keys.limits import MAX_KEY_BYTES
+from registry.wire.fields import FLAG, any_text, invalid, whole
 
 MATCH = Option(
     "match",

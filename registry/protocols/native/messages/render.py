@@ -6,7 +6,6 @@ from typing import Any
 
 import orjson
 
-from registry.catalog.causes.cause_kinds import CauseKind, kind_of
 from registry.http.answers import INDEX_HEADER, JSON_TYPE, Headers, Reply
 from registry.model import (
     BreakerState,
@@ -16,11 +15,12 @@ from registry.model import (
     NamedCheck,
     Status,
 )
-from registry.names.labels import labels_of
 from registry.protocols.registrations.checks import fields_of
 from registry.protocols.schemes import shown_scheme
+from registry.state.catalog.causes.cause_kinds import CauseKind, kind_of
+from registry.support.names.labels import labels_of
+from registry.support.wording.redaction import redact_url
 from registry.wire.times import time_of
-from registry.wording.redaction import redact_url
 
 # Returns the fields of one instance.
 FieldsOf = Callable[[Instance], dict[str, object]]

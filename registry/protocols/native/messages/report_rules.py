@@ -15,9 +15,18 @@ from typing import Annotated, Literal
 import msgspec
 import orjson
 
-from registry.catalog import limits
 from registry.errors import InvalidField, InvalidJson
-from registry.fields import (
+from registry.http.reading.json_body import Fields, decoded, parse_json
+from registry.http.reading.known_fields import KnownFields
+from registry.http.warnings import MAX_WARNINGS, Warn, ignore
+from registry.routing.outcomes.counting import CallOutcome
+from registry.routing.outcomes.reports import Report
+from registry.routing.traffic.first_tries import Tries
+from registry.selection.results import GROUPS
+from registry.state.catalog import limits
+from registry.support.names.addresses import MAX_REMEMBERED, canonical_host
+from registry.support.names.remote_names import MAX_SUFFIX_LENGTH
+from registry.wire.fields import (
     FLAG,
     Field,
     Kind,
@@ -36,15 +45,6 @@ from registry.fields import (
     reordered,
     text,
 )
-from registry.http.reading.json_body import Fields, decoded, parse_json
-from registry.http.reading.known_fields import KnownFields
-from registry.http.warnings import MAX_WARNINGS, Warn, ignore
-from registry.names.addresses import MAX_REMEMBERED, canonical_host
-from registry.names.remote_names import MAX_SUFFIX_LENGTH
-from registry.routing.outcomes.counting import CallOutcome
-from registry.routing.outcomes.reports import Report
-from registry.selection.results import GROUPS
-from registry.traffic.first_tries import Tries
 
 MAX_REPORTS = 1_000
 MAX_PICK_LENGTH = 512

@@ -7,11 +7,22 @@ One table serves both. A query is first turned into the fields that the JSON wou
 from collections.abc import Mapping
 from typing import Any
 
-from registry.balancing import POLICIES
-from registry.catalog import limits
 from registry.discovery.reads import EVERY, InstanceFilter, as_text
 from registry.errors import InvalidField, RegistryError
-from registry.fields import (
+from registry.http.reading.json_body import Fields, json_object
+from registry.http.reading.known_fields import KnownFields
+from registry.http.warnings import MAX_WARNINGS, Warn, ignore
+from registry.protocols.native.messages.parameters import (
+    ANY_NAME,
+    IGNORED,
+    Option,
+    Query,
+)
+from registry.routing.picks.request import MAX_PICKED, PickRequest
+from registry.selection.balancing import POLICIES
+from registry.state.catalog import limits
+from registry.support.names.labels import PLAIN_LABELS, PLAIN_NAMES, ZONE
+from registry.wire.fields import (
     ANY_SERVICE,
     FLAG,
     Field,
@@ -30,17 +41,6 @@ from registry.fields import (
     tested,
     text,
 )
-from registry.http.reading.json_body import Fields, json_object
-from registry.http.reading.known_fields import KnownFields
-from registry.http.warnings import MAX_WARNINGS, Warn, ignore
-from registry.names.labels import PLAIN_LABELS, PLAIN_NAMES, ZONE
-from registry.protocols.native.messages.parameters import (
-    ANY_NAME,
-    IGNORED,
-    Option,
-    Query,
-)
-from registry.routing.picks.request import MAX_PICKED, PickRequest
 
 MAX_KEY_LENGTH = 512
 MAX_ATTRIBUTES = 32

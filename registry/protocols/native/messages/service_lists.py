@@ -21,10 +21,10 @@ from dataclasses import dataclass
 
 import orjson
 
-from registry.budgets.cache import Cache
-from registry.budgets.pacer import Lane
 from registry.discovery.reads import EVERY, HEALTHY, InstanceFilter, ServiceAnswer
 from registry.http.answers import JOINED_BYTES
+from registry.limits.budgets.cache import Cache
+from registry.limits.budgets.pacer import Lane
 from registry.model import Instance, Status
 from registry.protocols.frontend import Context
 from registry.protocols.native.messages import render

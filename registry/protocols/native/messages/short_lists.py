@@ -18,11 +18,11 @@ from itertools import pairwise
 
 import orjson
 
-from registry.catalog.views import Catalog
 from registry.discovery.reads import InstanceFilter, listed_in
 from registry.http.answers import JOINED_BYTES
 from registry.model import Instance
 from registry.protocols.native.messages import render
+from registry.state.catalog.views import Catalog
 from registry.wire.times import time_of
 
 # The instances of a service that is rendered at once: about a millisecond.

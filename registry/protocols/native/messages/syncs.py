@@ -8,10 +8,25 @@ import msgspec
 import orjson
 from msgspec.structs import replace
 
-from registry.catalog import limits
-from registry.catalog.commands import Fence, SyncReport
-from registry.catalog.views import Catalog
-from registry.fields import (
+from registry.discovery.copies.coordinator import age_s, state_of, sync_findings
+from registry.http.problems import MAX_BODY_BYTES
+from registry.http.reading.explanations import Explained, explanation, parsed
+from registry.http.reading.json_body import json_object
+from registry.http.warnings import Warn, ignore
+from registry.model import Copy, RegistrationRequest, ServiceId, ServiceName, Status
+from registry.protocols.registrations import registration, shared_annotations
+from registry.state.catalog import limits
+from registry.state.catalog.commands import Fence, SyncReport
+from registry.state.catalog.views import Catalog
+from registry.support.names.leader_tag import LEADER
+from registry.support.names.remote_names import (
+    LINK_KIND,
+    datacenter_of,
+    link_name,
+    plain_name,
+    remote_name,
+)
+from registry.wire.fields import (
     ANY_ID,
     FLAG,
     SERVICE,
@@ -31,21 +46,6 @@ from registry.fields import (
     tested,
     text,
 )
-from registry.http.problems import MAX_BODY_BYTES
-from registry.http.reading.explanations import Explained, explanation, parsed
-from registry.http.reading.json_body import json_object
-from registry.http.warnings import Warn, ignore
-from registry.model import Copy, RegistrationRequest, ServiceId, ServiceName, Status
-from registry.names.leader_tag import LEADER
-from registry.names.remote_names import (
-    LINK_KIND,
-    datacenter_of,
-    link_name,
-    plain_name,
-    remote_name,
-)
-from registry.protocols.registrations import registration, shared_annotations
-from registry.syncs.coordinator import age_s, state_of, sync_findings
 from registry.wire.syncs import Sync
 from registry.wire.times import time_of
 

@@ -12,10 +12,7 @@ from typing import Any
 
 import msgspec
 
-from registry import fields
-from registry.catalog.tokens.entries import TokenEntry
 from registry.errors import InvalidField
-from registry.fields import Field, Kind, Reading, Table, invalid, matching
 from registry.http.access import token_file
 from registry.http.access.entries import CLUSTER_PREFIX
 from registry.http.access.managing.edits import RIGHTS
@@ -23,8 +20,11 @@ from registry.http.reading.json_body import Fields, optional_object
 from registry.http.reading.known_fields import MAX_SHOWN_CHARS
 from registry.protocols.native.messages.options import LIMIT
 from registry.protocols.native.messages.parameters import TOKEN, Option, Query, values
+from registry.state.catalog.tokens.entries import TokenEntry
+from registry.support.wording.redaction import redact
+from registry.wire import fields
+from registry.wire.fields import Field, Kind, Reading, Table, invalid, matching
 from registry.wire.tokens import MAX_IMPORTED
-from registry.wording.redaction import redact
 
 MAX_AUDITED_CHARS = 250
 MAX_LIFE_S = 100 * 365 * 24 * 3600

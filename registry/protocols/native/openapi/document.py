@@ -12,9 +12,7 @@ from typing import Any
 
 import msgspec
 
-from registry.catalog import limits
 from registry.errors import NotCaughtUp
-from registry.fields import Field, any_text
 from registry.http.access.rules import KNOWN, OPEN, Rule
 from registry.http.guard import TOKEN_HEADER
 from registry.protocols.native import problems
@@ -30,6 +28,8 @@ from registry.protocols.native.messages.parameters import (
 from registry.protocols.native.problems import Problems
 from registry.protocols.native.rules import BACKUP, METRICS
 from registry.routing.policies import rules as policy_rules
+from registry.state.catalog import limits
+from registry.wire.fields import Field, any_text
 from registry.wire.instances import Service
 from registry.wire.policies import PolicyHeader
 from registry.wire.problems import Problem

@@ -14,8 +14,6 @@ import structlog
 from registry.discovery.members import MemberList
 from registry.discovery.reads import Discovery
 from registry.discovery.watch import ANYTHING, Change, Watch, is_policy
-from registry.names.member_list import tag_of
-from registry.names.remote_names import is_among
 from registry.protocols.native.stream.client_stream import FAILED, Stream
 from registry.protocols.native.stream.event_source import Events, EventSource
 from registry.protocols.native.stream.event_text import (
@@ -29,6 +27,8 @@ from registry.protocols.native.stream.event_text import (
 from registry.protocols.native.stream.link_news import LinkNews
 from registry.protocols.native.stream.policy_source import PolicySource
 from registry.replication.context import ReplicaContext
+from registry.support.names.member_list import tag_of
+from registry.support.names.remote_names import is_among
 
 KEEP_ALIVE_S = 15.0
 # How often to check whether the leader is silent, and whether links are current.

@@ -5,9 +5,9 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Protocol
 
-from registry.names.parts import Part
-from registry.names.remote_names import is_among
 from registry.protocols.native.stream.event_text import Block
+from registry.support.names.parts import Part
+from registry.support.names.remote_names import is_among
 
 # Its lifetime is over, so that clients spread over the replicas and renew their tokens.
 EXPIRED = "expired"

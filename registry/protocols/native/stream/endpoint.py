@@ -15,8 +15,6 @@ from random import uniform
 from aiohttp import web
 from aiohttp.http import HttpVersion11
 
-from registry.callers.lookups import WATCH
-from registry.catalog.outages.callers import EVERYTHING
 from registry.errors import Overloaded, RegistryError
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
@@ -40,6 +38,8 @@ from registry.protocols.native.rules import READ, watched
 from registry.protocols.native.stream.catch_up import OTHER_HISTORY, START, Feed
 from registry.protocols.native.stream.client_stream import FAILED, LOST, Stream
 from registry.protocols.native.stream.event_text import Block, end_event, retry
+from registry.routing.callers.lookups import WATCH
+from registry.state.catalog.outages.callers import EVERYTHING
 from registry.wire.instances import Routing
 
 LIFETIME_S = 600.0

@@ -9,23 +9,23 @@ import asyncio
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from registry.budgets.cache import Cache
-from registry.budgets.pacer import Pacer
-from registry.catalog.policies.policy import Policy
-from registry.catalog.policies.subsets import is_in
-from registry.catalog.records import key_of
-from registry.catalog.views import is_listed
 from registry.discovery.hidden_names import Sees, cause_for, sees_all
 from registry.discovery.reads import EVERY, Discovery
 from registry.discovery.watch import Change, is_policy
+from registry.limits.budgets.cache import Cache
+from registry.limits.budgets.pacer import Pacer
 from registry.model import Instance, Status
-from registry.names.leader_tag import LEADER
 from registry.protocols.native.stream.event_text import (
     data_of,
     gone_event,
     in_pieces,
     instance_event,
 )
+from registry.state.catalog.policies.policy import Policy
+from registry.state.catalog.policies.subsets import is_in
+from registry.state.catalog.records import key_of
+from registry.state.catalog.views import is_listed
+from registry.support.names.leader_tag import LEADER
 
 MAX_CACHED_BYTES = 64 * 1024 * 1024
 # What a cached service costs in addition to its text, about.

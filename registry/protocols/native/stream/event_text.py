@@ -10,8 +10,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 import msgspec
 import orjson
 
-from registry.catalog.commands import Key
-from registry.catalog.policies.policy import DEFAULT, Policy, for_picks
 from registry.errors import InvalidField
 from registry.model import Drain, Instance
 from registry.protocols.native.messages.render import (
@@ -19,6 +17,8 @@ from registry.protocols.native.messages.render import (
     detailed_fields,
     instance_fields,
 )
+from registry.state.catalog.commands import Key
+from registry.state.catalog.policies.policy import DEFAULT, Policy, for_picks
 
 MAX_DIGITS = 19
 # Characters of the cluster's id in the id of an event.

@@ -2,11 +2,11 @@
 
 from collections.abc import Iterable
 
-from registry.names.remote_names import ALL_DATACENTERS
+from registry.discovery.copies.linked import link_age_ms, source_of
 from registry.protocols.native.stream.client_stream import Stream
 from registry.protocols.native.stream.event_text import link_event
 from registry.replication.context import ReplicaContext
-from registry.syncs.linked import link_age_ms, source_of
+from registry.support.names.remote_names import ALL_DATACENTERS
 
 
 class LinkNews:

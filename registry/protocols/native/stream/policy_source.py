@@ -4,16 +4,16 @@ import asyncio
 from collections.abc import AsyncIterator, Callable, Iterable
 from math import inf
 
-from registry.budgets.cache import Cache
-from registry.catalog.commands import Key
-from registry.catalog.policies.policy import DEFAULT, Policy, for_callers
-from registry.catalog.records import key_of
 from registry.discovery.watch import Change, is_policy
+from registry.limits.budgets.cache import Cache
 from registry.model import ServiceName
 from registry.protocols.native.stream.client_stream import Stream
 from registry.protocols.native.stream.event_text import policy_event
 from registry.replication.context import ReplicaContext
 from registry.selection.pools import address_of
+from registry.state.catalog.commands import Key
+from registry.state.catalog.policies.policy import DEFAULT, Policy, for_callers
+from registry.state.catalog.records import key_of
 
 MAX_CACHED_BYTES = 32 * 1024 * 1024
 # What a cached event costs in addition to its text, about.

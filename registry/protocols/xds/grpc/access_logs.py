@@ -13,12 +13,9 @@ import structlog
 from envoy.service.accesslog.v3.als_pb2 import StreamAccessLogsMessage
 from google.protobuf.message import DecodeError
 
-from registry.budgets.pacer import SLICE
-from registry.callers.lookups import PICK, said_name
 from registry.errors import BadRequest, BodyTimeout
-from registry.fields import ANY_NAME
 from registry.http.access.grants import Right
-from registry.names.addresses import NO_INSTANCE, host_port
+from registry.limits.budgets.pacer import SLICE
 from registry.protocols.xds.grpc.log_entries import (
     LoggedCall,
     call_in,
@@ -30,6 +27,9 @@ from registry.protocols.xds.grpc.stream import Access, Call, Claim, Shared, Wire
 from registry.protocols.xds.grpc.streams import OpenStreams
 from registry.protocols.xds.subsets import service_in
 from registry.protocols.xds.tls import tls_host
+from registry.routing.callers.lookups import PICK, said_name
+from registry.support.names.addresses import NO_INSTANCE, host_port
+from registry.wire.fields import ANY_NAME
 
 # Older calls waited in a buffer, and say nothing about their instances now.
 MAX_AGE_S = 10

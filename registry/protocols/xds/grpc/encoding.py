@@ -21,7 +21,7 @@ from envoy.service.discovery.v3.discovery_pb2 import (
 )
 from google.protobuf.json_format import ParseDict
 
-from registry.budgets.pacer import Lane
+from registry.limits.budgets.pacer import Lane
 from registry.protocols.xds.grpc.subscription import Response
 from registry.protocols.xds.resources import Resource, ResourceType, encoded
 

@@ -22,7 +22,6 @@ from typing import Any
 from envoy.data.accesslog.v3.accesslog_pb2 import UpstreamEnd, UpstreamPeriodic
 from msgspec import Struct
 
-from registry.names.addresses import NO_INSTANCE
 from registry.protocols.xds.grpc.log_clients import key_hash_of_client
 from registry.protocols.xds.log_config import (
     ATTEMPT_HEADER,
@@ -36,6 +35,7 @@ from registry.protocols.xds.log_config import (
     SPLIT_HEADER,
 )
 from registry.selection.results import FIRST_ERROR_STATUS, key_hash_of
+from registry.support.names.addresses import NO_INSTANCE
 
 # The outcome of a call that hangs, or whose caller may have made it fail.
 SUSPECT = "suspect"

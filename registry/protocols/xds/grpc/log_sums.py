@@ -9,13 +9,13 @@ import asyncio
 import random
 from collections import Counter, defaultdict
 
-from registry.budgets.cache import Cache
-from registry.budgets.pacer import Lane
-from registry.names.addresses import NO_INSTANCE
+from registry.limits.budgets.cache import Cache
+from registry.limits.budgets.pacer import Lane
 from registry.protocols.frontend import Context
 from registry.protocols.xds.grpc.log_blame import INSTANCE_BYTES, MAX_INSTANCES, Blame
 from registry.protocols.xds.grpc.log_entries import SUSPECT, LoggedCall
 from registry.routing.outcomes.reports import Report
+from registry.routing.traffic.first_tries import Tries
 from registry.selection.outliers import compares
 from registry.selection.results import (
     FIRST_ERROR_STATUS,
@@ -23,7 +23,7 @@ from registry.selection.results import (
     PASSED,
     meaning_of,
 )
-from registry.traffic.first_tries import Tries
+from registry.support.names.addresses import NO_INSTANCE
 
 ROUND_S = 2.0
 # A sum has at most so many latencies and calls.

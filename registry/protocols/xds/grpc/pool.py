@@ -10,11 +10,11 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import NamedTuple
 
-from registry.budgets.holdings import Holdings, refusal
 from registry.errors import RegistryError, TooManyWatchers
 from registry.http.connections.limits import FEW_CONNECTIONS
 from registry.http.fillers import use_of
 from registry.http.watchers import MEMORY_SHARE
+from registry.limits.budgets.holdings import Holdings, refusal
 from registry.wire.limits import LimitUse
 
 # Measured: a connection without and with TLS, a stream, and a name that it follows.

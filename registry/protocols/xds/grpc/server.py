@@ -14,7 +14,6 @@ from registry.config.settings import Address
 from registry.errors import RegistryError, TooManyWatchers
 from registry.http.access.certificates import Certificates, Pem
 from registry.http.request import ConnectionPeer
-from registry.names.addresses import canonical_host
 from registry.protocols import listening
 from registry.protocols.frontend import CannotListen
 from registry.protocols.xds.grpc.access_logs import AccessLogs
@@ -22,6 +21,7 @@ from registry.protocols.xds.grpc.pool import LINGERS_S
 from registry.protocols.xds.grpc.stream import Call
 from registry.protocols.xds.grpc.streams import OpenStreams, Streams
 from registry.protocols.xds.resources import ResourceType
+from registry.support.names.addresses import canonical_host
 
 VARIABLE = "SERVICE_REGISTRY_XDS_BIND"
 MAX_REQUEST_BYTES = 4 * 1024 * 1024

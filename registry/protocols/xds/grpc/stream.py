@@ -18,9 +18,6 @@ from envoy.service.discovery.v3.discovery_pb2 import (
 )
 from google.protobuf.message import DecodeError
 
-from registry.budgets.holdings import Holdings
-from registry.callers.lookups import WATCH, Seen, said_name
-from registry.catalog.outages.callers import EVERYTHING
 from registry.errors import (
     BadRequest,
     BodyTimeout,
@@ -36,6 +33,7 @@ from registry.http.access.gate import LOCAL
 from registry.http.access.grants import EVERY, Grant, Right
 from registry.http.fillers import Filler
 from registry.http.request import ConnectionPeer
+from registry.limits.budgets.holdings import Holdings
 from registry.protocols.frontend import Context
 from registry.protocols.xds import resources
 from registry.protocols.xds.endpoints import without_endpoints
@@ -61,6 +59,8 @@ from registry.protocols.xds.resources import (
 )
 from registry.protocols.xds.subsets import is_cluster_name
 from registry.replication.readiness import answer_age_ms
+from registry.routing.callers.lookups import WATCH, Seen, said_name
+from registry.state.catalog.outages.callers import EVERYTHING
 
 _KINDS = {kind.value: kind for kind in ResourceType}
 _INDEX = re.compile(r"[0-9]{1,20}")

@@ -6,8 +6,6 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Generic, Protocol, TypeVar
 
-from registry.budgets.holdings import Holdings
-from registry.callers.lookups import Seen
 from registry.errors import (
     BodyTimeout,
     NotCaughtUp,
@@ -16,8 +14,10 @@ from registry.errors import (
     TooManyWatchers,
 )
 from registry.http.fillers import use_of
+from registry.limits.budgets.holdings import Holdings
 from registry.protocols.xds.grpc.pool import Peer
 from registry.protocols.xds.grpc.stream import Call, Shared, Stream, Wire
+from registry.routing.callers.lookups import Seen
 from registry.wire.limits import LimitUse
 
 # The pause between two rounds through all streams. Changes meanwhile go out together.

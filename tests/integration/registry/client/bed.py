@@ -3,13 +3,13 @@
 from collections import Counter
 from contextlib import asynccontextmanager
 
-from registry.catalog.commands import SetBreaker
-from registry.catalog.policies.policy import for_callers
 from registry.client import AsyncRegistry
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
 from registry.model import BreakerState
+from registry.state.catalog.commands import SetBreaker
+from registry.state.catalog.policies.policy import for_callers
 from tests.support.api.harness import running
 from tests.support.api.tokens import ENTRIES, TOKENS, by
 from tests.support.until import until

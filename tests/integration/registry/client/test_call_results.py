@@ -13,8 +13,8 @@ from bench.launchers.ports import LOOPBACK
 from registry.client import AsyncRegistry
 from registry.client.integrations.aiohttp import ServiceSession
 from registry.client.integrations.httpx import AsyncRegistryTransport
+from registry.routing.traffic.counter import CallCounter
 from registry.selection.results import key_hash_of
-from registry.traffic.counter import CallCounter
 from tests.support.api.harness import running
 from tests.support.services.calling import CALLERS, NO_AUTHORITIES, service
 

@@ -4,13 +4,13 @@ import pytest
 from aiohttp import web
 from yarl import URL
 
-from registry.callers.lookups import READ, UNMATCHED, with_tags
-from registry.catalog.commands import Deregister
 from registry.client import NoInstance, Refused
 from registry.client.asking import misses
 from registry.client.integrations.aiohttp import ServiceSession
 from registry.client.watching import feed, polling, view
 from registry.model import BreakerState
+from registry.routing.callers.lookups import READ, UNMATCHED, with_tags
+from registry.state.catalog.commands import Deregister
 from tests.integration.registry.client.bed import HOST, bed
 from tests.support.api.harness import running
 from tests.support.api.links import Link

@@ -23,7 +23,7 @@ from registry.client.asking.reasons import UNKNOWN_HOST, reason
 from registry.client.asking.transport import FAILURES, HttpTransport
 from registry.client.integrations.aiohttp import ServiceSession
 from registry.client.lookups import SystemResolver
-from registry.outbound.resolver import HostResolver
+from registry.support.outbound.resolver import HostResolver
 from tests.support.until import until
 
 pytestmark = pytest.mark.parametrize("run", [asyncio.run, uvloop.run])

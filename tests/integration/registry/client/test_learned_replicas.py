@@ -10,7 +10,7 @@ from aiohttp import web
 from bench.launchers.certificates import Authority
 from registry.client import AsyncRegistry, Unavailable
 from registry.client.asking import learning
-from registry.names.member_list import MEMBERS_HEADER, member_list, tag_of
+from registry.support.names.member_list import MEMBERS_HEADER, member_list, tag_of
 from tests.support.api.harness import running
 from tests.support.api.tokens import by, gate_of
 from tests.support.until import until

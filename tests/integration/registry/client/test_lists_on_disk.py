@@ -10,7 +10,7 @@ import pytest
 from registry.client import AsyncRegistry, NoInstance, Refused, Registry, Unavailable
 from registry.client.calling.names import UrlName
 from registry.client.watching.list_files import ListFiles
-from registry.names.member_list import MEMBERS_HEADER
+from registry.support.names.member_list import MEMBERS_HEADER
 from tests.support.fakes.scripted_registry import instance, reset, scripted_registry
 from tests.support.services.calling import Service, publish
 from tests.support.until import until

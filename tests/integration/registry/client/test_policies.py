@@ -6,11 +6,11 @@ from collections import Counter
 
 import pytest
 
-from registry.callers.reporter import CallerReporter
 from registry.client import NoInstance, UnknownService
 from registry.client.calling import trials
 from registry.client.watching import failovers, feed
 from registry.model import BreakerState
+from registry.routing.callers.reporter import CallerReporter
 from tests.integration.registry.client.bed import HOST, bed, canary, three_shops, tokens
 from tests.support.api.tokens import by
 from tests.support.until import until

@@ -3,8 +3,8 @@
 import pytest
 
 from bench.launchers.browser import ALIAS, Page, browsing
-from registry.catalog.commands import SetBreaker
 from registry.model import BreakerState, ServiceName
+from registry.state.catalog.commands import SetBreaker
 from tests.support.api.harness import Harness, running
 from tests.support.api.tokens import TOKENS, gate_of
 

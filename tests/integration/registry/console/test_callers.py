@@ -3,7 +3,7 @@
 import pytest
 
 from bench.launchers.browser import browsing
-from registry.catalog.rules import SchemaOf
+from registry.state.catalog.rules import SchemaOf
 from tests.support.api.harness import Harness, running
 from tests.support.api.noted_callers import note_callers, note_traffic
 

@@ -3,9 +3,9 @@
 import pytest
 
 from bench.launchers.browser import browsing
-from registry.catalog.commands import SetBreaker
 from registry.config.load import read_unchecked
 from registry.model import BreakerState
+from registry.state.catalog.commands import SetBreaker
 from tests.support.api.harness import running
 from tests.support.api.links import Link
 from tests.support.api.outages import bed

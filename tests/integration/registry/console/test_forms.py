@@ -6,8 +6,8 @@ import shlex
 import pytest
 
 from bench.launchers.browser import Page, browsing
-from registry.catalog.policies.policy import DEFAULT
 from registry.routing.policies.document import full
+from registry.state.catalog.policies.policy import DEFAULT
 from tests.support.api.harness import Harness, running
 from tests.support.api.tokens import SHOP, TOKENS, by, gate_of
 

@@ -3,11 +3,11 @@
 import pytest
 
 from bench.launchers.browser import Page, browsing
-from registry.catalog.tokens.entries import TokenEntry
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
 from registry.http.access.token_file import read
+from registry.state.catalog.tokens.entries import TokenEntry
 from tests.support.api.harness import Harness, running
 from tests.support.api.tokens import (
     BILLING,

@@ -6,7 +6,7 @@ import pytest
 
 from bench.fakes.clock import LoopClock
 from bench.launchers.browser import Page, browsing
-from registry.wording.visible import visible
+from registry.support.wording.visible import visible
 from tests.support.api.harness import LOOPBACK, running
 from tests.support.api.surface import context_of, server_of
 from tests.support.api.use_cases import UseCases

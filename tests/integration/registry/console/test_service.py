@@ -5,9 +5,9 @@ import re
 import pytest
 
 from bench.launchers.browser import browsing
-from registry.catalog.causes import cause_texts
-from registry.catalog.causes.cause_wording import cause_text, in_the_past
 from registry.model import CheckState
+from registry.state.catalog.causes import cause_texts
+from registry.state.catalog.causes.cause_wording import cause_text, in_the_past
 from tests.support.api.harness import Harness, running
 from tests.support.api.named_checks import register, report
 from tests.support.api.tokens import TOKENS, gate_of

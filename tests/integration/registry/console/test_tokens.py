@@ -3,8 +3,8 @@
 import pytest
 
 from bench.launchers.browser import browsing
-from registry.catalog.commands import MarkTokens
-from registry.catalog.tokens.store import RESTORED
+from registry.state.catalog.commands import MarkTokens
+from registry.state.catalog.tokens.store import RESTORED
 from tests.support.api.crowds import read, serving
 from tests.support.api.key_store import gate_with
 from tests.support.api.tokens import TOKENS, bearer

@@ -5,7 +5,7 @@ import json
 import pytest
 
 from bench.launchers.browser import browsing
-from registry.catalog.rules import SchemaOf
+from registry.state.catalog.rules import SchemaOf
 from tests.support.api.harness import Harness, running
 from tests.support.api.noted_rounds import Called, note_round
 from tests.support.api.tokens import TOKENS, by, gate_of

@@ -4,8 +4,8 @@ import orjson
 import pytest
 
 from bench.launchers.replica import TOP
-from registry.advice import ADVICE
-from registry.catalog.causes.cause_kinds import CauseKind
+from registry.state.catalog.causes.cause_kinds import CauseKind
+from registry.wire.advice import ADVICE
 from tests.integration.registry.protocols.consul.writing.machines import (
     TTL,
     A,

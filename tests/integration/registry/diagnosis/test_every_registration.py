@@ -5,9 +5,9 @@ from typing import Any
 import orjson
 import pytest
 
-from registry.catalog.commands import SCHEMA
-from registry.catalog.rules import SchemaOf
-from registry.registration.registrar import RegistrationDefaults
+from registry.discovery.registration.registrar import RegistrationDefaults
+from registry.state.catalog.commands import SCHEMA
+from registry.state.catalog.rules import SchemaOf
 from tests.support.api.crowds import DB, SLOW, fail, read, run, separate, serving
 from tests.support.api.harness import Harness
 from tests.support.api.tokens import SHOP, by, gate_of

@@ -5,8 +5,8 @@ from typing import Any
 
 import pytest
 
+from registry.discovery.registration.registrar import RegistrationDefaults
 from registry.model import REPORTED_KIND, NamedCheck
-from registry.registration.registrar import RegistrationDefaults
 from tests.integration.registry.protocols.consul.writing.machines import (
     TTL,
     B,

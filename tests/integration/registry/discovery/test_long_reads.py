@@ -3,7 +3,7 @@
 import asyncio
 from collections import Counter
 
-from registry.budgets.pacer import GRACE_S, TURN_S, Pacer
+from registry.limits.budgets.pacer import GRACE_S, TURN_S, Pacer
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.eureka.frontend import EurekaFrontend
 from registry.protocols.xds.frontend import XdsFrontend

@@ -13,9 +13,9 @@ from aiohttp.test_utils import RawTestServer
 from bench.launchers.certificates import Authority
 from bench.launchers.issuer import CLUSTER, URL
 from registry.http.access.accounts import Issuer
-from registry.kubernetes.pod import Pod
 from registry.node import issuer_fetch
 from registry.node.issuer_fetch import DISCOVERY_PATH, Published, fetch
+from registry.support.kubernetes.pod import Pod
 
 KEYS = {"keys": [CLUSTER.jwk]}
 

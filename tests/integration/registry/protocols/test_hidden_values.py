@@ -5,13 +5,18 @@ import random
 import pytest
 from msgspec.structs import replace
 
-from registry.catalog.commands import Register
+from registry.health.leases.check_plan import CheckSettings, plans_of
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
-from registry.leases.check_plan import CheckSettings, plans_of
 from registry.model import Check, NamedCheck, OtherProbe, RegistrationRequest
 from registry.protocols import hidden_values
-from registry.wording.redaction import HIDDEN, has_hidden, redact_url, restored_url
+from registry.state.catalog.commands import Register
+from registry.support.wording.redaction import (
+    HIDDEN,
+    has_hidden,
+    redact_url,
+    restored_url,
+)
 from tests.support.api.syncs import pod, registry
 from tests.support.api.tokens import ENTRIES, TOKENS, by, gate_of
 from tests.support.registrations import registration

@@ -3,11 +3,11 @@
 import msgspec
 import pytest
 
-from registry.catalog import limits
 from registry.client import Instance
 from registry.commands.diagnose.why import answer_lines
+from registry.state.catalog import limits
 from registry.wire.explanations import Why
-from tests.integration.registry.copying.sync.datacenter.sites import copies, datacenters
+from tests.integration.registry.sync.datacenter.sites import copies, datacenters
 from tests.support.api.eureka import instance_body
 from tests.support.api.use_cases import KINDS
 

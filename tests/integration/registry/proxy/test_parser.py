@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 from aiohttp.http import HttpProcessingError, HttpRequestParser
 
-from registry.private_apis.parsers import LenientParser, unhidden
+from registry.support.private_apis.parsers import LenientParser, unhidden
 
 START = b"POST / HTTP/1.1\r\nHost: a\r\n"
 TWICE = b"Content-Type: a\r\ncontent-type: b\r\n"

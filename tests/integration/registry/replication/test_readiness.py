@@ -2,7 +2,7 @@
 
 import pytest
 
-from registry.catalog.commands import SCHEMA
+from registry.state.catalog.commands import SCHEMA
 from tests.support.api.harness import running
 
 

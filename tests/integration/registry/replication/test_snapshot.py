@@ -16,7 +16,6 @@ from structlog.testing import capture_logs
 
 from bench.fakes.clock import START_WALL_MS, FakeClock
 from bench.launchers.releases import SCHEMAS
-from registry.catalog.commands import SCHEMA
 from registry.commands.root import root
 from registry.protocols.native.endpoints.snapshot import (
     COMMAND_AGENT,
@@ -24,6 +23,7 @@ from registry.protocols.native.endpoints.snapshot import (
     SnapshotApi,
 )
 from registry.replication.backups import name_at
+from registry.state.catalog.commands import SCHEMA
 from tests.support.api.harness import LOOPBACK, Harness, reset, running
 from tests.support.api.surface import context_of
 

@@ -9,13 +9,13 @@ from aiohttp import ClientSession, UnixConnector
 from click.testing import CliRunner
 from structlog.testing import capture_logs
 
-from registry.catalog.commands import NoteTokenUse
-from registry.catalog.tokens.entries import TokenEntry
-from registry.catalog.tokens.store import RESTORED, SAVED_MS
 from registry.commands.root import root
 from registry.http.access import token_file
 from registry.replication.backups import names_in
 from registry.replication.snapshot_files import inspect, load
+from registry.state.catalog.commands import NoteTokenUse
+from registry.state.catalog.tokens.entries import TokenEntry
+from registry.state.catalog.tokens.store import RESTORED, SAVED_MS
 from tests.support.api.consul import running_consul
 from tests.support.api.key_tokens import BACKUP, FABIO, OPS, WITHOUT_BACKUP, gate_with
 from tests.support.api.tokens import bearer, made_in_cluster, set_in_cluster

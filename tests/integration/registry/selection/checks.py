@@ -11,13 +11,13 @@ from types import SimpleNamespace
 
 import pytest
 
-from registry.catalog.outages.setbacks import LOOKS_OF_A_MISS
 from registry.client import NoInstance
 from registry.client.calling.attempts import Attempts
 from registry.client.calling.calls import Calls
 from registry.discovery.reads import EVERY
 from registry.errors import NoAvailableInstance, UnknownService
 from registry.routing.picks.request import PickRequest
+from registry.state.catalog.outages.setbacks import LOOKS_OF_A_MISS
 from tests.integration.registry.selection.stage import FIRST_PORT, HOST, Stage
 from tests.support.oracles import naive_destinations as model
 from tests.support.random_worlds import BETA, NAMES, Call, Release, World

@@ -9,14 +9,14 @@ import msgspec
 from click.testing import CliRunner
 from structlog.testing import capture_logs
 
-from registry.catalog.commands import SetBreaker, SetPolicy
-from registry.catalog.policies.policy import Policy
-from registry.catalog.policies.policy_history import Release, ReleasePhase
 from registry.client import AsyncRegistry
 from registry.commands.root import root
 from registry.model import BreakerState, Status
 from registry.protocols.xds.frontend import XdsFrontend
-from tests.integration.registry.copying.sync.datacenter.sites import Sites
+from registry.state.catalog.commands import SetBreaker, SetPolicy
+from registry.state.catalog.policies.policy import Policy
+from registry.state.catalog.policies.policy_history import Release, ReleasePhase
+from tests.integration.registry.sync.datacenter.sites import Sites
 from tests.support.api.harness import running
 from tests.support.api.outages import Bed
 from tests.support.random_worlds import GONE, NAMES, Instance, Service, World

@@ -11,8 +11,8 @@ from random import Random
 
 import pytest
 
-from registry.catalog.outages.setbacks import LOOKS_OF_A_MISS
 from registry.selection.retries import groups_to_try
+from registry.state.catalog.outages.setbacks import LOOKS_OF_A_MISS
 from tests.integration.registry.selection import checks, situations
 from tests.integration.registry.selection.stage import staged
 from tests.support.examples import ALL_EXAMPLES
@@ -139,7 +139,7 @@ DEFECTS = {
         situations.a_weak_zone_spills_over,
     ),
     "misses raise no outage": (
-        "registry.catalog.outages.state_handlers.miss",
+        "registry.state.catalog.outages.state_handlers.miss",
         lambda *_: None,
         situations.anything,
     ),

@@ -8,7 +8,7 @@ import sys
 
 import pytest
 
-from registry.balancing import NAMES
+from registry.selection.balancing import NAMES
 from tests.unit.registry.client.instances import instances, view_of
 
 PICKS = 200

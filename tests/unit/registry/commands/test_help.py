@@ -181,7 +181,7 @@ def test_the_proxy_spends_no_memory_on_the_catalog_or_the_demo() -> None:
     )
     modules = subprocess.check_output([sys.executable, "-c", asked], text=True).split()
 
-    assert "registry.catalog.stores" not in modules
+    assert "registry.state.catalog.stores" not in modules
     assert "registry.commands.get_started.dev" not in modules
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from registry.config.rules import with_http_port
 from registry.config.settings import Address
-from registry.names.addresses import is_loopback
+from registry.support.names.addresses import is_loopback
 from tests.unit.registry.config.loading import LOCAL_PEERS, load_in, mistakes_in
 
 PEERS = "a=h1:8101,b=h2:8101,c=h3:8101"

@@ -4,7 +4,6 @@ import resource
 
 import pytest
 
-from registry.catalog.limits import with_reserve
 from registry.health.scheduler import MAX_AT_ONCE
 from registry.health.second_opinion import LEAST_OPEN
 from registry.http.connections.open_files import (
@@ -15,6 +14,7 @@ from registry.http.connections.open_files import (
     raise_limit,
 )
 from registry.node.leader_duties import NEW_SHARE, SILENT_SHARE
+from registry.state.catalog.limits import with_reserve
 
 ANY = resource.RLIM_INFINITY
 

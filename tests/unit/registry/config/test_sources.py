@@ -8,7 +8,6 @@ from pathlib import Path
 
 import pytest
 
-from registry.balancing import POLICIES
 from registry.config.files import MAX_FILE_BYTES
 from registry.config.load import DEFAULT_FILE, load
 from registry.config.settings import Address, Config, ConfigMistakes
@@ -20,6 +19,7 @@ from registry.config.table import (
     render,
     value_of,
 )
+from registry.selection.balancing import POLICIES
 from tests.unit.registry.config.loading import HOME, load_in, mistakes_in, write_file
 
 SEED_FILE = {

@@ -6,10 +6,10 @@ import pytest
 
 from bench.fakes.consensus import LEADING
 from cluster.status import Trouble
-from registry.advice import COMPLAINTS
 from registry.diagnosis.cluster_findings import cluster_findings
 from registry.diagnosis.vitals import Vitals
 from registry.ports import Condition
+from registry.wire.advice import COMPLAINTS
 from registry.wire.cluster import ClusterFinding
 
 VITALS = Vitals("1.2.3", 4, False, 0, disk_free_bytes=2**30, sync_p99_s=0.001)

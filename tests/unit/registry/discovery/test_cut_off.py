@@ -2,10 +2,10 @@
 
 from bench.fakes.clock import FakeClock
 from bench.fakes.consensus import FakeConsensus
-from registry.catalog.commands import Key
 from registry.discovery.reads import EVERY, HEALTHY, Discovery, InstanceFilter
 from registry.model import BreakerState, ServiceName
 from registry.protocols.native.messages.render import instance_fields
+from registry.state.catalog.commands import Key
 from tests.support.catalog_driver import CatalogDriver
 
 FIRST: Key = (ServiceName("web"), "web-1", 8500)

@@ -3,8 +3,8 @@
 import asyncio
 import random
 
-from registry.budgets.pacer import Pacer
 from registry.discovery.nearest import CANDIDATES, nearest_names
+from registry.limits.budgets.pacer import Pacer
 
 
 async def nearest(query: str, *names: str) -> tuple[str, ...]:

@@ -6,10 +6,10 @@ import pytest
 
 from bench.fakes.catalog import AgreedMachine
 from bench.fakes.clock import LoopClock
+from registry.discovery.registration.drains import DrainRequest
 from registry.discovery.watch import MAX_WOKEN, Watch
 from registry.errors import IndexUnknownHistory, NoLeader
 from registry.model import Status
-from registry.registration.drains import DrainRequest
 from tests.support.api.use_cases import UseCases
 from tests.support.simulation.virtual import virtually
 

@@ -2,8 +2,8 @@
 
 import asyncio
 
-from registry.catalog.commands import Key
 from registry.model import Check, ServiceName, Status
+from registry.state.catalog.commands import Key
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.world import HOST, REFUSED, World
 

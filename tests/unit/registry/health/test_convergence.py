@@ -5,9 +5,16 @@ from random import Random
 
 import pytest
 
-from registry.catalog.commands import Deregister, Expire, Expiry, Key, Register, Renew
 from registry.model import Check, ServiceId, ServiceName, Status
 from registry.ports import ProbeResult
+from registry.state.catalog.commands import (
+    Deregister,
+    Expire,
+    Expiry,
+    Key,
+    Register,
+    Renew,
+)
 from tests.support.examples import examples
 from tests.support.oracles import catalog_invariants
 from tests.support.simulation.virtual import virtually

@@ -4,11 +4,11 @@ import asyncio
 
 import pytest
 
-from registry.catalog.limits import with_reserve
 from registry.health import monitor
-from registry.leases.check_plan import CheckSettings
+from registry.health.leases.check_plan import CheckSettings
 from registry.model import Check, Status
 from registry.node.leader_duties import Duties
+from registry.state.catalog.limits import with_reserve
 from registry.wire.limits import LimitUse
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.world import BROKEN, REFUSED, World

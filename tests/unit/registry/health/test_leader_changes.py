@@ -6,7 +6,7 @@ from random import Random
 import pytest
 
 from bench.fakes.clock import START_WALL_MS
-from registry.leases.check_plan import CheckSettings
+from registry.health.leases.check_plan import CheckSettings
 from registry.ports import ProbeResult
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.world import World

@@ -2,8 +2,8 @@
 
 import asyncio
 
-from registry.catalog.commands import Renew
 from registry.model import Check, OtherProbe, Status
+from registry.state.catalog.commands import Renew
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.world import BROKEN, PASSED, REFUSED, World
 

@@ -11,13 +11,13 @@ import pytest
 from msgspec import UNSET
 from msgspec.structs import replace
 
-from registry.catalog.machine import Listener
 from registry.health import monitor, second_opinion
+from registry.health.leases.check_plan import CheckSettings
 from registry.health.scheduler import MAX_AT_ONCE
-from registry.leases.check_plan import CheckSettings
 from registry.model import NamedCheck, Status
 from registry.node.leader_duties import Duties
 from registry.ports import ProbeResult
+from registry.state.catalog.machine import Listener
 from tests.support.catalog_driver import unlisten
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.world import World

@@ -3,11 +3,11 @@
 import asyncio
 import itertools
 
-from registry.catalog.commands import SetStatus
 from registry.errors import NoLeader
-from registry.leases.check_plan import CheckSettings
+from registry.health.leases.check_plan import CheckSettings
 from registry.model import Check, ServiceId, Status
 from registry.ports import ProbeResult
+from registry.state.catalog.commands import SetStatus
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.world import BROKEN, PASSED, REFUSED, World
 

@@ -5,9 +5,9 @@ import asyncio
 import pytest
 from msgspec.structs import replace
 
-from registry.catalog.commands import Register, Suspect, Suspicion, decode
 from registry.model import REPORTED_KIND, Check, NamedCheck, Status
 from registry.ports import ProbeResult
+from registry.state.catalog.commands import Register, Suspect, Suspicion, decode
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.world import BROKEN, HOST, PASSED, REFUSED, World
 

@@ -5,9 +5,9 @@ from itertools import count
 
 import pytest
 
-from registry.catalog.commands import EndCopies, Register, ReportSync, SyncReport
-from registry.catalog.syncs.syncs import START_S
 from registry.model import Check, Copy, Status
+from registry.state.catalog.commands import EndCopies, Register, ReportSync, SyncReport
+from registry.state.catalog.syncs.syncs import START_S
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.world import HOST, REFUSED, World
 

@@ -9,10 +9,10 @@ from random import Random
 
 import pytest
 
-from registry.catalog.commands import Key
 from registry.health.scheduler import MAX_GROUP, SPARE_BUCKETS, Scheduler
 from registry.model import ServiceName
 from registry.ports import ProbeResult, ProbeTarget
+from registry.state.catalog.commands import Key
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.world import PASSED, FakeProber, VirtualClock
 

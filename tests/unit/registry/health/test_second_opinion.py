@@ -4,12 +4,12 @@ import asyncio
 
 import pytest
 
-from registry.catalog.commands import Opinion, ProbeOpinion, Suspect, Suspicion
 from registry.errors import NoLeader
+from registry.health.leases.check_plan import CheckSettings
 from registry.health.thresholds import ASKED_AGAIN_S
-from registry.leases.check_plan import CheckSettings
 from registry.model import Check, ServiceId, Status
 from registry.ports import MemberView, ProbeResult
+from registry.state.catalog.commands import Opinion, ProbeOpinion, Suspect, Suspicion
 from tests.support.catalog_driver import unlisten
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.world import HOST, PASSED, REFUSED, World

@@ -7,8 +7,6 @@ from dataclasses import replace
 import pytest
 
 from cluster.status import Role
-from registry.catalog.commands import SCHEMA, Drain, Register, ReportSync, SyncReport
-from registry.catalog.records import POSITION_BITS
 from registry.health import second_opinion
 from registry.health.guarded_prober import GuardedProber
 from registry.health.open_ports import TIMEOUT_S, OpenPorts
@@ -16,6 +14,14 @@ from registry.health.second_opinion import OpinionGiver
 from registry.health.silent_syncs import HOLD_S, SilentSyncs
 from registry.model import Check, Copy, Status
 from registry.ports import ProbeResult
+from registry.state.catalog.commands import (
+    SCHEMA,
+    Drain,
+    Register,
+    ReportSync,
+    SyncReport,
+)
+from registry.state.catalog.records import POSITION_BITS
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.world import HOST, REFUSED, FakeProber, World
 

@@ -4,9 +4,9 @@ import asyncio
 
 from msgspec.structs import replace
 
-from registry.catalog.commands import Register
 from registry.errors import NoLeader
 from registry.model import ServiceId, ServiceName, Status
+from registry.state.catalog.commands import Register
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.health.world import BROKEN, HOST, World
 

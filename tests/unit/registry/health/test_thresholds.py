@@ -4,8 +4,8 @@ import itertools
 
 import msgspec
 
+from registry.health.leases.check_plan import Plan
 from registry.health.thresholds import Judgement, ProbeAction
-from registry.leases.check_plan import Plan
 from registry.model import Status
 from registry.ports import ProbeResult
 from tests.unit.registry.health.world import BROKEN, PASSED, REFUSED

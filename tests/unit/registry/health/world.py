@@ -11,21 +11,21 @@ from bench.fakes.clock import START_WALL_MS
 from bench.fakes.consensus import FakeConsensus
 from bench.fakes.context import replica_context
 from cluster.status import Role
-from registry.catalog.commands import (
+from registry.health.guarded_prober import GuardedProber
+from registry.health.leases.check_plan import CheckSettings
+from registry.health.monitor import HealthMonitor
+from registry.health.open_ports import OpenPorts
+from registry.health.second_opinion import OpinionGiver
+from registry.model import Check, Instance, ServiceId, Status
+from registry.ports import Applied, ClusterView, MemberView, ProbeResult, ProbeTarget
+from registry.state.catalog.commands import (
     SCHEMA,
     AnyCommand,
     Deregister,
     Expire,
     Expiry,
 )
-from registry.catalog.outcomes import Outcome
-from registry.health.guarded_prober import GuardedProber
-from registry.health.monitor import HealthMonitor
-from registry.health.open_ports import OpenPorts
-from registry.health.second_opinion import OpinionGiver
-from registry.leases.check_plan import CheckSettings
-from registry.model import Check, Instance, ServiceId, Status
-from registry.ports import Applied, ClusterView, MemberView, ProbeResult, ProbeTarget
+from registry.state.catalog.outcomes import Outcome
 from tests.support.registrations import register_command
 
 PASSED = ProbeResult(passed=True, cause="200")

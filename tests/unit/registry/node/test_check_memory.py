@@ -2,12 +2,12 @@
 
 import pytest
 
-from registry.budgets.cache import Cache
 from registry.health.probes.prober import MAX_KEPT
-from registry.keys.state.limits import MIB
+from registry.limits.budgets.cache import Cache
 from registry.node.check_memory import CLOSED_AT_ONCE, CheckMemory
 from registry.node.memory_keeper import MemoryKeeper
-from tests.unit.registry.traffic.figures_world import World
+from registry.state.keys.limits import MIB
+from tests.unit.registry.routing.traffic.figures_world import World
 
 pytestmark = pytest.mark.usefixtures("own_caches")
 

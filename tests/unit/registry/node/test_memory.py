@@ -5,13 +5,13 @@ from pathlib import Path
 import pytest
 
 from cluster.config import Limits
-from registry.keys.state.limits import MIB
 from registry.node.memory import (
     log_limits,
     memory_limit_bytes,
     planned_bytes,
     room_for_keys_pct,
 )
+from registry.state.keys.limits import MIB
 
 
 def write_groups(root: Path, groups: str, files: dict) -> None:

@@ -4,12 +4,12 @@ from dataclasses import replace
 
 import pytest
 
-from registry.keys.state.records import Pair
+from registry.limits.quotas.memory_model import MIB
 from registry.node.memory_keeper import MemoryKeeper
 from registry.node.quota_guard import QuotaGuard
 from registry.ports import Condition, MemberView
-from registry.quotas.memory_model import MIB
-from tests.unit.registry.traffic.figures_world import World
+from registry.state.keys.records import Pair
+from tests.unit.registry.routing.traffic.figures_world import World
 
 pytestmark = pytest.mark.usefixtures("own_caches")
 

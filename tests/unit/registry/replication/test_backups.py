@@ -11,9 +11,9 @@ import pytest
 from cluster.identity import first_index, new_cluster_id
 from cluster.ledger import Ledger
 from cluster.storage.snapshot_file import SavedMeta, encoded
-from registry.catalog.commands import SCHEMA
 from registry.replication import backups, offline, snapshot_files
 from registry.replication.state_machine import ReplicatedCatalog
+from registry.state.catalog.commands import SCHEMA
 
 NOON = datetime(2026, 5, 1, 12, tzinfo=UTC)
 # Clusters that began with empty disks, and one with a restored catalog.

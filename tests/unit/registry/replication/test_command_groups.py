@@ -3,8 +3,8 @@
 import asyncio
 from types import SimpleNamespace
 
-from registry.catalog.commands import Deregister
 from registry.replication.command_groups import CommandGroups
+from registry.state.catalog.commands import Deregister
 
 
 async def test_a_command_of_the_next_turn_joins_the_group():

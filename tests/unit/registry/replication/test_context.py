@@ -4,10 +4,10 @@ from bench.fakes.catalog import AgreedMachine
 from bench.fakes.clock import FakeClock
 from bench.fakes.consensus import FakeConsensus
 from bench.fakes.context import replica_context
-from registry.catalog.commands import Forget
-from registry.catalog.outcomes import Code
 from registry.ports import Applied
 from registry.replication.context import DEADLINE_S
+from registry.state.catalog.commands import Forget
+from registry.state.catalog.outcomes import Code
 from tests.support.fakes.observer import IgnoringObserver
 
 

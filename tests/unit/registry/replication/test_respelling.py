@@ -9,12 +9,12 @@ from bench.fakes.catalog import AgreedMachine
 from bench.fakes.clock import FakeClock
 from bench.fakes.consensus import FakeConsensus
 from bench.fakes.context import replica_context
-from registry.catalog.commands import SCHEMA, Register
-from registry.catalog.rules import SchemaOf
 from registry.errors import NoLeader
 from registry.model import ServiceId, ServiceName
 from registry.replication import respelling
 from registry.replication.respelling import KEYS_AT_ONCE, Respelling
+from registry.state.catalog.commands import SCHEMA, Register
+from registry.state.catalog.rules import SchemaOf
 from tests.support.fakes.observer import IgnoringObserver
 from tests.support.until import until
 

@@ -6,9 +6,9 @@ from itertools import count
 import msgspec
 import pytest
 
-from registry.catalog.commands import SCHEMA, Register
-from registry.keys.state.records import Pair
 from registry.replication.state_machine import ReplicatedCatalog
+from registry.state.catalog.commands import SCHEMA, Register
+from registry.state.keys.records import Pair
 from tests.support.one_by_one import apply_one
 from tests.support.oracles import catalog_invariants
 

@@ -4,8 +4,6 @@ from math import comb
 
 import pytest
 
-from registry.catalog.commands import Counts
-from registry.catalog.policies.policy import BreakerSettings, Window
 from registry.routing.outcomes.counting import CONNECT_ERROR
 from registry.selection.outliers import (
     REPORTED_S,
@@ -17,6 +15,8 @@ from registry.selection.outliers import (
 )
 from registry.selection.results import ERROR, OK, SLOW
 from registry.selection.sliding_window import SlidingWindow
+from registry.state.catalog.commands import Counts
+from registry.state.catalog.policies.policy import BreakerSettings, Window
 
 USUAL = BreakerSettings()
 CALLS = {".": OK, "x": ERROR, "s": SLOW, "c": CONNECT_ERROR}

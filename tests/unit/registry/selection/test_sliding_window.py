@@ -6,13 +6,13 @@ import pytest
 from hypothesis import example, given
 from hypothesis import strategies as st
 
-from registry.catalog.commands import Counts
-from registry.catalog.policies.policy import Window, WindowType
 from registry.selection.sliding_window import (
     MAX_REPORTERS,
     SlidingWindow,
     Totals,
 )
+from registry.state.catalog.commands import Counts
+from registry.state.catalog.policies.policy import Window, WindowType
 
 TIME = Window(size=30_000, buckets=10)
 COUNT = Window(type=WindowType.COUNT, size=100, buckets=10)

@@ -15,12 +15,12 @@ from bench.fakes.catalog import AgreedMachine
 from bench.fakes.clock import START_WALL_MS, LoopClock
 from bench.fakes.consensus import FakeConsensus
 from bench.fakes.context import replica_context
-from registry.catalog import event_log
-from registry.catalog.commands import Register
-from registry.catalog.event_log import NEVER_SHIPPED, CatalogEvent
-from registry.catalog.policies.policy import Policy, Retry
 from registry.errors import UpgradePending
 from registry.model import BreakerState
+from registry.state.catalog import event_log
+from registry.state.catalog.commands import Register
+from registry.state.catalog.event_log import NEVER_SHIPPED, CatalogEvent
+from registry.state.catalog.policies.policy import Policy, Retry
 from registry.telemetry import catalog_events, logs
 from registry.telemetry.catalog_events import (
     MAX_UNSAFE,

@@ -4,8 +4,8 @@ import sys
 from dataclasses import replace
 
 from bench.fakes.consensus import LEADING
+from registry.discovery.registration.drains import DrainRequest
 from registry.model import Status
-from registry.registration.drains import DrainRequest
 from registry.telemetry.counters import Latencies
 from registry.telemetry.metric_table import METRICS
 from registry.telemetry.metrics import Metrics

@@ -4,7 +4,7 @@ import msgspec
 import pytest
 from msgspec import UNSET
 
-from registry.copying.sync.source_listing import digest_of
+from registry.sync.source_listing import digest_of
 from registry.wire.reading import decode
 from registry.wire.syncs import (
     Copies,

@@ -25,7 +25,7 @@ from registry.commands.get_started.dev.demo import layout, programs
 from registry.commands.get_started.dev.demo.processes import Order, Running
 from registry.commands.operate.serve import watch_parent
 from registry.commands.root import root
-from registry.outbound import client_tls
+from registry.support.outbound import client_tls
 
 _STDIN, _STDOUT, _STDERR = range(3)
 _COUNTER_BYTES = 8

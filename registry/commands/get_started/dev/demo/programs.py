@@ -26,7 +26,7 @@ from registry.commands.get_started.dev.demo.layout import (
     DemoInstance,
     address_of,
 )
-from registry.outbound import client_tls
+from registry.support.outbound import client_tls
 
 CALL_TIMEOUT_S = 5.0
 # What each customer asks for, and the pause after each answer: 20 requests a second.

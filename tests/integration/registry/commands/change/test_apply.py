@@ -9,11 +9,11 @@ from fnmatch import fnmatchcase
 import pytest
 
 from bench.launchers.http import ask
-from registry.catalog.policies.policy_history import MAX_UNDONE
 from registry.commands.asking.keys import MAX_OPERATIONS
 from registry.commands.change.settings import cluster
 from registry.commands.failures import Unavailable
 from registry.protocols.consul.frontend import ConsulFrontend
+from registry.state.catalog.policies.policy_history import MAX_UNDONE
 from tests.support.api.in_thread import in_thread
 from tests.support.command_line import run
 

@@ -15,11 +15,11 @@ from bench.fakes.clock import FakeClock
 from bench.launchers.http import ask
 from bench.launchers.replica import environment
 from bench.launchers.waiting import MAX_WAIT_S, wait_until
-from registry.catalog.commands import NoteVersions, ServiceCounts, VersionCounts
 from registry.commands.change.canary.asking import CanaryClient
 from registry.commands.change.canary.rollout import Schedule
 from registry.commands.change.canary.steps import Steps
 from registry.commands.failures import Unavailable
+from registry.state.catalog.commands import NoteVersions, ServiceCounts, VersionCounts
 from tests.support.api.in_thread import in_thread
 from tests.support.command_line import run, unused_url
 from tests.support.fakes.web_server import web_server

@@ -14,7 +14,7 @@ from bench.launchers.http import ask
 from registry.client.asking import plain_http
 from registry.commands.asking.keys import write_key
 from registry.commands.root import root
-from registry.keys.state.limits import MAX_VALUE_BYTES
+from registry.state.keys.limits import MAX_VALUE_BYTES
 from tests.support.api.crowds import serving
 from tests.support.api.key_store import gate_with, limit, put, session
 from tests.support.api.tokens import TOKENS

@@ -14,8 +14,8 @@ import pytest
 from bench.launchers.ports import ReservedPorts
 from registry.commands.connect.supervising.role_file import role_file
 from registry.commands.failures import WrongSetting
+from registry.coordination.locks.requests import Locks
 from registry.errors import UpgradePending
-from registry.locks.requests import Locks
 from tests.support.api.harness import Harness, running
 from tests.support.processes.signals import heard
 from tests.support.programs import line, program

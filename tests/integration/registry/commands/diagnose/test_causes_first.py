@@ -25,7 +25,9 @@ async def failing_shop(**options):
         await note_callers(api, pairs)
         for pair in pairs:
             await note_traffic(api, *pair, per_second=9, error_ratio=0.5, median_ms=5)
-        with mock.patch("registry.service_states.likely_causes.COMPLETE_MS", 0):
+        with mock.patch(
+            "registry.diagnosis.service_states.likely_causes.COMPLETE_MS", 0
+        ):
             yield api
 
 

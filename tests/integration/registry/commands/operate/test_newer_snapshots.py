@@ -12,9 +12,9 @@ from click.testing import CliRunner, Result
 
 from cluster.ledger import Ledger
 from cluster.storage.snapshot_file import SavedMeta, encoded
-from registry.catalog.commands import SCHEMA
 from registry.commands.root import root
 from registry.replication.state_machine import ReplicatedCatalog
+from registry.state.catalog.commands import SCHEMA
 
 CLUSTER = "00000000000000aa"
 Change = Callable[[list[bytes]], list[bytes]]

@@ -7,7 +7,7 @@ import sys
 
 import pytest
 
-from registry.wording.visible import visible
+from registry.support.wording.visible import visible
 from tests.support.command_line import run
 from tests.support.fakes.canned_server import canned_server
 from tests.support.why_answers import NOTHING_FOUND

@@ -6,9 +6,9 @@ import zlib
 
 import pytest
 
-from registry.catalog.limits import MAX_BODY_LENGTH
 from registry.model import NamedCheck
 from registry.ports import ProbeResult
+from registry.state.catalog.limits import MAX_BODY_LENGTH
 from tests.integration.registry.health.probes import servers
 from tests.integration.registry.health.probes.servers import Reader, Writer
 

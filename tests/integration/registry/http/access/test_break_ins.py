@@ -13,9 +13,9 @@ import orjson
 import pytest
 from structlog.testing import capture_logs
 
+from registry.discovery.registration.registrar import RegistrationDefaults
 from registry.http.access import token_file
 from registry.http.access.grants import Right
-from registry.registration.registrar import RegistrationDefaults
 from registry.telemetry.log_format import LineRenderer
 from tests.support.api.harness import LOOPBACK, Answer, Harness, running
 from tests.support.api.tokens import BILLING, ENTRIES, SHOP, TOKENS, by, gate_of

@@ -8,10 +8,6 @@ import pytest
 from msgspec.structs import replace
 
 from bench.launchers.issuer import CLUSTER, URL
-from registry.catalog.commands import MarkTokens
-from registry.catalog.rules import SchemaOf
-from registry.catalog.tokens.entries import TokenEntry
-from registry.catalog.tokens.store import UNMARKED_ANNOUNCED
 from registry.errors import RegistryError
 from registry.http.access import token_file
 from registry.http.access.accounts import Issuer
@@ -19,6 +15,10 @@ from registry.http.access.grants import STRANGER, Right
 from registry.http.access.logins import KeySet, usable_keys
 from registry.http.request import ConnectionPeer
 from registry.protocols.consul.frontend import ConsulFrontend
+from registry.state.catalog.commands import MarkTokens
+from registry.state.catalog.rules import SchemaOf
+from registry.state.catalog.tokens.entries import TokenEntry
+from registry.state.catalog.tokens.store import UNMARKED_ANNOUNCED
 from tests.support.api.harness import running
 from tests.support.api.key_store import gate_with
 from tests.support.api.tokens import TOKENS, bearer, by, made_in_cluster, set_in_cluster

@@ -9,9 +9,6 @@ import pytest
 from structlog.testing import capture_logs
 
 from bench.launchers.issuer import CLUSTER, URL
-from registry.catalog.commands import MarkTokens
-from registry.catalog.limits import Limits
-from registry.catalog.tokens.store import RESTORED
 from registry.errors import Unauthenticated
 from registry.http.access import token_file
 from registry.http.access.accounts import Issuer
@@ -19,6 +16,9 @@ from registry.http.access.gate import Gate
 from registry.http.access.logins import KeySet, usable_keys
 from registry.http.access.managing import edits, survey
 from registry.http.request import ConnectionPeer
+from registry.state.catalog.commands import MarkTokens
+from registry.state.catalog.limits import Limits
+from registry.state.catalog.tokens.store import RESTORED
 from tests.support.api.crowds import serving
 from tests.support.api.tokens import bearer, made_in_cluster, set_in_cluster
 

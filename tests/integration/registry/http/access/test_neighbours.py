@@ -13,6 +13,7 @@ from typing import Any, NamedTuple
 import orjson
 import pytest
 
+from registry.discovery.registration.registrar import RegistrationDefaults
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
@@ -21,7 +22,6 @@ from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.consul.writing.ids import Client, private_id
 from registry.protocols.eureka.frontend import EurekaFrontend
 from registry.protocols.scope import Scope
-from registry.registration.registrar import RegistrationDefaults
 from tests.support.api.eureka import instance_body
 from tests.support.api.harness import LOOPBACK, Answer, Harness
 from tests.support.api.http_bytes import get

@@ -9,7 +9,7 @@ from bench.launchers.certificates import Authority
 from cluster.errors import ConfigError
 from cluster.transport.tls import server_context
 from registry.http.access.certificates import Certificates, TlsFiles
-from registry.parsing.pem_files import CERTIFICATE, KEY, require_pem
+from registry.support.parsing.pem_files import CERTIFICATE, KEY, require_pem
 
 
 @pytest.fixture

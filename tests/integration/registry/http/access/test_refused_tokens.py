@@ -5,10 +5,10 @@ import time
 import pytest
 
 from bench.launchers.issuer import CLUSTER, SHOP, Signer, trusting
-from registry.catalog.commands import NoteTokenUse
-from registry.catalog.tokens.entries import TokenEntry
 from registry.diagnosis.refused_tokens import RECENT_S
 from registry.http.access import token_file
+from registry.state.catalog.commands import NoteTokenUse
+from registry.state.catalog.tokens.entries import TokenEntry
 from tests.support.api.harness import running
 from tests.support.api.key_tokens import entry, gate_with
 from tests.support.api.tokens import bearer, made_in_cluster, set_in_cluster

@@ -9,7 +9,6 @@ import orjson
 import pytest
 
 from bench.launchers.replica import environment
-from registry.catalog.commands import Forget
 from registry.client import AsyncRegistry
 from registry.client.calling.names import url_name
 from registry.http.access import token_file
@@ -20,6 +19,7 @@ from registry.protocols.eureka.frontend import EurekaFrontend
 from registry.protocols.xds.frontend import XdsFrontend
 from registry.protocols.xds.resource_cache import ResourceCache
 from registry.protocols.xds.resources import ALL_ROUTES, Client, ResourceType
+from registry.state.catalog.commands import Forget
 from tests.support.api.eureka import instance_body
 from tests.support.api.harness import running
 from tests.support.api.links import Link

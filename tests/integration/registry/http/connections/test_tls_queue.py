@@ -13,10 +13,10 @@ import uvloop
 
 from bench.fakes.clock import LoopClock
 from bench.launchers.certificates import Authority
-from registry.budgets.holdings import Holdings
 from registry.http.access.certificates import Certificates
 from registry.http.connections.tls_queue import QueuedHandshake
 from registry.http.connections.turn_queue import Share, TurnQueue
+from registry.limits.budgets.holdings import Holdings
 from tests.support.api.harness import LOOPBACK
 from tests.support.api.http_bytes import register
 from tests.support.api.surface import context_of, server_of

@@ -15,12 +15,12 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from registry.catalog.commands import Deregister
+from registry.health.leases.batch_delay import BUSY_PROOFS
 from registry.http.fast.cached_answers import CHECK_EVERY_S
 from registry.http.fast.fast_path import SHARE
 from registry.http.fast.protocol import FastProtocol
-from registry.leases.batch_delay import BUSY_PROOFS
 from registry.model import MetadataValue, ServiceId, Status
+from registry.state.catalog.commands import Deregister
 from tests.support.api.differential import USUAL, Both, Manner, Settings, Side, both
 from tests.support.api.http_bytes import (
     WARM,

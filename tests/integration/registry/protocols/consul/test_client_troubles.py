@@ -5,8 +5,6 @@ from typing import Any
 import pytest
 from msgspec import to_builtins
 
-from registry.advice import ADVICE
-from registry.catalog.rules import SchemaOf
 from registry.commands.diagnose.why import merged_lines
 from registry.diagnosis.client_troubles import (
     ENDED_BY_OTHER,
@@ -15,6 +13,8 @@ from registry.diagnosis.client_troubles import (
     ClientTroubles,
     trouble_of,
 )
+from registry.state.catalog.rules import SchemaOf
+from registry.wire.advice import ADVICE
 from registry.wire.explanations import ClientTrouble, Why
 from tests.integration.registry.protocols.consul.writing.machines import (
     A,

@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 
 from registry.http.access.token_file import mint
-from registry.keys.state.limits import MAX_KEY_BYTES, MAX_OPERATIONS, MAX_VALUE_BYTES
+from registry.state.keys.limits import MAX_KEY_BYTES, MAX_OPERATIONS, MAX_VALUE_BYTES
 from tests.support.api.crowds import read, run, serving
 from tests.support.api.harness import Harness
 from tests.support.api.key_store import gate_with, limit, put, session

@@ -185,7 +185,9 @@ async def calls_of(request: Awaitable[object]) -> int:
     with cProfile.Profile() as profile:
         await request
     files = ((getattr(e.code, "co_filename", ""), e) for e in profile.getstats())
-    return sum(entry.callcount for file, entry in files if "/registry/catalog" in file)
+    return sum(
+        entry.callcount for file, entry in files if "/registry/state/catalog" in file
+    )
 
 
 @pytest.mark.slow

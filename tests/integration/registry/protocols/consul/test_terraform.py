@@ -8,7 +8,7 @@ from registry.errors import NoLeader
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
-from registry.wording.redaction import HIDDEN
+from registry.support.wording.redaction import HIDDEN
 from tests.integration.registry.protocols.consul.reading.reader import reader
 from tests.support.api.tokens import bearer
 

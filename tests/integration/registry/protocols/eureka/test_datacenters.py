@@ -5,10 +5,10 @@ from typing import Any
 import orjson
 import pytest
 
-from registry.catalog.indexes import STANDS_FOR
 from registry.model import BreakerState
 from registry.protocols.eureka.conventions import CAUSE_HEADER
 from registry.protocols.eureka.stored import Original, as_annotation
+from registry.state.catalog.indexes import STANDS_FOR
 from tests.integration.registry.protocols.eureka.reading.asking import read, read_xml
 from tests.integration.registry.protocols.eureka.reading.clients import (
     JavaClient,

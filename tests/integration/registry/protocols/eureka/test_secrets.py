@@ -4,7 +4,7 @@ from base64 import b64encode
 
 import pytest
 
-from registry.wording.redaction import redact_url
+from registry.support.wording.redaction import redact_url
 from tests.integration.registry.protocols.eureka.reading.asking import read
 from tests.integration.registry.protocols.eureka.writing.client import (
     OUR_ID,

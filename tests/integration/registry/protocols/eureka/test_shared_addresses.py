@@ -6,11 +6,11 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from registry.catalog.rules import SchemaOf
-from registry.machines.records import record_request
+from registry.discovery.machines.records import record_request
+from registry.discovery.registration.registrar import RegistrationDefaults
 from registry.model import REPORTED_KIND, CheckFinding, CheckState, NamedCheck
 from registry.protocols import machine_of
-from registry.registration.registrar import RegistrationDefaults
+from registry.state.catalog.rules import SchemaOf
 from tests.integration.registry.protocols.eureka.reading.asking import read
 from tests.integration.registry.protocols.eureka.reading.replicas import instances_of
 from tests.integration.registry.protocols.eureka.writing.client import (

@@ -11,11 +11,11 @@ from aiohttp import ClientSession, web
 from multidict import CIMultiDict
 
 from bench.fakes.clock import LoopClock
-from registry.callers.reporter import CallerReporter
 from registry.diagnosis.refusals import Refusals
 from registry.discovery.reads import Discovery
 from registry.http.problems import MAX_BODY_BYTES
 from registry.protocols.native.endpoints.report import ReportApi
+from registry.routing.callers.reporter import CallerReporter
 from tests.support.api import harness
 from tests.support.api.harness import LOOPBACK, Answer
 from tests.support.api.surface import app_of, context_of

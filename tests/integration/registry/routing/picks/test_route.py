@@ -3,9 +3,9 @@
 import pytest
 
 from bench.fakes.clock import FakeClock
-from registry.budgets.memory_budget import MemoryBudget, Worth
-from registry.catalog.policies.policy import Balancing, Policy
+from registry.limits.budgets.memory_budget import MemoryBudget, Worth
 from registry.model import BreakerState, ServiceName
+from registry.state.catalog.policies.policy import Balancing, Policy
 from tests.support.api.picking import picking, port_of
 from tests.unit.registry.routing.picks.pick_world import FREE
 

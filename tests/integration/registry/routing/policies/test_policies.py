@@ -3,9 +3,9 @@
 import pytest
 
 from bench.fakes.catalog import AgreedMachine
-from registry.catalog.limits import Limits
-from registry.catalog.policies.policy import DEFAULT
 from registry.routing.policies.document import full
+from registry.state.catalog.limits import Limits
+from registry.state.catalog.policies.policy import DEFAULT
 from tests.support.api.policies_app import Served, open_ms, served
 
 PATH = "/services/web/policy"

@@ -9,9 +9,9 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from registry.catalog.policies.policy import DEFAULT
 from registry.commands.root import root
 from registry.routing.policies.document import full
+from registry.state.catalog.policies.policy import DEFAULT
 from tests.support.api.harness import running
 from tests.support.api.policies_app import Served, open_ms, served
 

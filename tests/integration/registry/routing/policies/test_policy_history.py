@@ -8,12 +8,12 @@ import pytest
 from click.testing import CliRunner, Result
 from structlog.testing import capture_logs
 
-from registry.catalog.commands import SetPolicy
-from registry.catalog.policies.policy import Policy, Route, Subset
 from registry.commands.asking import replicas
 from registry.commands.root import root
 from registry.http.access import token_file
 from registry.http.access.grants import Right
+from registry.state.catalog.commands import SetPolicy
+from registry.state.catalog.policies.policy import Policy, Route, Subset
 from tests.support.api.harness import running
 from tests.support.api.outages import Bed, bed
 from tests.support.api.policies_app import split

@@ -6,7 +6,6 @@ from unittest.mock import Mock
 import pytest
 from msgspec.structs import replace
 
-from registry.catalog.policies.policy import Policy, Retry, Route, Share, Subset
 from registry.client import Instance, NoInstance
 from registry.client.calling.attempts import Attempts, checked
 from registry.client.calling.calls import Calls
@@ -14,6 +13,7 @@ from registry.client.listing import Routing
 from registry.client.picking.picks import AVOIDED_S, Tried
 from registry.client.picking.retry_budget import RESERVE
 from registry.client.watching.view import Freshness, View
+from registry.state.catalog.policies.policy import Policy, Retry, Route, Share, Subset
 
 FIVE = tuple(
     Instance(service_id=str(n), host="shop", port=n, version=str(n % 2))

@@ -11,7 +11,6 @@ import pytest
 from aiohttp import ClientResponseError
 from greenlet import GreenletExit
 
-from registry.catalog.policies.policy import BreakerSettings, Policy
 from registry.client.calling.calls import HANGS_S, Calls
 from registry.client.calling.reporter import MAX_INSTANCES, FirstTry, Reporter
 from registry.client.calling.trials import Permit, Trials
@@ -21,6 +20,7 @@ from registry.protocols.native.endpoints.report import MAX_BODY_BYTES
 from registry.protocols.native.messages import report_rules
 from registry.selection.results import GROUPS, key_hash_of
 from registry.selection.routes import points_of
+from registry.state.catalog.policies.policy import BreakerSettings, Policy
 from tests.unit.registry.client.instances import instances, view_of
 
 TWO_VERSIONS = (*instances(2, version="v1"), instances(3, version="v2")[2])

@@ -6,7 +6,6 @@ from unittest.mock import Mock
 
 import pytest
 
-from registry.catalog.policies.policy import Balancing, Policy, Retry
 from registry.client import Instance, NoInstance
 from registry.client.calling.attempts import Attempts
 from registry.client.calling.calls import Calls
@@ -14,6 +13,7 @@ from registry.client.listing import Entry, Routing, listed_in
 from registry.client.presence.registrations import DRAIN_S
 from registry.client.watching import view as views
 from registry.client.watching.view import HAND_OVER_S, Freshness, View
+from registry.state.catalog.policies.policy import Balancing, Policy, Retry
 
 
 def at(port, *tags, breaker="", **more):

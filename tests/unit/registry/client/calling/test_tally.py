@@ -4,7 +4,6 @@ import random
 
 import pytest
 
-from registry.catalog.policies.policy import BreakerSettings
 from registry.client.calling.reporter import (
     FAILURE_S,
     MAX_INSTANCES,
@@ -19,6 +18,7 @@ from registry.routing.outcomes.counting import aggregated
 from registry.selection.outliers import reason_to_eject
 from registry.selection.results import key_hash_of
 from registry.selection.sliding_window import SlidingWindow
+from registry.state.catalog.policies.policy import BreakerSettings
 
 A = "10.0.0.1:80"
 

@@ -8,13 +8,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from registry.catalog.policies.policy import DEFAULT, Policy, Route, Share, Subset
 from registry.client import Instance, Refused
 from registry.client.calling.calls import Calls
 from registry.client.calling.trials import Trials
 from registry.client.listing import Entry, Routing
 from registry.client.watching.view import Freshness, View
 from registry.routing.outcomes.counting import OK, counts_of
+from registry.state.catalog.policies.policy import DEFAULT, Policy, Route, Share, Subset
 
 GOOD = Instance(service_id="1", host="shop", port=1, version="v1", zone="a")
 TRIED = Instance(service_id="2", host="shop", port=2, version="v2", zone="b")

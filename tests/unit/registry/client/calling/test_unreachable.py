@@ -4,13 +4,13 @@ from unittest.mock import Mock
 
 import pytest
 
-from registry.catalog.policies.policy import Policy
 from registry.client.calling.calls import Calls
 from registry.client.calling.reporter import Reporter
 from registry.client.instance import Instance
 from registry.client.listing import Routing
 from registry.client.picking.picks import AVOIDED_S, MAX_AVOIDED, Unreachable
 from registry.client.watching.view import Freshness, View
+from registry.state.catalog.policies.policy import Policy
 from tests.unit.registry.client.instances import instances, view_of
 
 

@@ -2,12 +2,12 @@
 
 import pytest
 
-from registry.catalog.policies.policy import BreakerMode, BreakerSettings
 from registry.client.instance import Instance
 from registry.client.listing import Entry
 from registry.client.picking.avoidance import Avoidance
 from registry.client.picking.call_state import CallState
 from registry.model import BreakerState
+from registry.state.catalog.policies.policy import BreakerMode, BreakerSettings
 
 
 class Caller:

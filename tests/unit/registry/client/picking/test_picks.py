@@ -4,11 +4,11 @@ from random import Random
 
 import pytest
 
-from registry.balancing import NAMES
-from registry.balancing.consistent_hash import ConsistentHash
-from registry.balancing.policy import Candidate, Pool
 from registry.client.picking.picks import key_of
 from registry.client.picking.router import MAX_LANES
+from registry.selection.balancing import NAMES
+from registry.selection.balancing.consistent_hash import ConsistentHash
+from registry.selection.balancing.policy import Candidate, Pool
 from tests.unit.registry.client.instances import instances, view_of
 
 

@@ -6,11 +6,11 @@ import time
 
 import pytest
 
-from registry.catalog.policies.policy import BreakerSettings, Policy
 from registry.client.instance import Instance
 from registry.client.listing import Entry
 from registry.client.watching import list_files
 from registry.client.watching.list_files import NO_FILE, Cluster, ListFiles, SavedList
+from registry.state.catalog.policies.policy import BreakerSettings, Policy
 
 LEADER = Instance(service_id="a", host="a", port=1, tags=("leader", "eu"))
 POLICY = Policy(timeout_ms=70, failover=("spare",), breaker=BreakerSettings(slow_ms=9))

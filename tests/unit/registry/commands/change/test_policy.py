@@ -5,7 +5,6 @@ from pathlib import Path
 import pytest
 from click.testing import CliRunner
 
-from registry.catalog.policies.policy import DEFAULT
 from registry.commands.asking.answer import JsonAnswer
 from registry.commands.change.policy import (
     MAX_CHARS,
@@ -22,6 +21,7 @@ from registry.commands.change.policy import (
 from registry.commands.failures import CommandFailed
 from registry.commands.root import root
 from registry.routing.policies.document import full
+from registry.state.catalog.policies.policy import DEFAULT
 
 
 def test_each_field_is_a_row_that_marks_defaults() -> None:

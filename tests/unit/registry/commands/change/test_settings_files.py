@@ -5,7 +5,6 @@ import time
 
 import pytest
 
-from registry.catalog.policies.policy import Policy, Route, Share, Subset
 from registry.commands.change.settings.files import (
     FileSettings,
     Reader,
@@ -14,6 +13,7 @@ from registry.commands.change.settings.files import (
     yaml_of,
 )
 from registry.commands.failures import WrongSetting
+from registry.state.catalog.policies.policy import Policy, Route, Share, Subset
 
 TYPED = {
     "yaml": (

@@ -9,7 +9,6 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
-from registry.certificates.folder import Folder
 from registry.commands.failures import CommandFailed
 from registry.commands.get_started.dev.clients import ClientSetup, shell_lines
 from registry.commands.get_started.dev.cluster import (
@@ -23,6 +22,7 @@ from registry.commands.get_started.dev.credentials import Credentials
 from registry.commands.get_started.dev.view import DevView
 from registry.config.load import load
 from registry.http.access.token_file import digest_of, read_tokens
+from registry.support.certificates.folder import Folder
 
 MEMBERS = plan(8100, secure=True, dns=True)
 

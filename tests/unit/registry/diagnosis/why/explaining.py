@@ -6,7 +6,7 @@ from bench.fakes.context import replica_context
 from registry.diagnosis.refusals import Refusal, Refusals
 from registry.diagnosis.why.explainer import Why
 from registry.diagnosis.why.findings import Explanation
-from registry.leases.check_plan import CheckSettings
+from registry.health.leases.check_plan import CheckSettings
 from tests.support.catalog_driver import T0_MS, CatalogDriver
 
 

@@ -4,12 +4,12 @@ import asyncio
 
 import pytest
 
-from registry.catalog.commands import Drain, Key
-from registry.catalog.limits import MAX_HISTORY_OF_SERVICE
-from registry.catalog.policies.policy import Policy, Route, Share, Subset
 from registry.diagnosis.why.explainer import MAX_INSTANCES, MAX_NAMES
 from registry.model import BreakerState, Check, ServiceName, Status
 from registry.replication.upgrade import FINALIZE
+from registry.state.catalog.commands import Drain, Key
+from registry.state.catalog.limits import MAX_HISTORY_OF_SERVICE
+from registry.state.catalog.policies.policy import Policy, Route, Share, Subset
 from tests.support.catalog_driver import T0_MS, CatalogDriver
 from tests.unit.registry.diagnosis.why.explaining import Asked
 

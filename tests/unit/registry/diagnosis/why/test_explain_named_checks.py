@@ -2,14 +2,6 @@
 
 import pytest
 
-from registry.catalog.commands import (
-    CheckExpiry,
-    ExpireChecks,
-    Register,
-    ReportCheck,
-    SetMaintenance,
-    SetStatus,
-)
 from registry.model import (
     CheckFinding,
     CheckState,
@@ -17,6 +9,14 @@ from registry.model import (
     ServiceId,
     ServiceName,
     Status,
+)
+from registry.state.catalog.commands import (
+    CheckExpiry,
+    ExpireChecks,
+    Register,
+    ReportCheck,
+    SetMaintenance,
+    SetStatus,
 )
 from tests.support.catalog_driver import KEY, T0_MS
 from tests.unit.registry.diagnosis.why.explaining import Asked

@@ -13,7 +13,7 @@ from registry.errors import NotPermitted
 from registry.http.access import token_file
 from registry.http.access.gate import demand
 from registry.http.access.grants import Grant, Right
-from registry.wording.redaction import redact
+from registry.support.wording.redaction import redact
 from tests.support.api.key_tokens import entry
 
 ODD_KEYS = ('a"b', "a\\b", "100%s", "shop,prod", "a b", "a\nb\x7f", "ü😀\u202e", "{x}")

@@ -2,11 +2,11 @@
 
 import pytest
 
-from registry.catalog.tokens.entries import TokenEntry
-from registry.catalog.tokens.expiry import DAY_MS, HOUR_MS
 from registry.errors import Overloaded, UnknownToken
 from registry.http.access import last_use
 from registry.http.request import ConnectionPeer
+from registry.state.catalog.tokens.entries import TokenEntry
+from registry.state.catalog.tokens.expiry import DAY_MS, HOUR_MS
 from tests.support.api.differential import both
 from tests.support.api.http_bytes import get
 from tests.support.api.surface import context_of

@@ -15,7 +15,7 @@ from registry.http.access import logins, token_file
 from registry.http.access.accounts import Account, is_confined
 from registry.http.access.gate import demand
 from registry.http.access.grants import EVERY, Grant, Right
-from registry.wording.redaction import redact
+from registry.support.wording.redaction import redact
 
 OTHER = f'[[issuer]]\nname = "other"\nurl = "{URL}"\n'
 ANYWHERE = 'service_account = "*/*"'

@@ -3,9 +3,9 @@
 import asyncio
 
 from bench.fakes.clock import FakeClock
-from registry.budgets.holdings import Holdings
 from registry.http.connections.tls_queue import MAX_HELLO_BYTES, QueuedHandshake
 from registry.http.connections.turn_queue import Share, TurnQueue
+from registry.limits.budgets.holdings import Holdings
 from tests.support.fakes.recording_wire import Wire
 
 HELLO = b"0123456789"

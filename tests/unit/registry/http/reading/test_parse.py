@@ -7,11 +7,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from registry.catalog import limits
 from registry.errors import InvalidField, InvalidJson
 from registry.http.reading import parse
 from registry.model import RegistrationRequest
 from registry.protocols.registrations import registration
+from registry.state.catalog import limits
 
 MINIMAL = {"name": "web", "host": "10.0.0.1", "port": 80}
 

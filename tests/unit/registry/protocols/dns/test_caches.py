@@ -8,11 +8,11 @@ from random import Random
 import dns.message
 import pytest
 
-from registry.catalog.policies.policy import Policy
 from registry.model import BreakerState, Status
 from registry.protocols.dns import caller_notes, known_names, listings
 from registry.protocols.dns.listings import Listings
 from registry.protocols.dns.zone import Zone
+from registry.state.catalog.policies.policy import Policy
 from tests.support.dns_bed import DnsBed, id_of
 from tests.support.examples import examples
 

@@ -7,10 +7,10 @@ import msgspec
 import pytest
 from hypothesis import given
 
-from registry.catalog.commands import Register
 from registry.errors import InvalidField, InvalidJson
 from registry.model import Status, description_of
 from registry.protocols.registrations import registration
+from registry.state.catalog.commands import Register
 from tests.support.api.random_registrations import NUMBERS, bodies, damaged
 from tests.support.examples import examples
 

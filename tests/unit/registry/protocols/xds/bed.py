@@ -5,7 +5,6 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
-from registry.catalog.commands import SCHEMA, Register
 from registry.config.settings import Config
 from registry.model import ServiceId, ServiceName
 from registry.protocols.host_addresses import HostAddresses
@@ -18,6 +17,7 @@ from registry.protocols.xds.resources import (
     ResourceType,
 )
 from registry.routing.policies.policies import parsed
+from registry.state.catalog.commands import SCHEMA, Register
 from tests.support.api.protocols import protocol_context
 from tests.support.api.use_cases import UseCases
 from tests.support.catalog_driver import CatalogDriver

@@ -6,10 +6,10 @@ from itertools import permutations
 import pytest
 
 from bench.launchers.releases import SCHEMAS
-from registry.catalog.commands import SCHEMA
 from registry.protocols.xds import former_policies
 from registry.protocols.xds.resources import ANY_CALLER, Client, Document, ResourceType
 from registry.protocols.xds.routes import clusters_in
+from registry.state.catalog.commands import SCHEMA
 from tests.support.until import until
 from tests.unit.registry.protocols.xds.bed import Bed, running_bed
 

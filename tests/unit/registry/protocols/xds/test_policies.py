@@ -4,7 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from registry.balancing import NAMES
 from registry.config.settings import Config, LoadBalancingConfig
 from registry.model import Check
 from registry.protocols.xds.resources import (
@@ -13,6 +12,7 @@ from registry.protocols.xds.resources import (
     Document,
     ResourceType,
 )
+from registry.selection.balancing import NAMES
 from tests.unit.registry.protocols.xds.bed import Bed, running_bed
 
 

@@ -11,8 +11,11 @@ from bench.fakes.catalog import AgreedMachine
 from bench.fakes.clock import START_WALL_MS
 from bench.fakes.consensus import FakeConsensus
 from bench.fakes.context import replica_context
-from registry.catalog import outcomes
-from registry.catalog.commands import (
+from registry.model import Breaker, BreakerState, ServiceId, ServiceName
+from registry.ports import Applied, ClusterView, MemberView
+from registry.routing.breakers.outlier_detection import SUCCESSES_S, OutlierDetection
+from registry.state.catalog import outcomes
+from registry.state.catalog.commands import (
     AnyCommand,
     Counts,
     Deregister,
@@ -22,11 +25,8 @@ from registry.catalog.commands import (
     SetBreaker,
     SetPolicy,
 )
-from registry.catalog.outcomes import Outcome
-from registry.catalog.policies.policy import BreakerSettings, Policy
-from registry.model import Breaker, BreakerState, ServiceId, ServiceName
-from registry.ports import Applied, ClusterView, MemberView
-from registry.routing.breakers.outlier_detection import SUCCESSES_S, OutlierDetection
+from registry.state.catalog.outcomes import Outcome
+from registry.state.catalog.policies.policy import BreakerSettings, Policy
 from tests.support.registrations import register_command
 from tests.unit.registry.routing.recorder import Recorder
 

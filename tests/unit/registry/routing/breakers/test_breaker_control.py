@@ -6,8 +6,6 @@ import msgspec
 import pytest
 
 from bench.fakes.clock import tiny_budget
-from registry.budgets.pacer import SLICE
-from registry.catalog.commands import AnyCommand, Deregister, SetBreaker
 from registry.errors import (
     BreakerChanged,
     NoLeader,
@@ -15,6 +13,7 @@ from registry.errors import (
     UnknownInstance,
     UnknownService,
 )
+from registry.limits.budgets.pacer import SLICE
 from registry.model import Breaker, BreakerState, ServiceId, ServiceName
 from registry.routing.breakers.control import (
     TRIES,
@@ -24,6 +23,7 @@ from registry.routing.breakers.control import (
     Order,
     Ordered,
 )
+from registry.state.catalog.commands import AnyCommand, Deregister, SetBreaker
 from tests.support.api.use_cases import UseCases
 from tests.support.registrations import register_command
 

@@ -2,12 +2,12 @@
 
 import pytest
 
-from registry.catalog.commands import Counts
-from registry.catalog.limits import MAX_CAUSE_LENGTH
-from registry.catalog.policies.policy import BreakerMode, BreakerSettings, Window
 from registry.model import Breaker, BreakerState
 from registry.routing.breakers.circuit_breaker import LATE_S, CircuitBreaker
 from registry.routing.breakers.transitions import AFTER, TRANSITIONS, Event, Step
+from registry.state.catalog.commands import Counts
+from registry.state.catalog.limits import MAX_CAUSE_LENGTH
+from registry.state.catalog.policies.policy import BreakerMode, BreakerSettings, Window
 
 SETTINGS = BreakerSettings()
 CLOSED, OPEN, HALF_OPEN = BreakerState.CLOSED, BreakerState.OPEN, BreakerState.HALF_OPEN

@@ -5,17 +5,17 @@ from dataclasses import dataclass
 import hypothesis
 from hypothesis import strategies as st
 
-from registry.catalog.commands import Counts
-from registry.catalog.policies.policy import (
+from registry.model import Breaker, BreakerState
+from registry.routing.breakers.circuit_breaker import UNUSED_ROUNDS, CircuitBreaker
+from registry.routing.breakers.transitions import AFTER, Event, Step
+from registry.selection.outliers import Peer
+from registry.state.catalog.commands import Counts
+from registry.state.catalog.policies.policy import (
     BreakerMode,
     BreakerSettings,
     Window,
     WindowType,
 )
-from registry.model import Breaker, BreakerState
-from registry.routing.breakers.circuit_breaker import UNUSED_ROUNDS, CircuitBreaker
-from registry.routing.breakers.transitions import AFTER, Event, Step
-from registry.selection.outliers import Peer
 from tests.support.examples import examples
 
 CLOSED, OPEN, HALF_OPEN = BreakerState.CLOSED, BreakerState.OPEN, BreakerState.HALF_OPEN

@@ -11,8 +11,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from bench.fakes.consensus import LEADING
-from registry.catalog.commands import Counts, SetPolicy
-from registry.catalog.policies.policy import BreakerMode, BreakerSettings, Policy
 from registry.errors import NoLeader
 from registry.model import Breaker, BreakerState
 from registry.ports import MemberView
@@ -26,6 +24,8 @@ from registry.routing.breakers.outlier_detection import (
     shared_out,
 )
 from registry.selection.outliers import REPORTED_S
+from registry.state.catalog.commands import Counts, SetPolicy
+from registry.state.catalog.policies.policy import BreakerMode, BreakerSettings, Policy
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.routing.breakers.outlier_world import (
     FAILED,

@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
-from registry.catalog.commands import Counts, SetPolicy
 from registry.model import BreakerState
 from registry.routing.breakers.peers import NEW_S
 from registry.routing.policies.policies import parsed
+from registry.state.catalog.commands import Counts, SetPolicy
 from tests.support.registrations import register_command
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.routing.breakers.outlier_world import (

@@ -11,8 +11,15 @@ from bench.fakes.catalog import AgreedMachine
 from bench.fakes.clock import FakeClock
 from bench.fakes.consensus import FakeConsensus
 from bench.fakes.context import replica_context
-from registry.catalog import outcomes
-from registry.catalog.commands import (
+from registry.model import BreakerState, ServiceName
+from registry.ports import Clock
+from registry.routing.outcomes.counting import CONNECT_ERROR, ERROR, OK
+from registry.routing.outcomes.gatherer import OutcomeGatherer
+from registry.routing.outcomes.reports import Report, Reports
+from registry.routing.picks.leases import PickLease, PickLeases
+from registry.routing.traffic.counter import CallCounter
+from registry.state.catalog import outcomes
+from registry.state.catalog.commands import (
     AnyCommand,
     Counts,
     Heard,
@@ -22,14 +29,7 @@ from registry.catalog.commands import (
     SetPolicy,
     decode,
 )
-from registry.catalog.policies.policy import BreakerSettings, Policy
-from registry.model import BreakerState, ServiceName
-from registry.ports import Clock
-from registry.routing.outcomes.counting import CONNECT_ERROR, ERROR, OK
-from registry.routing.outcomes.gatherer import OutcomeGatherer
-from registry.routing.outcomes.reports import Report, Reports
-from registry.routing.picks.leases import PickLease, PickLeases
-from registry.traffic.counter import CallCounter
+from registry.state.catalog.policies.policy import BreakerSettings, Policy
 from registry.wire.routing import ReportAnswer
 from tests.support.registrations import register_command
 from tests.unit.registry.routing.recorder import Recorder

@@ -2,10 +2,10 @@
 
 import pytest
 
-from registry.catalog.commands import SetBreaker
 from registry.model import BreakerState
 from registry.routing.outcomes.reports import Report
-from tests.unit.registry.traffic.figures_world import World
+from registry.state.catalog.commands import SetBreaker
+from tests.unit.registry.routing.traffic.figures_world import World
 
 
 async def with_two_versions():

@@ -2,8 +2,6 @@
 
 import pytest
 
-from registry.catalog.commands import Counts
-from registry.catalog.policies.policy import BreakerSettings
 from registry.routing.outcomes.counting import (
     CONNECT_ERROR,
     ERROR,
@@ -14,6 +12,8 @@ from registry.routing.outcomes.counting import (
     aggregated,
     counts_of,
 )
+from registry.state.catalog.commands import Counts
+from registry.state.catalog.policies.policy import BreakerSettings
 
 DEFAULTS = BreakerSettings()
 OWN = BreakerSettings(

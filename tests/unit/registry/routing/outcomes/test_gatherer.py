@@ -6,8 +6,6 @@ from collections.abc import Callable
 import pytest
 
 from bench.fakes.clock import LoopClock
-from registry.catalog.commands import Counts, Deregister, Heard, Outcomes, PickReport
-from registry.catalog.policies.policy import BreakerMode, BreakerSettings, Window
 from registry.errors import (
     BodyTooLarge,
     NoLeader,
@@ -18,6 +16,14 @@ from registry.errors import (
 from registry.model import BreakerState, ServiceId
 from registry.routing.outcomes import pending
 from registry.routing.outcomes.counting import ERROR, OK, SLOW, UNREPORTED
+from registry.state.catalog.commands import (
+    Counts,
+    Deregister,
+    Heard,
+    Outcomes,
+    PickReport,
+)
+from registry.state.catalog.policies.policy import BreakerMode, BreakerSettings, Window
 from tests.support.simulation.loop import SimLoop, SimStuck
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.routing.outcomes.outcomes_world import (

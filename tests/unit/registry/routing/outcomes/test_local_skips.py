@@ -1,10 +1,10 @@
 """A replica skips instances that its clients cannot connect to."""
 
-from registry.catalog.policies.policy import BreakerMode, BreakerSettings
 from registry.model import BreakerState
 from registry.routing.outcomes import local_skips
 from registry.routing.outcomes.counting import CONNECT_ERROR, ERROR, OK
 from registry.routing.outcomes.local_skips import LocalSkips
+from registry.state.catalog.policies.policy import BreakerMode, BreakerSettings
 from tests.unit.registry.routing.outcomes.outcomes_world import KEY, World, key_of
 
 

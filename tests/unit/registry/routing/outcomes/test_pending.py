@@ -5,8 +5,6 @@ import random
 
 import pytest
 
-from registry.catalog.commands import Counts, Heard
-from registry.catalog.policies.policy import Window, WindowType
 from registry.routing.outcomes.counting import CONNECT_ERROR, ERROR, OK
 from registry.routing.outcomes.pending import (
     MAX_REPORTERS,
@@ -14,6 +12,8 @@ from registry.routing.outcomes.pending import (
     PendingOutcomes,
     PendingWindow,
 )
+from registry.state.catalog.commands import Counts, Heard
+from registry.state.catalog.policies.policy import Window, WindowType
 from tests.unit.registry.routing.outcomes.outcomes_world import ANN, BOB, KEY, key_of
 
 TIME = Window(size=10_000, buckets=10)

@@ -7,11 +7,11 @@ from functools import partial
 import pytest
 
 from bench.fakes.clock import LoopClock
-from registry.catalog.commands import Counts, Deregister, PickReport
-from registry.catalog.policies.policy import BreakerSettings, Window, WindowType
 from registry.model import BreakerState, ServiceId
 from registry.routing.outcomes.counting import UNREPORTED
 from registry.routing.outcomes.reports import Report
+from registry.state.catalog.commands import Counts, Deregister, PickReport
+from registry.state.catalog.policies.policy import BreakerSettings, Window, WindowType
 from registry.wire.routing import ReportAnswer
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.routing.outcomes.outcomes_world import KEY, World

@@ -7,11 +7,11 @@ from collections import Counter
 import pytest
 
 from bench.fakes.clock import LoopClock
-from registry.catalog.commands import Outcomes, PickReport
-from registry.catalog.machine import Listener
 from registry.errors import NoLeader
 from registry.model import BreakerState
 from registry.routing.outcomes.reports import Report
+from registry.state.catalog.commands import Outcomes, PickReport
+from registry.state.catalog.machine import Listener
 from registry.wire.routing import ReportAnswer
 from tests.support.examples import examples
 from tests.support.simulation.virtual import virtually

@@ -7,16 +7,16 @@ from random import Random
 import pytest
 
 from bench.fakes.clock import LoopClock
-from registry.catalog.commands import Deregister, Heard, Outcomes
-from registry.catalog.policies.policy import (
+from registry.model import BreakerState
+from registry.routing.outcomes.counting import ERROR
+from registry.routing.outcomes.reports import MAX_WAITING, SETTLE_S, Report
+from registry.state.catalog.commands import Deregister, Heard, Outcomes
+from registry.state.catalog.policies.policy import (
     BreakerMode,
     BreakerSettings,
     Window,
     WindowType,
 )
-from registry.model import BreakerState
-from registry.routing.outcomes.counting import ERROR
-from registry.routing.outcomes.reports import MAX_WAITING, SETTLE_S, Report
 from tests.support.registrations import register_command
 from tests.support.simulation.virtual import virtually
 from tests.unit.registry.routing.outcomes.outcomes_world import ANN, BOB, World, key_of

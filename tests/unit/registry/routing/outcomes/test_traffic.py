@@ -2,10 +2,10 @@
 
 import pytest
 
-from registry.catalog.commands import Deregister
-from registry.catalog.policies.policy import BreakerSettings
 from registry.model import BreakerState, ServiceId
 from registry.routing.outcomes.reports import Report
+from registry.state.catalog.commands import Deregister
+from registry.state.catalog.policies.policy import BreakerSettings
 from tests.support.until import until
 from tests.unit.registry.routing.outcomes.outcomes_world import ANN, World
 

@@ -7,10 +7,6 @@ from dataclasses import replace
 from bench.fakes.clock import FakeClock
 from bench.fakes.consensus import FakeConsensus
 from bench.fakes.context import replica_context
-from registry.catalog.commands import Key, Register
-from registry.catalog.machine import CatalogMachine
-from registry.catalog.outcomes import Code
-from registry.catalog.policies.policy import Balancing, BreakerSettings, Policy
 from registry.model import BreakerState, MetadataValue, ServiceId, ServiceName, Status
 from registry.ports import Clock
 from registry.routing.picks.leases import PickLeases
@@ -18,6 +14,10 @@ from registry.routing.picks.picker import Picker
 from registry.routing.picks.request import Picked, PickRequest
 from registry.routing.picks.slow_start import SlowStart
 from registry.routing.picks.trial_calls import TrialPermits
+from registry.state.catalog.commands import Key, Register
+from registry.state.catalog.machine import CatalogMachine
+from registry.state.catalog.outcomes import Code
+from registry.state.catalog.policies.policy import Balancing, BreakerSettings, Policy
 from tests.support.catalog_driver import T0_MS, CatalogDriver
 from tests.unit.registry.routing.recorder import Recorder
 

@@ -4,11 +4,11 @@ import random
 
 import pytest
 
-from registry.catalog.commands import Key
 from registry.errors import Overloaded
 from registry.model import ServiceName
 from registry.routing.picks import leases as module
 from registry.routing.picks.leases import PickLease, PickLeases
+from registry.state.catalog.commands import Key
 
 KEY = (ServiceName("web"), "10.0.0.1", 80)
 OTHER = (ServiceName("web"), "10.0.0.2", 80)

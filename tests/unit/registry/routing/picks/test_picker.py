@@ -4,14 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from registry.catalog.policies.policy import (
-    Balancing,
-    Policy,
-    Route,
-    Share,
-    Subset,
-    ZoneUse,
-)
 from registry.discovery.reads import InstanceFilter
 from registry.errors import (
     InvalidField,
@@ -21,6 +13,14 @@ from registry.errors import (
 )
 from registry.model import BreakerState, Status
 from registry.routing.picks.picker import LOOK_EACH_S
+from registry.state.catalog.policies.policy import (
+    Balancing,
+    Policy,
+    Route,
+    Share,
+    Subset,
+    ZoneUse,
+)
 from tests.unit.registry.routing.picks.pick_world import (
     FREE,
     WEB,

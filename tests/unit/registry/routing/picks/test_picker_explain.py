@@ -4,11 +4,17 @@ import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
-from registry.catalog.policies.policy import Balancing, Policy, Route, Share, Subset
 from registry.discovery.reads import EVERY, InstanceFilter
 from registry.errors import NoAvailableInstance
 from registry.model import BreakerState, Status
 from registry.routing.picks.request import Picked
+from registry.state.catalog.policies.policy import (
+    Balancing,
+    Policy,
+    Route,
+    Share,
+    Subset,
+)
 from tests.support.examples import examples
 from tests.unit.registry.routing.picks.pick_world import (
     World,

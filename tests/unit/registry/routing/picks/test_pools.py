@@ -2,15 +2,15 @@
 
 import pytest
 
-from registry.balancing import POLICIES
-from registry.catalog.policies.policy import Balancing, Share, Subset, ZoneUse
-from registry.catalog.policies.policy import Route as RouteOf
 from registry.discovery.reads import InstanceFilter
 from registry.errors import NoAvailableInstance
 from registry.model import BreakerState, Status
 from registry.routing.picks.pools import Pools
+from registry.selection.balancing import POLICIES
 from registry.selection.destinations import MAX_KEPT, ORDINARY
 from registry.selection.pools import MAX_BALANCERS, MAX_OF_SERVICE, REST_S
+from registry.state.catalog.policies.policy import Balancing, Share, Subset, ZoneUse
+from registry.state.catalog.policies.policy import Route as RouteOf
 from tests.unit.registry.routing.picks.pick_world import (
     World,
     key_of,

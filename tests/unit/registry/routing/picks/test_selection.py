@@ -4,16 +4,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from registry.catalog.commands import Key
-from registry.catalog.policies.policy import (
-    Balancing,
-    Policy,
-    Route,
-    Share,
-    Subset,
-)
-from registry.catalog.policies.subsets import is_in
-from registry.catalog.records import view_of
 from registry.discovery.reads import InstanceFilter
 from registry.model import (
     Breaker,
@@ -28,6 +18,16 @@ from registry.model import (
 from registry.selection.destinations import Callee, CallKind, destinations, taker
 from registry.selection.pools import warmth
 from registry.selection.routes import Split, points_of
+from registry.state.catalog.commands import Key
+from registry.state.catalog.policies.policy import (
+    Balancing,
+    Policy,
+    Route,
+    Share,
+    Subset,
+)
+from registry.state.catalog.policies.subsets import is_in
+from registry.state.catalog.records import view_of
 
 _SPLIT = (Share(Subset(version="v1"), 95.0), Share(Subset(version="v2"), 5.0))
 

@@ -5,13 +5,13 @@ from random import Random
 
 import pytest
 
-from registry.balancing import POLICIES
-from registry.catalog.policies.policy import Balancing, Route, Share, Subset
 from registry.errors import NoAvailableInstance
 from registry.model import BreakerState, Status
+from registry.selection.balancing import POLICIES
 from registry.selection.destinations import CallKind, taker
 from registry.selection.lookups import callee_in, destinations_in
 from registry.selection.shares import shares_of
+from registry.state.catalog.policies.policy import Balancing, Route, Share, Subset
 from tests.unit.registry.routing.picks.pick_world import World, policy_of
 
 PICKS = 1_500

@@ -1,7 +1,7 @@
 """When each instance became available, on the clock of this replica."""
 
-from registry.catalog.policies.policy import Balancing
 from registry.model import BreakerState, Status
+from registry.state.catalog.policies.policy import Balancing
 from tests.support.catalog_driver import CatalogDriver
 from tests.unit.registry.routing.picks.pick_world import World, key_of, policy_of
 

@@ -2,18 +2,18 @@
 
 import pytest
 
-from registry.catalog.commands import Counts
-from registry.catalog.policies.policy import (
+from registry.model import BreakerState, Instance, Status
+from registry.routing.breakers.circuit_breaker import LATE_S
+from registry.routing.outcomes.counting import ERROR, OK, UNREPORTED
+from registry.routing.picks.trial_calls import Deal
+from registry.state.catalog.commands import Counts
+from registry.state.catalog.policies.policy import (
     BreakerSettings,
     Policy,
     Route,
     Share,
     Subset,
 )
-from registry.model import BreakerState, Instance, Status
-from registry.routing.breakers.circuit_breaker import LATE_S
-from registry.routing.outcomes.counting import ERROR, OK, UNREPORTED
-from registry.routing.picks.trial_calls import Deal
 from tests.unit.registry.routing.picks.pick_world import (
     World,
     key_of,

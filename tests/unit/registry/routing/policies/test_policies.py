@@ -3,8 +3,6 @@
 import pytest
 
 from bench.fakes.catalog import AgreedMachine
-from registry.catalog.limits import Limits
-from registry.catalog.policies.policy import BreakerSettings, Policy
 from registry.errors import (
     InvalidPolicy,
     NoLeader,
@@ -14,6 +12,8 @@ from registry.errors import (
 )
 from registry.model import ServiceName
 from registry.routing.policies.policies import NONE, Policies, parsed
+from registry.state.catalog.limits import Limits
+from registry.state.catalog.policies.policy import BreakerSettings, Policy
 from tests.support.api.use_cases import UseCases
 
 WEB, API = ServiceName("web"), ServiceName("api")

@@ -6,8 +6,11 @@ from collections.abc import Iterator
 import msgspec
 import pytest
 
-from registry.balancing import POLICIES
-from registry.catalog.policies.policy import (
+from registry.routing.policies.document import difference, full
+from registry.routing.policies.fields import MAX_MISTAKES
+from registry.routing.policies.rules import MAX_POLICY_BYTES, read
+from registry.selection.balancing import POLICIES
+from registry.state.catalog.policies.policy import (
     DEFAULT,
     BreakerMode,
     Policy,
@@ -15,9 +18,6 @@ from registry.catalog.policies.policy import (
     Subset,
     WindowType,
 )
-from registry.routing.policies.document import difference, full
-from registry.routing.policies.fields import MAX_MISTAKES
-from registry.routing.policies.rules import MAX_POLICY_BYTES, read
 
 LONG = "x" * 300
 WRONG: tuple[tuple[str, object, str], ...] = (

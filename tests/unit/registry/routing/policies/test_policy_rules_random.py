@@ -4,8 +4,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from registry.balancing import POLICIES
-from registry.catalog.policies.policy import (
+from registry.model import ServiceName
+from registry.routing.policies.document import difference, full
+from registry.routing.policies.rules import RETRIED, read
+from registry.selection.balancing import POLICIES
+from registry.state.catalog.policies.policy import (
     DEFAULT,
     Balancing,
     BreakerMode,
@@ -19,9 +22,6 @@ from registry.catalog.policies.policy import (
     WindowType,
     ZoneUse,
 )
-from registry.model import ServiceName
-from registry.routing.policies.document import difference, full
-from registry.routing.policies.rules import RETRIED, read
 
 WORDS = st.text("abcxyz.-é", min_size=1, max_size=8)
 METADATA = st.one_of(

@@ -5,7 +5,7 @@ from functools import partial
 
 import pytest
 
-from registry.catalog.rules import SchemaOf
+from registry.state.catalog.rules import SchemaOf
 from tests.support.api.consul import finalize, running_consul
 from tests.support.until import until
 

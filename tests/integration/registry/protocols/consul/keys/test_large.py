@@ -12,18 +12,18 @@ import pytest
 from aiohttp import ClientError
 
 from bench.launchers.ports import LOOPBACK
+from registry.coordination.keys import old_values, trees, writes
 from registry.http import answers
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
 from registry.http.fast.protocol import FastProtocol
 from registry.http.reading import large_bodies
-from registry.keys import old_values, trees, writes
-from registry.keys.state.commands import OpenSession, Operation, Transact, Verb
-from registry.keys.state.limits import KIB, MAX_VALUE_BYTES, MIB
-from registry.keys.state.records import Terms
 from registry.protocols.consul.keys import key_reads, long_lists, sessions, tree_reads
 from registry.replication.proposals import encode
+from registry.state.keys.commands import OpenSession, Operation, Transact, Verb
+from registry.state.keys.limits import KIB, MAX_VALUE_BYTES, MIB
+from registry.state.keys.records import Terms
 from tests.support.api.consul import running_consul
 from tests.support.api.harness import Harness, reset
 from tests.support.api.http_bytes import get

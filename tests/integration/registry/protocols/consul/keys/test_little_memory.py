@@ -1,6 +1,6 @@
 """A replica with little memory refuses keys before they could end it."""
 
-from registry.keys.state.limits import MAX_VALUE_BYTES, MIB
+from registry.state.keys.limits import MAX_VALUE_BYTES, MIB
 from tests.support.api.consul import running_consul
 
 

@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
+from registry.health.leases.apply_times import ApplyTimes
+from registry.health.leases.sessions.expiry import SessionExpiry
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
-from registry.leases.apply_times import ApplyTimes
-from registry.leases.sessions.expiry import SessionExpiry
 from tests.integration.registry.protocols.consul.writing.machines import (
     A,
     B,

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from registry.catalog.commands import SCHEMA
-from registry.catalog.rules import SchemaOf
 from registry.config.settings import Config, ConsulConfig
 from registry.protocols.consul.writing import node_writes
+from registry.state.catalog.commands import SCHEMA
+from registry.state.catalog.rules import SchemaOf
 from tests.integration.registry.protocols.consul.writing.machines import (
     A,
     Consul,

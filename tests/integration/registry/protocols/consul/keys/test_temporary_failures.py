@@ -13,7 +13,7 @@ from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
 from registry.http.connections.request_queue import SHARES, Priority
 from registry.http.connections.turn_queue import Share
-from registry.keys.state.machine import KeysListener
+from registry.state.keys.machine import KeysListener
 from tests.support.api.consul import running_consul
 from tests.support.api.harness import Answer, Harness
 from tests.support.api.key_store import limit, put

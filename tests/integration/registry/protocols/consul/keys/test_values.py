@@ -13,8 +13,8 @@ from structlog.testing import capture_logs
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
-from registry.keys.state.commands import decode
-from registry.keys.state.limits import MAX_VALUE_BYTES
+from registry.state.keys.commands import decode
+from registry.state.keys.limits import MAX_VALUE_BYTES
 from tests.support.api.consul import running_consul
 from tests.support.api.harness import Harness
 from tests.support.api.tokens import bearer

@@ -4,10 +4,10 @@ import asyncio
 
 import pytest
 
-from registry.budgets.memory_budget import MemoryBudget, Worth
-from registry.catalog.commands import Register
+from registry.limits.budgets.memory_budget import MemoryBudget, Worth
 from registry.model import ServiceId, ServiceName
 from registry.protocols.consul.reading.query_cache import Bounds
+from registry.state.catalog.commands import Register
 from tests.integration.registry.protocols.consul.reading.reader import (
     TTL,
     Reader,

@@ -12,17 +12,8 @@ from msgspec.structs import replace
 
 from bench.fakes.clock import FakeClock, stepping_pacer
 from bench.fakes.consensus import FakeConsensus
-from registry.catalog.commands import (
-    SCHEMA,
-    Register,
-    ReportCheck,
-    SetMaintenance,
-    needing,
-)
-from registry.catalog.records import instance_key, key_of
-from registry.catalog.rules import SchemaOf
+from registry.discovery.machines.records import record_request
 from registry.discovery.reads import Discovery, InstanceFilter
-from registry.machines.records import record_request
 from registry.model import (
     BreakerState,
     CheckFinding,
@@ -43,6 +34,15 @@ from registry.protocols.consul.reading.live_query import (
 )
 from registry.protocols.consul.reading.queries import Query
 from registry.protocols.consul.reading.query_cache import UNUSED_S, QueryCache
+from registry.state.catalog.commands import (
+    SCHEMA,
+    Register,
+    ReportCheck,
+    SetMaintenance,
+    needing,
+)
+from registry.state.catalog.records import instance_key, key_of
+from registry.state.catalog.rules import SchemaOf
 from tests.support.catalog_driver import CatalogDriver
 from tests.support.examples import examples
 from tests.support.until import STEP_DEADLINE_S

@@ -10,10 +10,10 @@ import pytest
 from aiohttp import ClientSession, ClientTimeout, TCPConnector
 from multidict import CIMultiDict
 
-from registry.catalog.commands import SCHEMA
-from registry.catalog.rules import SchemaOf
-from registry.catalog.views import Catalog
 from registry.model import Instance, Registration
+from registry.state.catalog.commands import SCHEMA
+from registry.state.catalog.rules import SchemaOf
+from registry.state.catalog.views import Catalog
 from tests.support.api.consul import running_consul
 from tests.support.api.harness import Answer, Harness
 

@@ -3,8 +3,8 @@
 import pytest
 from msgspec.structs import replace
 
-from registry.catalog.commands import SetStatus
 from registry.model import Status
+from registry.state.catalog.commands import SetStatus
 from tests.integration.registry.protocols.consul.writing.machines import (
     TTL,
     A,

@@ -6,11 +6,16 @@ from collections.abc import Coroutine
 import orjson
 import pytest
 
-from registry.catalog.commands import CheckExpiry, Deregister, ExpireChecks, Register
-from registry.catalog.instances.machines import record_id
 from registry.model import ServiceName
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing import changes, ids
+from registry.state.catalog.commands import (
+    CheckExpiry,
+    Deregister,
+    ExpireChecks,
+    Register,
+)
+from registry.state.catalog.instances.machines import record_id
 from tests.integration.registry.protocols.consul.writing.machines import (
     TTL,
     A,

@@ -2,7 +2,7 @@
 
 import pytest
 
-from registry.machines.left_machines import LeftMachines
+from registry.discovery.machines.left_machines import LeftMachines
 from tests.integration.registry.protocols.consul.writing.machines import (
     A,
     B,

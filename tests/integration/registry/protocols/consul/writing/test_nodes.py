@@ -2,10 +2,10 @@
 
 from typing import Any
 
-from registry.catalog.commands import Separate, Separation
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
+from registry.state.catalog.commands import Separate, Separation
 from tests.integration.registry.protocols.consul.reading.reader import reader
 from tests.integration.registry.protocols.consul.writing.machines import (
     REPLICAS,

@@ -3,10 +3,10 @@
 import pytest
 from structlog.testing import capture_logs
 
+from registry.discovery.registration.registrar import RegistrationDefaults
 from registry.http.access import token_file
 from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
-from registry.registration.registrar import RegistrationDefaults
 from tests.integration.registry.protocols.consul.writing.machines import (
     TTL,
     A,

@@ -1,9 +1,9 @@
 """What must still hold now that Consul's registrations are instances of their own."""
 
-from registry.catalog.commands import SetStatus
 from registry.model import CheckFinding, CheckState, Status
 from registry.protocols.consul.writing import node_writes
 from registry.protocols.host_addresses import HostAddresses
+from registry.state.catalog.commands import SetStatus
 from tests.integration.registry.protocols.consul.writing.machines import (
     B,
     C,

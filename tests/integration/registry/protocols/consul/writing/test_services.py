@@ -4,14 +4,14 @@ from typing import Any
 
 import pytest
 
-from registry.catalog import limits
+from registry.discovery.registration.registrar import RegistrationDefaults
 from registry.errors import UpgradePending
 from registry.model import PROBE_HEADER, CheckState, NamedCheck
 from registry.protocols.consul import annotations
 from registry.protocols.consul.writing import checks
 from registry.protocols.consul.writing.document import Document
 from registry.protocols.probe_urls import Address
-from registry.registration.registrar import RegistrationDefaults
+from registry.state.catalog import limits
 from tests.integration.registry.protocols.consul.writing.machines import (
     TTL,
     A,

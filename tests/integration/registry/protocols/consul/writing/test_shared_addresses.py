@@ -2,7 +2,7 @@
 
 import pytest
 
-from registry.registration.registrar import RegistrationDefaults
+from registry.discovery.registration.registrar import RegistrationDefaults
 from tests.integration.registry.protocols.consul.writing.machines import (
     TTL,
     A,

@@ -9,12 +9,12 @@ from typing import Any
 import orjson
 
 from bench.fakes.clock import FakeClock, stepping_pacer
-from registry.budgets.pacer import Pacer
-from registry.catalog.commands import SCHEMA
+from registry.limits.budgets.pacer import Pacer
 from registry.protocols.eureka.reading import lists
 from registry.protocols.eureka.reading.answers import Answers, Query
 from registry.protocols.eureka.reading.documents import JSON
 from registry.protocols.eureka.reading.mirror import MAX_DELETED, Mirror, RemoteMirror
+from registry.state.catalog.commands import SCHEMA
 from tests.support.catalog_driver import CatalogDriver
 
 WHOLE = Query(lists.whole, False, None, None, JSON, False)

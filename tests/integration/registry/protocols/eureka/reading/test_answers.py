@@ -5,8 +5,8 @@ import gzip
 
 import pytest
 
-from registry.catalog.commands import Drain, Renew
 from registry.model import ServiceId, ServiceName, Status
+from registry.state.catalog.commands import Drain, Renew
 from tests.integration.registry.protocols.eureka.reading.asking import read, read_xml
 from tests.integration.registry.protocols.eureka.reading.replicas import instances_of
 from tests.integration.registry.protocols.eureka.writing.client import Eureka

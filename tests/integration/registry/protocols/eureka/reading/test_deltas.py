@@ -6,12 +6,12 @@ from typing import Any
 
 import pytest
 
-from registry.catalog.commands import SCHEMA, Separate, Separation
-from registry.catalog.rules import SchemaOf
 from registry.errors import Overloaded
 from registry.protocols.eureka.reading import answers, mirror
 from registry.protocols.eureka.reading.mirror import DELTA_S, By, term_of
 from registry.protocols.eureka.stored import Original, as_annotation
+from registry.state.catalog.commands import SCHEMA, Separate, Separation
+from registry.state.catalog.rules import SchemaOf
 from tests.integration.registry.protocols.eureka.reading.clients import JsClient
 from tests.integration.registry.protocols.eureka.reading.replicas import (
     DELTA,
@@ -103,7 +103,7 @@ async def test_mirror_that_falls_behind_reads_the_catalog_again(
     async with cluster() as world:
         world.register("old", "web", "old")
         replica = await following(world)
-        monkeypatch.setattr("registry.budgets.pacer.GRACE_S", 0.0)
+        monkeypatch.setattr("registry.limits.budgets.pacer.GRACE_S", 0.0)
         monkeypatch.setattr(mirror, "MAX_WAITING", 2)
         for own in "abcdef":
             world.register(own, "web", own)

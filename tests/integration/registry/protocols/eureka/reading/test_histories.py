@@ -7,12 +7,12 @@ from typing import Any
 
 import pytest
 
-from registry.catalog.commands import SCHEMA, Separate, Separation
-from registry.catalog.records import key_of
-from registry.catalog.rules import SchemaOf
 from registry.model import BreakerState, Status
 from registry.protocols.eureka.reading.answers import Query
 from registry.protocols.eureka.stored import Original, as_annotation, identity_of
+from registry.state.catalog.commands import SCHEMA, Separate, Separation
+from registry.state.catalog.records import key_of
+from registry.state.catalog.rules import SchemaOf
 from tests.integration.registry.protocols.eureka.reading.clients import (
     Instance,
     JavaClient,
@@ -135,8 +135,8 @@ async def test_clients_that_switch_replicas_always_have_the_full_list(
     readable = ("web", "d*") if seed % 2 else None
     # So that changes wait, and meet a scan.
     budget_s = random.choice((0.00013, 0.01))
-    monkeypatch.setattr("registry.budgets.pacer.GRACE_S", budget_s)
-    monkeypatch.setattr("registry.budgets.pacer.TURN_S", budget_s)
+    monkeypatch.setattr("registry.limits.budgets.pacer.GRACE_S", budget_s)
+    monkeypatch.setattr("registry.limits.budgets.pacer.TURN_S", budget_s)
     delta = replace(DELTA, readable=readable)
     js_delta = replace(JS_DELTA, readable=readable)
     java, python, js = JavaClient(), PythonClient(), JsClient()

@@ -4,9 +4,9 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from typing import Any
 
-from registry.catalog.commands import Expire, Expiry
 from registry.model import Instance, ServiceId, Status
 from registry.protocols.eureka.stored import Original, original_of
+from registry.state.catalog.commands import Expire, Expiry
 from tests.support.api.eureka import instance_body, running_eureka
 from tests.support.api.harness import Answer, Harness
 

@@ -5,10 +5,10 @@ from typing import Any
 import msgspec
 import pytest
 
-from registry.catalog.limits import MAX_ANNOTATIONS_BYTES
 from registry.http.warnings import HEADER
 from registry.model import COPY_MARK
 from registry.protocols.eureka.stored import as_annotation
+from registry.state.catalog.limits import MAX_ANNOTATIONS_BYTES
 from tests.integration.registry.protocols.eureka.reading.asking import read, read_xml
 from tests.integration.registry.protocols.eureka.writing.client import (
     APP,

@@ -4,7 +4,7 @@ from typing import Any
 
 import pytest
 
-from registry.catalog.rules import SchemaOf
+from registry.state.catalog.rules import SchemaOf
 from tests.integration.registry.protocols.eureka.reading.asking import read
 from tests.integration.registry.protocols.eureka.writing.client import (
     APP,

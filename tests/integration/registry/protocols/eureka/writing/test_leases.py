@@ -5,11 +5,11 @@ from urllib.parse import quote
 
 import pytest
 
-from registry.catalog.commands import Register
 from registry.errors import NoLeader, UpgradePending
 from registry.model import COPY_MARK, Status, description_of
 from registry.protocols.eureka.conventions import CAUSE_HEADER
 from registry.protocols.eureka.writing.writer import LATE_WITHIN_S
+from registry.state.catalog.commands import Register
 from tests.integration.registry.protocols.eureka.reading.asking import read
 from tests.integration.registry.protocols.eureka.writing.client import (
     APP,

@@ -5,7 +5,7 @@ from base64 import b64encode
 import pytest
 from structlog.testing import capture_logs
 
-from registry.registration.registrar import RegistrationDefaults
+from registry.discovery.registration.registrar import RegistrationDefaults
 from tests.integration.registry.protocols.eureka.writing.client import APP, eureka_api
 from tests.support.api.eureka import instance_body
 from tests.support.api.tokens import TOKENS, by, gate_of

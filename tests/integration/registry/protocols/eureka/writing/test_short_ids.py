@@ -4,11 +4,11 @@ from typing import Any
 
 import pytest
 
-from registry.catalog.rules import SchemaOf
 from registry.protocols.consul.frontend import ConsulFrontend
 from registry.protocols.eureka.conventions import CAUSE_HEADER
 from registry.protocols.eureka.frontend import EurekaFrontend
 from registry.protocols.eureka.stored import service_id_of
+from registry.state.catalog.rules import SchemaOf
 from tests.integration.registry.protocols.eureka.writing.client import (
     APP,
     Eureka,

@@ -4,11 +4,11 @@ import asyncio
 
 import pytest
 
-from registry.catalog.commands import Key, SetStatus
-from registry.catalog.machine import Listener
-from registry.catalog.outcomes import Code
 from registry.errors import NoLeader
 from registry.model import CheckFinding, CheckState, Status
+from registry.state.catalog.commands import Key, SetStatus
+from registry.state.catalog.machine import Listener
+from registry.state.catalog.outcomes import Code
 from tests.integration.registry.protocols.eureka.writing.client import (
     INSTANCE,
     OUR_ID,

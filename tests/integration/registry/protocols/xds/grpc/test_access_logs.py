@@ -11,15 +11,15 @@ from structlog.testing import capture_logs
 from bench.fakes.access_logs import METHOD, entry, message
 from bench.fakes.clock import FakeClock
 from bench.launchers.issuer import CLUSTER, LIFE_S, trusting
-from registry.budgets.pacer import Pacer
-from registry.catalog.policies.policy import Policy
 from registry.http.access import token_file
+from registry.limits.budgets.pacer import Pacer
 from registry.protocols.xds.grpc.access_logs import MAX_MESSAGE_BYTES, EnvoyClock
 from registry.protocols.xds.grpc.log_entries import SUSPECT, call_in
 from registry.protocols.xds.grpc.log_sums import MAX_SINGLES, LogSums
 from registry.protocols.xds.resources import ResourceType
+from registry.routing.traffic.first_tries import Tries
 from registry.selection.results import key_hash_of
-from registry.traffic.first_tries import Tries
+from registry.state.catalog.policies.policy import Policy
 from tests.integration.registry.protocols.xds.grpc.serving import Served, serving
 from tests.support.api.tokens import ENTRIES, TOKENS, gate_of
 from tests.support.until import until

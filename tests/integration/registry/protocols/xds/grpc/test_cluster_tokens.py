@@ -2,10 +2,10 @@
 
 import time
 
-from registry.catalog.tokens.entries import TokenEntry
 from registry.http.access import token_file
 from registry.protocols.xds.grpc.stream import ADMIT_EVERY_S
 from registry.protocols.xds.resources import ResourceType
+from registry.state.catalog.tokens.entries import TokenEntry
 from tests.integration.registry.protocols.xds.grpc.serving import serving
 from tests.support.api.tokens import bearer, by, gate_of, set_in_cluster
 from tests.support.until import until

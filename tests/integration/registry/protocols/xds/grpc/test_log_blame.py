@@ -7,16 +7,16 @@ import pytest
 
 from bench.fakes.access_logs import entry
 from bench.fakes.clock import FakeClock
-from registry.budgets.pacer import Pacer
-from registry.catalog.policies.policy import (
+from registry.limits.budgets.pacer import Pacer
+from registry.protocols.xds.grpc.log_entries import call_in
+from registry.protocols.xds.grpc.log_sums import LogSums
+from registry.state.catalog.policies.policy import (
     BreakerSettings,
     Policy,
     Route,
     Share,
     Subset,
 )
-from registry.protocols.xds.grpc.log_entries import call_in
-from registry.protocols.xds.grpc.log_sums import LogSums
 
 GIVEN_UP = {"status": 0, "took_s": 3, "time_to_last_upstream_rx_byte": None}
 STREAM = GIVEN_UP | {"status": 200}

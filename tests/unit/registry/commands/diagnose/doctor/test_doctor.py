@@ -8,7 +8,6 @@ import pytest
 from cluster.raft.hello import REFUSALS
 from cluster.transport import verdicts
 from cluster.transport.verdicts import OURS_REFUSED, THEIRS_REFUSED, UNKNOWN_AUTHORITY
-from registry.advice import ADVICE, COMPLAINTS
 from registry.client.asking.reasons import NOT_LISTENING, UNKNOWN_HOST
 from registry.client.credentials import FILE_SETTING
 from registry.commands.asking.all_replicas import ClusterState, Replica
@@ -24,6 +23,7 @@ from registry.commands.diagnose.doctor.reachability import (
     NO_ANSWER,
     may_have_leader,
 )
+from registry.wire.advice import ADVICE, COMPLAINTS
 from registry.wire.cluster import KeyUsage, LockUsage, PartlyReachable, TokenUsage
 from tests.support.fakes.cluster_documents import (
     CUT_OFF,

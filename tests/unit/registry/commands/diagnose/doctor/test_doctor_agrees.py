@@ -9,13 +9,13 @@ import msgspec
 import pytest
 
 from bench.fakes.consensus import LEADING
-from registry.advice import COMPLAINTS, OTHER_CLUSTER
 from registry.commands.asking.all_replicas import ClusterState, Replica, connection_to
 from registry.commands.diagnose.doctor.command import findings_of
 from registry.diagnosis import replica_rules as rules
 from registry.diagnosis.vitals import Vitals
 from registry.ports import ClusterView
 from registry.protocols.native.messages.cluster import cluster_answer
+from registry.wire.advice import COMPLAINTS, OTHER_CLUSTER
 from registry.wire.cluster import Cluster
 from registry.wire.reading import read
 from tests.support.pages import TOP

@@ -5,11 +5,11 @@ import pytest
 from aiohttp import web
 from aiohttp.test_utils import make_mocked_request
 
-from registry.catalog.commands import Drain
 from registry.discovery.reads import Discovery
 from registry.errors import InvalidField, NotCaughtUp
 from registry.model import Check, OtherProbe, ServiceName, Status
 from registry.protocols.native.endpoints.explain import ExplainApi
+from registry.state.catalog.commands import Drain
 from tests.support.api.surface import context_of
 from tests.support.api.use_cases import UseCases
 from tests.support.catalog_driver import T0_MS

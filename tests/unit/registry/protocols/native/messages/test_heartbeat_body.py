@@ -3,9 +3,9 @@
 import orjson
 import pytest
 
+from registry.discovery.registration.registrar import StatusReport
 from registry.model import Status
 from registry.protocols.native.messages import heartbeat, orders
-from registry.registration.registrar import StatusReport
 
 
 @pytest.mark.parametrize("body", [b"", b"  ", b"{}", b"null", b'{"status": null}'])

@@ -10,10 +10,10 @@ from aiohttp.test_utils import make_mocked_request
 
 from registry.http.reading import parse
 from registry.http.warnings import MAX_WARNINGS
-from registry.parsing.spelling import MAX_SEARCHED
 from registry.protocols.native.hints import advice
 from registry.protocols.native.messages import heartbeat, report_rules, route_options
 from registry.protocols.registrations import registration
+from registry.support.parsing.spelling import MAX_SEARCHED
 
 WRONG = {f"nearly_{number}": 1 for number in range(3_000)}
 SHOP = {"name": "shop", "host": "10.0.0.7", "port": 9000}

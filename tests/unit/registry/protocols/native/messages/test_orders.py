@@ -3,9 +3,9 @@
 import orjson
 import pytest
 
+from registry.discovery.registration.drains import DrainRequest
 from registry.errors import InvalidField
 from registry.protocols.native.messages import orders
-from registry.registration.drains import DrainRequest
 
 
 def test_a_drain_needs_neither_body_nor_reason() -> None:

@@ -6,8 +6,8 @@ import pytest
 from yarl import URL
 
 from registry.errors import InvalidField, UnknownServiceId
-from registry.fields import FLAG, STRING, Kind, integer, list_schema, map_schema
 from registry.protocols.native.messages.parameters import ID, Option, values
+from registry.wire.fields import FLAG, STRING, Kind, integer, list_schema, map_schema
 
 TABLE: tuple[Option[Any], ...] = (
     Option("on", FLAG),

@@ -8,7 +8,6 @@ import msgspec
 import orjson
 import pytest
 
-from registry.catalog.commands import Deregister, Drain
 from registry.discovery.reads import EVERY, HEALTHY, InstanceFilter
 from registry.http.answers import JOINED_BYTES
 from registry.model import (
@@ -23,6 +22,7 @@ from registry.protocols.native.messages.service_lists import (
     Body,
     ServiceBodies,
 )
+from registry.state.catalog.commands import Deregister, Drain
 from tests.support.api.surface import context_of
 from tests.support.api.use_cases import UseCases
 
@@ -32,7 +32,7 @@ ODD = InstanceFilter(tags=("odd",))
 
 @pytest.fixture(autouse=True)
 def _several_turns_for_a_large_list() -> Iterator[None]:
-    with patch.multiple("registry.budgets.pacer", TURN_S=0.00007, GRACE_S=0.0):
+    with patch.multiple("registry.limits.budgets.pacer", TURN_S=0.00007, GRACE_S=0.0):
         yield
 
 

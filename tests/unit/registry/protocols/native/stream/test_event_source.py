@@ -4,7 +4,7 @@ import asyncio
 
 import orjson
 
-from registry.budgets.pacer import SLICE
+from registry.limits.budgets.pacer import SLICE
 from registry.model import ServiceId
 from registry.protocols.native.stream.event_source import EventSource
 from tests.support.api.use_cases import UseCases

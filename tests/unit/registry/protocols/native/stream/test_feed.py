@@ -2,11 +2,11 @@
 
 import asyncio
 
-from registry.catalog.commands import Key
 from registry.model import BreakerState, ServiceName
 from registry.protocols.native.stream.catch_up import FEW_CHANGES
 from registry.protocols.native.stream.client_stream import Stream
 from registry.protocols.native.stream.event_text import PIECE_BYTES
+from registry.state.catalog.commands import Key
 from tests.support.simulation.virtual import virtually
 from tests.support.watching import Client, Replica, settle
 

@@ -4,17 +4,17 @@ import asyncio
 
 import orjson
 
-from registry.catalog.commands import ReportSync, SyncReport
-from registry.catalog.policies.policy import (
+from registry.protocols.native.stream import policy_source
+from registry.protocols.native.stream.event_source import MAX_OTHERS
+from registry.protocols.native.stream.event_text import PIECE_BYTES
+from registry.state.catalog.commands import ReportSync, SyncReport
+from registry.state.catalog.policies.policy import (
     Balancing,
     BreakerSettings,
     Policy,
     Route,
     Subset,
 )
-from registry.protocols.native.stream import policy_source
-from registry.protocols.native.stream.event_source import MAX_OTHERS
-from registry.protocols.native.stream.event_text import PIECE_BYTES
 from tests.support.oracles.event_picture import EventPicture
 from tests.support.random_links import remote_copy
 from tests.support.simulation.virtual import virtually

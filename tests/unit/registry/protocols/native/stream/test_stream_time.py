@@ -2,7 +2,7 @@
 
 import asyncio
 
-from registry.budgets.pacer import SLICE
+from registry.limits.budgets.pacer import SLICE
 from registry.protocols.native.stream import broadcast
 from registry.protocols.native.stream.catch_up import SLOW_S
 from tests.support.simulation.virtual import virtually

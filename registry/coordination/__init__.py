@@ -1,0 +1,1 @@
+"""Serves keys, sessions, locks and elections. Their state is in ``registry.state``."""

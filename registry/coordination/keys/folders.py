@@ -1,0 +1,97 @@
+"""Shows the keys as folders, for people. Nothing here reveals a value.
+
+A listing jumps over each folder, and over all that its reader may not see. So its cost
+depends on the size of the page, not on that of the store. Only the sizes of folders
+need a look at each key.
+"""
+
+from collections.abc import Iterable, Iterator
+from itertools import islice
+from typing import NamedTuple
+
+from registry.limits.budgets.pacer import Lane
+from registry.state.keys.limits import MAX_KEY_BYTES
+from registry.state.keys.machine import KeysMachine
+from registry.state.keys.records import Pair
+from registry.support.names.prefix_patterns import prefix_of
+
+# Appended to a text, these give the next text, and one behind its whole tree.
+_NEXT, _BEHIND_TREE = "\0", "\U0010ffff" * MAX_KEY_BYTES
+# The keys whose sizes are added up in one step.
+_STEP = 1_000
+
+
+class _Scope(NamedTuple):
+    """One key, or all keys with a prefix."""
+
+    stem: str
+    is_single: bool
+
+    def covers(self, key: str) -> bool:
+        return key == self.stem if self.is_single else key.startswith(self.stem)
+
+
+class Folders:
+    """The keys that one reader may see. The store may change between two steps."""
+
+    def __init__(self, keys: KeysMachine, patterns: Iterable[str], lane: Lane) -> None:
+        """``patterns`` are keys, and prefixes that end in a star."""
+        self._keys = keys
+        self._lane = lane
+        # In order, and none lies within another.
+        self._scopes: list[_Scope] = []
+        for scope in sorted(
+            _Scope(p.removesuffix("*"), prefix_of(p) is None) for p in patterns
+        ):
+            if not self._scopes or not self._scopes[-1].covers(scope.stem):
+                self._scopes.append(scope)
+
+    def is_whole(self, prefix: str) -> bool:
+        """True if the reader may see every key that could have this prefix."""
+        return _Scope(prefix, is_single=False) in self._within(prefix)
+
+    def entries(self, prefix: str, after: str) -> Iterator[Pair | str]:
+        """Yield the keys and folders directly below a prefix.
+
+        ``after`` is the last key or folder of the previous page.
+        """
+        start = after and after + (_BEHIND_TREE if _folder(after, prefix) else _NEXT)
+        for scope in self._within(prefix):
+            while found := self._some(scope, start, 1):
+                folder = _folder(found[0].key, prefix)
+                start = folder + _BEHIND_TREE if folder else found[0].key + _NEXT
+                yield folder or found[0]
+
+    def count(self, folder: str) -> int:
+        """Return the number of keys in a folder and below it."""
+        store = self._keys.store
+        return sum(
+            stem in store.pairs if is_single else store.count(stem)
+            for stem, is_single in self._within(folder)
+        )
+
+    async def size_bytes(self, folder: str) -> int:
+        """Return the size of those keys with their values."""
+        total = 0
+        for scope in self._within(folder):
+            start = ""
+            while found := self._some(scope, start, _STEP):
+                total += sum(pair.size_bytes for pair in found)
+                start = found[-1].key + _NEXT
+                await self._lane.pause()
+        return total
+
+    def _within(self, prefix: str) -> list[_Scope]:
+        """Return the parts of a tree that the reader may see."""
+        if any(not one.is_single and one.covers(prefix) for one in self._scopes):
+            return [_Scope(prefix, is_single=False)]
+        return [one for one in self._scopes if one.stem.startswith(prefix)]
+
+    def _some(self, scope: _Scope, start: str, count: int) -> list[Pair]:
+        pairs = islice(self._keys.store.walk(scope.stem, start), count)
+        return [pair for pair in pairs if scope.covers(pair.key)]
+
+
+def _folder(key: str, prefix: str) -> str:
+    """Return a key up to the first slash behind the prefix; empty: there is none."""
+    return key[: key.find("/", len(prefix)) + 1]

@@ -1,0 +1,73 @@
+"""Bounds the memory of replaced values that long answers still need.
+
+A long answer shows the keys of one moment, and keeps their values until its client has
+read them. A value counts once it is replaced or deleted, if an answer in progress could
+hold it. An answer is cut off when too much was counted since it began. So the oldest
+answers go first, and all together keep no more than the bound.
+"""
+
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+
+from registry.state.keys.limits import MIB
+from registry.state.keys.machine import KeysListener, KeysMachine
+from registry.state.keys.records import Pair
+
+MAX_BYTES = 64 * MIB
+# What a pair costs in addition to its key and value, about.
+PAIR_BYTES = 200
+
+
+@dataclass(frozen=True, eq=False)
+class _Holder:
+    prefix: str
+    counted_before_bytes: int
+    cut_off: Callable[[], None]
+
+
+class OldValues(KeysListener):
+    def __init__(self, keys: KeysMachine) -> None:
+        self._keys = keys
+        # Oldest first.
+        self._holders: dict[_Holder, None] = {}
+        # No answer in progress holds a pair that was written after this position.
+        self._newest_at = 0
+        self._counted_bytes = 0
+        keys.listen(self)
+
+    @contextmanager
+    def holding(self, prefix: str, cut_off: Callable[[], None]) -> Iterator[None]:
+        """Watch an answer with keys of this prefix. ``cut_off`` must end it soon."""
+        holder = _Holder(prefix, self._counted_bytes, cut_off)
+        self._holders[holder] = None
+        self._newest_at = self._keys.store.keys_changed_at
+        try:
+            yield
+        finally:
+            self._holders.pop(holder, None)
+
+    def keys_restored(self) -> None:
+        """All pairs were replaced. The new store is about as large as the old one."""
+        store = self._keys.store
+        self._count(store.size_bytes + PAIR_BYTES * len(store.pairs))
+
+    def pairs_replaced(self, pairs: list[Pair]) -> None:
+        if self._holders:
+            prefixes = tuple({holder.prefix for holder in self._holders})
+            self._count(
+                sum(
+                    pair.size_bytes + PAIR_BYTES
+                    for pair in pairs
+                    if pair.modified_at <= self._newest_at
+                    and pair.key.startswith(prefixes)
+                )
+            )
+
+    def _count(self, size_bytes: int) -> None:
+        self._counted_bytes += size_bytes
+        for holder in list(self._holders):
+            if self._counted_bytes - holder.counted_before_bytes <= MAX_BYTES:
+                return
+            del self._holders[holder]
+            holder.cut_off()

@@ -1,0 +1,149 @@
+"""Copies of trees, which all readers of a prefix share until one of its keys changes.
+
+A tree may have 500,000 keys. Only the copy of its list is made in one step, which takes
+some milliseconds. All other work goes over that copy in slices. It needs no task: each
+reader that waits for a result takes the next step towards it.
+"""
+
+import asyncio
+from collections.abc import Hashable, Iterator
+from contextlib import contextmanager
+from itertools import chain
+from operator import attrgetter
+from typing import Any
+
+from registry.coordination.keys.watches import KeyWatches, Kind
+from registry.errors import Overloaded
+from registry.limits.budgets.cache import Cache
+from registry.limits.budgets.pacer import Lane
+from registry.state.keys.limits import KIB, MIB
+from registry.state.keys.machine import KeysMachine
+from registry.state.keys.records import Pair
+from registry.state.keys.store import Store
+
+# All copies with their renderings. Those that are in use count even if outdated.
+MAX_BYTES = 64 * MIB
+# New readers get a new copy when the renderings of a tree have grown to this size.
+MAX_TREE_BYTES = MAX_BYTES // 4
+# A tree up to this size is never refused, and is copied without waiting for a turn.
+SMALL_BYTES = 256 * KIB
+# Roughly the memory that a copy needs for each key, and for itself.
+KEY_BYTES, TREE_BYTES = 8, 4 * KIB
+SCANNED_AT_ONCE = 2_000
+
+_modified_at = attrgetter("modified_at")
+
+
+class Tree:
+    """The pairs of a prefix at one moment, in order."""
+
+    def __init__(self, store: Store, prefix: str, change: asyncio.Future[None]) -> None:
+        self.prefix = prefix
+        self.pairs = list(store.walk(prefix))
+        self.size_bytes = KEY_BYTES * len(self.pairs)
+        # Done once the copy is outdated.
+        self.change = change
+        # The highest position of its keys and stamps, once it ``is_scanned``.
+        self.newest_at = 0
+        self.is_scanned = False
+        self._highest = chain(_highest(self.pairs), store.stamps_within(prefix))
+        # The answers that a protocol has rendered from this copy.
+        self.renderings: dict[Hashable, Any] = {}
+
+    def scan(self) -> Iterator[None]:
+        """Find ``newest_at`` in steps. Several callers may take turns."""
+        for position in self._highest:
+            self.newest_at = max(self.newest_at, position)
+            yield
+        self.is_scanned = True
+
+
+def _highest(pairs: list[Pair]) -> Iterator[int]:
+    for start in range(0, len(pairs), SCANNED_AT_ONCE):
+        yield max(map(_modified_at, pairs[start : start + SCANNED_AT_ONCE]))
+
+
+class Trees:
+    """Invariant: the cache has each tree of ``_shared``, and each that is in use."""
+
+    def __init__(self, keys: KeysMachine, lane: Lane) -> None:
+        self._keys = keys
+        self._lane = lane
+        self._watches = KeyWatches(keys, is_fresh=lambda: True)
+        self._shared: dict[str, Tree] = {}
+        self._cache: Cache[Tree, Tree] = Cache(
+            MAX_BYTES,
+            overhead=TREE_BYTES,
+            keeps_newest=True,
+            on_drop=lambda tree, _: self._retire(tree),
+        )
+
+    def current(self, prefix: str) -> Tree | None:
+        """Return the copy of a tree, if there is one that is not outdated."""
+        tree = self._shared.get(prefix)
+        return None if tree is None or tree.change.done() else tree
+
+    def position(self, tree: Tree) -> int:
+        """Return the position of a current tree that was scanned (see `store.py`)."""
+        return max(tree.newest_at, self._keys.store.stamp_of_folder(tree.prefix))
+
+    async def read(self, prefix: str) -> tuple[Tree | None, int]:
+        """Return a tree as it was during this call, and its position.
+
+        None stands for an empty tree. Raises Overloaded.
+        """
+        if (tree := self.current(prefix)) is None:
+            if KEY_BYTES * self._keys.store.count(prefix) > SMALL_BYTES:
+                await self._lane.pause()
+            if not self._keys.store.count(prefix):
+                return None, self._keys.store.position_of_absent(prefix)
+            tree = self.current(prefix) or self._copy(prefix)
+        began_at = self._keys.store.keys_changed_at
+        if not tree.is_scanned:
+            with self.using(tree):
+                self.grow(tree, 0)
+                async for _ in self._lane.paced(tree.scan()):
+                    pass
+        # The stamps of an outdated tree may be too new. The position of the whole store
+        # serves as well: it is no lower than the true one, and below the next change.
+        return tree, began_at if tree.change.done() else self.position(tree)
+
+    @contextmanager
+    def using(self, tree: Tree) -> Iterator[None]:
+        """Count a tree towards the bound while the block lasts."""
+        if self._cache.get(tree) is None:
+            self._cache.put(tree, tree, tree.size_bytes)
+        try:
+            with self._cache.using(tree, lambda: 0.0):
+                yield
+        finally:
+            if tree.change.done():
+                self._retire(tree)
+
+    def grow(self, tree: Tree, size_bytes: int) -> None:
+        """Count what was added to a tree that is in use. Raises Overloaded."""
+        tree.size_bytes += size_bytes
+        self._cache.resize(tree, tree.size_bytes)
+        if tree.size_bytes > MAX_TREE_BYTES:
+            self._retire(tree)
+        # The cache spares one tree that is not in use.
+        is_full = self._cache.size > MAX_BYTES + MAX_TREE_BYTES
+        if tree.size_bytes > SMALL_BYTES and (
+            is_full or not self._cache.has_room_for(tree.size_bytes)
+        ):
+            raise Overloaded("too many large lists of keys are being read")
+
+    def _copy(self, prefix: str) -> Tree:
+        change = self._watches.change((Kind.TREE, prefix))
+        tree = self._shared[prefix] = Tree(self._keys.store, prefix, change)
+        change.add_done_callback(lambda _: self._retire(tree))
+        self._cache.put(tree, tree, tree.size_bytes)
+        return tree
+
+    def _retire(self, tree: Tree) -> None:
+        """Give a tree to no further reader, and free it unless it is in use."""
+        tree.change.cancel()
+        if self._shared.get(tree.prefix) is tree:
+            del self._shared[tree.prefix]
+        if not self._cache.is_in_use(tree):
+            self._cache.drop(tree)

@@ -1,0 +1,46 @@
+"""Wakes the clients that wait for locks, and knows when each lock has last changed.
+
+The store has no position for a lock that is free or delayed. With the position of the
+whole store, a read of such a lock would return at once whenever other locks are busy.
+"""
+
+from collections import OrderedDict
+from collections.abc import Callable
+
+from registry.coordination.keys.watches import KeyWatches
+from registry.state.locks.machine import EVERY_LOCK, LocksMachine
+
+MAX_REMEMBERED = 20_000
+
+
+class LockWatches(KeyWatches):
+    """Invariant: a lock outside ``_changed_at`` has not changed after ``_known_at``."""
+
+    def __init__(self, locks: LocksMachine, is_fresh: Callable[[], bool]) -> None:
+        super().__init__(locks, is_fresh)
+        self._locks = locks
+        # Positions by lock, oldest first.
+        self._changed_at: OrderedDict[str, int] = OrderedDict()
+        self._known_at = locks.store.sessions_changed_at
+
+    def changed_at(self, name: str) -> int:
+        """Return a position after which a lock has not changed. Renewals are none."""
+        if (held := self._locks.store.sessions.get(name)) is not None:
+            return held.created_at
+        return self._changed_at.get(name, self._known_at)
+
+    def keys_restored(self) -> None:
+        self._changed_at.clear()
+        self._known_at = self._locks.store.sessions_changed_at
+        super().keys_restored()
+
+    def sessions_changed(self, session_ids: list[str]) -> None:
+        if EVERY_LOCK in session_ids:
+            self.keys_restored()
+            return
+        for name in session_ids:
+            self._changed_at[name] = self._locks.store.sessions_changed_at
+            self._changed_at.move_to_end(name)
+        while len(self._changed_at) > MAX_REMEMBERED:
+            _, self._known_at = self._changed_at.popitem(last=False)
+        super().sessions_changed(session_ids)

@@ -1,0 +1,253 @@
+"""Follows a service's failing calls down the chain, to the service that causes them.
+
+A *symptom* is the bad calls that a service gets, as far as they began together. The bad
+calls that it makes to other services *explain* them if all of this holds:
+
+1. Both began at about the same time. That leaves out an optional dependency that has
+   failed for days.
+2. They are enough, as each request that fails by a dependency has made a bad call. So
+   the origin stands out even in a cycle. Behind a cache, a few calls can fail many
+   requests; they count if most of them fail, and the chain ends there.
+3. Slow calls explain only a symptom whose callers wait, too.
+4. Nothing suggests that the caller itself is at fault, as when the other service works
+   for its other callers, and this caller reaches no service at all.
+
+The cause is the first service on the way whose symptom is not explained.
+"""
+
+from collections.abc import Iterable, Iterator
+from functools import cache, partial
+from heapq import heappop, heappush
+from itertools import chain, count, islice
+from typing import NamedTuple
+
+from registry.diagnosis.service_states.recent_changes import changes_before
+from registry.diagnosis.service_states.verdict import (
+    FAILING_SHARE,
+    MIN_ERRORS,
+    ServiceVerdict,
+    verdict_of,
+)
+from registry.discovery.hidden_names import Sees
+from registry.routing.canaries.versions import Versions
+from registry.routing.traffic.meter import COMPLETE_MS, SLOW_MS, BadCalls
+from registry.state.catalog.commands import DependencyKey
+from registry.state.catalog.outages.callers import ADDRESS
+from registry.state.catalog.views import Catalog
+from registry.support.wording.enumerations import listed
+from registry.wire.states import HealthState, LikelyCause, ProblemCode
+from registry.wire.times import time_of
+
+# An explanation may begin so much earlier than its symptom, as pools and caches delay
+# the effect, or so much later, as a longer timeout delays its report.
+EARLIER_MS, LATER_MS = 120_000, 75_000
+# For rule 2: the least shares of a symptom that all explanations, and each, must have.
+EXPLAINED_SHARE, PART_SHARE = 0.5, 0.1
+# Without onsets, an explanation may have at most this many times a symptom's calls.
+MAX_TRIES = 4
+# A symptom has so many bad calls. Fewer count only if they are most of the calls.
+MIN_BAD, MOST_SHARE = 10, 0.5
+# A service whose callers report nothing has no symptom. Its own calls then count for so
+# long after they began to fail.
+UNREPORTED_MS = 1_800_000
+# A search looks at so many symptoms, services, and dependencies of each service.
+MAX_SYMPTOMS, MAX_VISITED, MAX_DEPENDENCIES = 3, 30, 200
+# The dependencies that rule 4 compares, and the services in between that a text names.
+MAX_COMPARED, MAX_NAMED = 50, 4
+
+HIDDEN = "a service that your token may not discover"
+
+
+class _Step(NamedTuple):
+    """The bad calls to a service, and the step before them on the way from a victim."""
+
+    service: str
+    calls: BadCalls
+    before: "_Step | None" = None
+
+    def way(self) -> list["_Step"]:
+        """Return the steps after the victim, up to this one."""
+        return [*self.before.way(), self] if self.before else []
+
+
+class LikelyCauses:
+    """Answers one request. Its victims share what it has looked up."""
+
+    def __init__(self, catalog: Catalog, versions: Versions, now_ms: int) -> None:
+        self._catalog, self._now_ms = catalog, now_ms
+        self._traffic = versions.traffic
+        self._verdict = cache(partial(verdict_of, catalog, versions, now_ms=now_ms))
+        self._changes = cache(partial(changes_before, catalog))
+        self._got_by = cache(self._bad_calls_to)
+        self._made_by = cache(self._bad_calls_by)
+        self._explanations = cache(self._credible)
+
+    def of(self, verdict: ServiceVerdict, sees: Sees) -> LikelyCause | None:
+        """Return the cause of a service's failures; None without evidence."""
+        for symptom in self._symptoms(verdict):
+            found = self._search(_Step(verdict.name, symptom))
+            if found and found.before and self._is_settled(found):
+                return self._described(verdict, symptom, found.way(), sees)
+        return None
+
+    def _symptoms(self, verdict: ServiceVerdict) -> Iterator[BadCalls]:
+        """One caller may have been broken long before the others, so try several."""
+        onsets: list[BadCalls] = []
+        for one in self._got_by(verdict.name):
+            if len(onsets) < MAX_SYMPTOMS and not _pooled(onsets, one).bad:
+                onsets.append(one)
+                symptom = _pooled(self._got_by(verdict.name), one)
+                is_many = symptom.bad >= MIN_BAD and symptom.share >= FAILING_SHARE
+                if not one.are_slow and (is_many or _are_most(symptom)):
+                    yield symptom
+        if _is_down_by_checks(verdict):
+            yield BadCalls(verdict.problems[0].since_ms, 0, MIN_ERRORS)
+        elif verdict.tally.listed and not self._traffic.callers_of(verdict.name):
+            for _, calls, _ in self._made_by(verdict.name)[:MAX_SYMPTOMS]:
+                is_new = calls.since_ms > self._now_ms - UNREPORTED_MS
+                if is_new and not calls.are_slow and _are_most(calls):
+                    yield calls._replace(total=0)
+
+    def _keys_of(self, caller: str) -> list[DependencyKey]:
+        keys = self._catalog.callers.of_caller.get(caller, ())
+        own = (key for key in keys if key[1] != ADDRESS and key[0] != caller)
+        return list(islice(own, MAX_DEPENDENCIES))
+
+    def _bad_calls(self, key: DependencyKey) -> Iterator[BadCalls]:
+        both = self._traffic.failed_calls(key), self._traffic.slow_calls(key)
+        return filter(None, both)
+
+    def _bad_calls_to(self, service: str) -> list[BadCalls]:
+        """Return the bad calls of each caller: failed ones first, then the most."""
+        keys = self._traffic.callers_of(service)[:MAX_DEPENDENCIES]
+        found = chain(*map(self._bad_calls, keys))
+        return sorted(found, key=lambda one: (one.are_slow, -one.bad))
+
+    def _bad_calls_by(self, caller: str) -> list[_Step]:
+        """Return a service's bad calls to others, the newest onset first."""
+        found = [
+            _Step(key[0], calls)
+            for key in self._keys_of(caller)
+            for calls in self._bad_calls(key)
+        ]
+        return sorted(found, key=lambda one: -one.calls.since_ms)
+
+    def _matching(self, service: str, symptom: BadCalls) -> list[_Step]:
+        """Apply the rules 1 to 3."""
+        found: dict[str, _Step] = {}
+        for one in sorted(self._made_by(service), key=lambda one: -one.calls.bad):
+            if _fits(one.calls, symptom):
+                found.setdefault(one.service, one)
+        if not symptom.since_ms and len(found) > 1:
+            return []  # Without onsets, an optional dependency looks like any other.
+        steps = list(found.values())
+        if sum(one.calls.bad for one in steps) >= EXPLAINED_SHARE * symptom.bad:
+            return [one for one in steps if one.calls.bad >= PART_SHARE * symptom.bad]
+        few = (one for one in steps if symptom.since_ms and _are_most(one.calls))
+        return [one for one in few if self._ends_chain(one)]
+
+    def _ends_chain(self, step: _Step) -> bool:
+        made = self._made_by(step.service)
+        return not any(_fits(one.calls, step.calls) for one in made)
+
+    def _credible(self, service: str, symptom: BadCalls) -> list[_Step]:
+        """Apply all rules. The last calls of a service that is gone explain nothing."""
+        verdict = self._verdict(service)
+        if not verdict.tally.listed and not _is_down_by_checks(verdict):
+            return []
+
+        def any_works(keys: Iterable[DependencyKey]) -> bool:
+            each = islice(keys, MAX_COMPARED)
+            return any(self._traffic.works(key, symptom.since_ms) for key in each)
+
+        return [
+            one
+            for one in self._matching(service, symptom)
+            if one.calls.are_answered
+            or not any_works(self._traffic.callers_of(one.service))
+            or any_works(self._keys_of(service))
+            or self._matching(one.service, one.calls)
+        ]
+
+    def _search(self, victim: _Step) -> _Step | None:
+        """Follow the best explanations first; return the step to the cause."""
+        order = count()
+        queue: list[tuple[float, int, _Step]] = [(-1.0, next(order), victim)]
+        seen: set[str] = set()
+        while queue and len(seen) < MAX_VISITED:
+            rank, _, step = heappop(queue)
+            if step.service in seen:
+                continue
+            seen.add(step.service)
+            symptom = step.calls
+            if step.before:
+                pooled = _pooled(self._got_by(step.service), symptom)
+                symptom = pooled if pooled.bad > symptom.bad else symptom
+            if not (further := self._explanations(step.service, symptom)):
+                return step
+            for one in further:
+                explained = rank * min(1, one.calls.bad / symptom.bad)
+                heappush(queue, (explained, next(order), one._replace(before=step)))
+        return None
+
+    def _is_settled(self, cause: _Step) -> bool:
+        """False while the reports of the cause's own calls may be on their way."""
+        is_empty = not self._verdict(cause.service).tally.listed
+        return is_empty or cause.calls.since_ms <= self._now_ms - 2 * COMPLETE_MS
+
+    def _described(
+        self, victim: ServiceVerdict, symptom: BadCalls, way: list[_Step], sees: Sees
+    ) -> LikelyCause:
+        cause, calls, _ = way[-1]
+        is_down = self._verdict(cause).health is HealthState.DOWN
+        does = "is slow" if calls.are_slow else "hangs" if calls.hang else "fails"
+        how = f"take over {SLOW_MS / 1000:g} s" if calls.are_slow else "fail"
+        *between, shown = (one.service if sees(one.service) else HIDDEN for one in way)
+        callee = shown if sees(cause) else "that service"
+        evidence = f"{100 * calls.share:.0f} % of its calls to {callee} {how}"
+        if between:
+            caller = "one of them" if between[-1] == HIDDEN else between[-1]
+            evidence = evidence.replace("its calls", f"the calls from {caller}", 1)
+            through = listed(list(dict.fromkeys(between)), MAX_NAMED)
+            evidence = f"it calls {callee} through {through}; {evidence}"
+        is_failing = symptom.total or victim.health is HealthState.DOWN
+        text = f"{victim.name} {'probably fails' if is_failing else 'may fail'} because"
+        text += f" {shown} {'is down' if is_down else does}: {evidence}"
+        return LikelyCause(
+            service_name=cause if sees(cause) else "",
+            text=f"{text}, since {time_of(calls.since_ms)}" if calls.since_ms else text,
+            chain=[one.service for one in way if sees(one.service)],
+            change=self._changes(cause, calls.since_ms) if sees(cause) else "",
+        )
+
+
+def _is_down_by_checks(verdict: ServiceVerdict) -> bool:
+    """True if it is down in a way that a failing dependency can cause."""
+    codes = ProblemCode.UNHEALTHY, ProblemCode.CRASHING
+    return verdict.health is HealthState.DOWN and verdict.problems[0].code in codes
+
+
+def _pooled(found: list[BadCalls], first: BadCalls) -> BadCalls:
+    """Add up the bad calls of the same kind that began together with ``first``."""
+    near = [
+        one
+        for one in found
+        if one.are_slow == first.are_slow
+        and abs(one.since_ms - first.since_ms) <= LATER_MS
+    ]
+    return first._replace(
+        total=sum([one.total for one in near]), bad=sum([one.bad for one in near])
+    )
+
+
+def _are_most(calls: BadCalls) -> bool:
+    return calls.bad >= MIN_ERRORS and calls.share >= MOST_SHARE
+
+
+def _fits(calls: BadCalls, symptom: BadCalls) -> bool:
+    """Apply the rules 1 and 3."""
+    if calls.are_slow and not symptom.wait:
+        return False
+    if not symptom.since_ms:  # Both must be older than this replica's memory.
+        return not calls.since_ms and calls.bad <= MAX_TRIES * symptom.bad
+    return -EARLIER_MS <= calls.since_ms - symptom.since_ms <= LATER_MS

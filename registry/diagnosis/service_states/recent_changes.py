@@ -1,0 +1,76 @@
+"""Says what changed at a service just before its calls began to fail."""
+
+from collections.abc import Iterator
+from itertools import islice
+
+from registry.model import Status, Transition
+from registry.state.catalog.causes.cause_kinds import LOSSES, CauseKind, kind_of
+from registry.state.catalog.outages.setbacks import began_ms
+from registry.state.catalog.views import Catalog
+from registry.support.wording.enumerations import listed
+from registry.wire.times import time_of
+
+# A change counts from so long before the onset. A loss is noticed only when its lease
+# ends, so it may have a later time.
+BEFORE_MS, AFTER_MS, NOTICED_MS = 600_000, 15_000, 120_000
+# A policy that is set so soon after the first instance is part of the service's set-up.
+SET_UP_MS = 30_000
+# The instances whose versions are compared, and the hosts that a text names.
+MAX_COMPARED, MAX_NAMED = 1_000, 3
+
+
+def changes_before(catalog: Catalog, name: str, onset_ms: int) -> str:
+    """Return the changes as one sentence; empty if none is known."""
+    times = range(onset_ms - BEFORE_MS, onset_ms + AFTER_MS)
+    lines = list(catalog.history.of(name))
+    first_ms, found = _first_registrations(catalog, name, lines), []
+    newest = max(first_ms, key=first_ms.__getitem__, default="")
+    if newest and len(first_ms) > 1 and first_ms[newest] in times:
+        at = time_of(first_ms[newest])
+        found.append(f"version {newest} of {name} was first registered at {at}")
+    set_up_ms = min(first_ms.values(), default=0) + SET_UP_MS
+    changes = catalog.policies.changes(name)
+    by_people = [c.at_ms for c in changes if c.at_ms in times and not c.is_automatic]
+    if (at_ms := max(by_people, default=0)) > set_up_ms:
+        found.append(f"the policy of {name} was changed at {time_of(at_ms)}")
+    late = range(times.start, onset_ms + NOTICED_MS)
+    lost = [one for one in lines if one.at_ms in late and _is_loss(one)]
+    left = [one for one in lines if one.at_ms in times and _is_orderly_end(one)]
+    found += _of_instances(lost, f"{name} lost")
+    if not catalog.counts(name)[1]:  # Otherwise it was a usual deployment.
+        found += _of_instances(left, f"{name} stopped or drained")
+    return "; ".join(found)
+
+
+def _first_registrations(
+    catalog: Catalog, name: str, lines: list[Transition]
+) -> dict[str, int]:
+    """Return when each version began. The history knows the instances that are gone."""
+    first_ms: dict[str, int] = {}
+    service = catalog.instances.service(name)
+    present = islice(service.shown.values() if service else (), MAX_COMPARED)
+    seen = [(one.registration.version, began_ms(one)) for one in present]
+    seen += [
+        (holder.version, min(line.at_ms, holder.registered_at_ms))
+        for line in lines
+        if (holder := catalog.last_holder(line.service_id))
+    ]
+    for version, at_ms in sorted(seen, key=lambda one: one[1]):
+        first_ms.setdefault(version, at_ms)
+    return first_ms
+
+
+def _is_loss(line: Transition) -> bool:
+    has_failed = (line.before, line.after) == (Status.HEALTHY, Status.UNHEALTHY)
+    return has_failed or (not line.after and kind_of(line.cause) in LOSSES)
+
+
+def _is_orderly_end(line: Transition) -> bool:
+    return kind_of(line.cause) in (CauseKind.DEREGISTERED, CauseKind.DRAINED)
+
+
+def _of_instances(lines: list[Transition], subject: str) -> Iterator[str]:
+    if count := len({(one.host, one.port) for one in lines}):
+        hosts = listed(sorted({one.host for one in lines}), MAX_NAMED)
+        at = time_of(min(one.at_ms for one in lines))
+        yield f"{subject} {count} instance{'s' * (count > 1)} on {hosts} at {at}"

@@ -1,0 +1,1 @@
+"""Stores the copies that syncs and links send. ``registry.sync`` has the senders."""

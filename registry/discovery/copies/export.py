@@ -1,0 +1,182 @@
+"""What a link reads at its source: all of our own instances, and then their changes.
+
+The unit is an address with all of its instances, as they are now. The replica keeps
+nothing between two pages, since the ``Cursor`` says where to go on:
+
+    no cursor -> the whole list, by name and address -> the changes since it began -> …
+
+1. A page is ``complete`` if the reader then has everything up to one index. A list
+   is not of one moment, so it is only complete after the changes since its beginning.
+2. The list begins again if the cursor is of another cluster, of other patterns or
+   rights, or older than the changes that ``Watch`` remembers.
+3. No page goes back behind an earlier one, whichever replica answers.
+4. Nothing that comes from another datacenter is exported, so links form no loop.
+5. A page is not complete if one of its candidates has changed while it was made. It
+   may show a new leader, while the reader still has the tag on the former one.
+"""
+
+from bisect import bisect_left
+from collections.abc import Callable, Container, Iterator
+from hashlib import sha256
+from itertools import groupby, islice
+from operator import itemgetter
+
+import msgspec
+from msgspec.structs import replace
+
+from registry.discovery.watch import Change, Watch, is_policy
+from registry.limits.budgets.pacer import Lane
+from registry.state.catalog.commands import Key
+from registry.state.catalog.views import Catalog
+from registry.support.names.prefix_patterns import matches, overlaps
+from registry.support.names.remote_names import is_remote
+
+# A page ends with the address that fills it.
+PAGE_BYTES = 1024 * 1024
+
+
+class Cursor(msgspec.Struct, frozen=True, array_like=True):
+    """What a reader has got so far."""
+
+    cluster_id: str
+    # See ``Scope.digest``.
+    scope: str
+    # The newest index that any page has shown.
+    seen: int
+    # The reader needs the changes after this index.
+    index: int
+    # True while the whole list goes on.
+    is_listing: bool = False
+    # The last address of an unfinished list, or of the unfinished entry ``index + 1``.
+    after: Key | None = None
+
+
+class Scope(msgspec.Struct, frozen=True):
+    """The services that a reader gets. Both are names and prefixes with ``*``."""
+
+    wanted: tuple[str, ...]
+    permitted: tuple[str, ...]
+
+    def has(self, name: str) -> bool:
+        """True if the reader gets this service."""
+        is_own = bool(name) and not is_remote(name)
+        return is_own and matches(self.wanted, name) and matches(self.permitted, name)
+
+    def denied(self) -> list[str]:
+        """Return the wanted patterns of which no service is permitted."""
+        return [one for one in self.wanted if not overlaps(self.permitted, one)]
+
+    def digest(self) -> str:
+        """Return a text that changes with the patterns."""
+        patterns = sorted(self.wanted), sorted(self.permitted)
+        return sha256(msgspec.json.encode(patterns)).hexdigest()[:16]
+
+
+class Page(msgspec.Struct, frozen=True):
+    """Some addresses, rendered."""
+
+    addresses: list[bytes]
+    cursor: Cursor
+    # True if the whole list begins with this page.
+    is_first: bool
+    is_complete: bool
+
+
+class ExportPages:
+    """Makes the pages of one replica."""
+
+    def __init__(
+        self,
+        catalog: Catalog,
+        watch: Watch,
+        lane: Lane,
+        render: Callable[[Key], bytes],
+        page_bytes: int = PAGE_BYTES,
+    ) -> None:
+        self._catalog = catalog
+        self._watch = watch
+        self._lane = lane
+        self._render = render
+        self._page_bytes = page_bytes
+
+    async def page(self, cluster_id: str, scope: Scope, cursor: Cursor | None) -> Page:
+        """Return the next page at once. The catalog must have reached ``seen``."""
+        index, digest = self._catalog.index, scope.digest()
+        # List once more after each upgrade that adds to the pages.
+        rules = self._catalog.rules
+        digest += "+" * (rules.exports_held_back + rules.exports_schemes)
+        if cursor and (cursor.cluster_id, cursor.scope) == (cluster_id, digest):
+            if cursor.is_listing:
+                return await self._listed(scope, cursor)
+            if (changes := self._watch.since(cursor.index)) is not None:
+                return await self._changed(scope, cursor, changes)
+        first = Cursor(cluster_id, digest, index, index, is_listing=True)
+        return replace(await self._listed(scope, first), is_first=True)
+
+    async def _listed(self, scope: Scope, cursor: Cursor) -> Page:
+        found: list[bytes] = []
+        size_bytes, last = 0, None
+        async for key in self._lane.paced(self._keys(scope, cursor.after)):
+            if key is not None:
+                found.append(self._render(key))
+                if (size_bytes := size_bytes + len(found[-1])) >= self._page_bytes:
+                    last = key
+                    break
+        cursor = replace(
+            cursor, seen=self._catalog.index, is_listing=bool(last), after=last
+        )
+        return Page(found, cursor, is_first=False, is_complete=False)
+
+    def _keys(self, scope: Scope, after: Key | None) -> Iterator[Key | None]:
+        """Yield None for each service, so that the caller can pause."""
+        names = self._catalog.names()
+        for name in islice(names, bisect_left(names, after[0]) if after else 0, None):
+            yield None
+            if scope.has(name) and (service := self._catalog.instances.service(name)):
+                keys = sorted(service.shown)
+                yield from (key for key in keys if after is None or key > after)
+
+    async def _changed(
+        self, scope: Scope, cursor: Cursor, changes: list[Change]
+    ) -> Page:
+        index, size_bytes = self._catalog.index, 0
+        found: dict[Key, bytes] = {}
+        services: set[str] = set()
+        async for at, key in self._lane.paced(_in_order(changes, cursor)):
+            if key in found or is_policy(key) or not scope.has(key[0]):
+                continue
+            for one in (key, *(() if key[0] in services else self._cut_off(key[0]))):
+                found[one] = self._render(one)
+                size_bytes += len(found[one])
+            services.add(key[0])
+            if size_bytes >= self._page_bytes:
+                cursor = replace(cursor, index=at - 1, after=key)
+                break
+        else:
+            cursor = replace(cursor, index=index, after=None)
+        cursor = replace(cursor, seen=self._catalog.index)
+        is_complete = cursor.after is None and not self._is_overtaken(found, index)
+        return Page([*found.values()], cursor, is_first=False, is_complete=is_complete)
+
+    def _is_overtaken(self, found: Container[Key], index: int) -> bool:
+        """True if the page has an address of an election that has changed since."""
+        if index == self._catalog.index:
+            return False
+        if (later := self._watch.since(index)) is None:
+            return True
+        elections = self._catalog.elections
+        return any(key in found and elections.get(key[0]) for _, key in later)
+
+    def _cut_off(self, name: str) -> list[Key]:
+        """Any change of a service can begin or end its panic, which lists these."""
+        service = self._catalog.instances.service(name)
+        if service is None or not service.cut_off:
+            return []
+        return [key for key, instance in service.shown.items() if instance.is_cut_off]
+
+
+def _in_order(changes: list[Change], cursor: Cursor) -> Iterator[Change]:
+    """Yield what the reader lacks, in an order that is the same on every replica."""
+    done = (cursor.index + 1, cursor.after) if cursor.after else None
+    for _, of_entry in groupby(changes, itemgetter(0)):
+        yield from (one for one in sorted(of_entry) if done is None or one > done)

@@ -1,0 +1,132 @@
+"""Where the failing instances are: one host or zone may explain most of them.
+
+Lost instances count, too. Without checks, a dead host leaves nothing else behind.
+"""
+
+from collections import Counter, defaultdict
+from heapq import nsmallest
+from typing import Literal
+
+from registry.discovery.hidden_names import Sees
+from registry.model import Instance, Registration, Status
+from registry.replication.context import ReplicaContext
+from registry.state.catalog.causes.cause_kinds import LOSSES, CauseKind, kind_of
+from registry.state.catalog.commands import Key
+from registry.state.catalog.instances.machines import site_of
+from registry.state.catalog.instances.tombstones import Gone
+from registry.state.catalog.outages.outage_kinds import ServiceState
+from registry.state.catalog.records import is_forced_open, is_machine, key_of
+from registry.state.catalog.views import Catalog
+from registry.support.names.remote_names import is_remote
+from registry.wire.machines import FailingHost, Failures, FailureSummary
+
+LOST_FOR_MS = 3_600_000
+MAX_HOSTS = 100
+MAX_NAMES = 50
+# A place is named if it has at least so many failures, and more than half of all, ...
+MIN_FAILURES = 3
+# ... and most of its instances fail, or they fail so many times as often as others.
+MIN_FACTOR = 2
+# It is no news that a place with this share of all instances has the failures, too.
+NEARLY_ALL = 0.8
+
+
+async def failures_of(context: ReplicaContext, sees: Sees) -> Failures:
+    """Count the failures of the services that a client may discover."""
+    catalog, lane = context.catalog, context.pacer.lane("failures")
+    hosts, zones = _Places(), _Places()
+    async for keys in lane.slices(catalog.instances.own_keys()):
+        for instance in filter(None, map(catalog.shown, keys)):
+            r = instance.registration
+            is_failure = has_failed(instance) and not _is_excused(catalog, r.name)
+            if sees(r.name):
+                hosts.add(site_of(r), has_failed=is_failure)
+                zones.add(r.zone, has_failed=is_failure)
+    lost: defaultdict[str, list[Registration]] = defaultdict(list)
+    async for r in lane.paced(await lost_registrations(context)):
+        if sees(r.name):
+            lost[site_of(r)].append(r)
+            hosts.add(site_of(r), has_failed=True)
+            zones.add(r.zone, has_failed=True)
+    worst = [
+        FailingHost(
+            host,
+            count - len(lost[host]),
+            len(lost[host]),
+            nsmallest(MAX_NAMES, {r.name for r in lost[host]}),
+            nsmallest(MAX_NAMES, {r.zone for r in lost[host] if r.zone}),
+        )
+        for host, count in hosts.failed.most_common(MAX_HOSTS)
+    ]
+    host, zone = hosts.summary("host", "on"), zones.summary("zone", "in")
+    return Failures(hosts.failed.total(), worst, host or zone)
+
+
+def has_failed(instance: Instance) -> bool:
+    """True if an instance is unhealthy, or cut off without an operator."""
+    if instance.status is Status.HEALTHY:
+        return instance.is_cut_off and not is_forced_open(instance)
+    return instance.status is Status.UNHEALTHY
+
+
+async def lost_registrations(context: ReplicaContext) -> list[Registration]:
+    """Return the last registration of each empty address, if it ended in a loss."""
+    catalog, since_ms = context.catalog, context.clock.wall_ms() - LOST_FOR_MS
+    lane = context.pacer.lane("failures")
+    ends = [gone for gone in catalog.tombstones.latest() if gone.at_ms > since_ms]
+    lost: dict[Key, Registration] = {}
+    async for gone in lane.paced(sorted(ends, key=lambda gone: gone.position)):
+        key = key_of(gone.registration)
+        lost.pop(key, None)
+        if (
+            not is_machine(key)
+            and kind_of(gone.cause) in LOSSES
+            and kind_of(gone.cause) is not CauseKind.REPLACED
+            and not is_remote(key[0])
+            and not catalog.instances.slots_at(key)
+            and not _is_accepted(catalog, gone)
+        ):
+            lost[key] = gone.registration
+    return list(lost.values())
+
+
+def _is_excused(catalog: Catalog, name: str) -> bool:
+    """True if a service is dismissed, or may be empty."""
+    is_dismissed = catalog.state_of(name) is ServiceState.DISMISSED
+    return is_dismissed or catalog.may_be_empty(name)
+
+
+def _is_accepted(catalog: Catalog, gone: Gone) -> bool:
+    """True if an operator has planned or dismissed the end of a registration."""
+    name = gone.registration.name
+    return _is_excused(catalog, name) or any(
+        (line.position, line.service_id)
+        == (gone.position, gone.registration.service_id)
+        for line in catalog.history.of(name)
+        if line.before == Status.DRAINING
+    )
+
+
+class _Places:
+    """Counts instances by host, or by zone."""
+
+    def __init__(self) -> None:
+        self.all: Counter[str] = Counter()
+        self.failed: Counter[str] = Counter()
+
+    def add(self, name: str, *, has_failed: bool) -> None:
+        self.all[name] += 1
+        if has_failed:
+            self.failed[name] += 1
+
+    def summary(self, by: Literal["host", "zone"], word: str) -> FailureSummary | None:
+        name, count = next(iter(self.failed.most_common(1)), ("", 0))
+        total, here = self.failed.total(), self.all[name]
+        elsewhere = self.all.total() - here
+        if not name or count < MIN_FAILURES or 2 * count <= total or not elsewhere:
+            return None
+        is_usual = count / here < MIN_FACTOR * (total - count) / elsewhere
+        if 2 * count <= here and (is_usual or here > NEARLY_ALL * (here + elsewhere)):
+            return None
+        text = f"{count} of {total} failures are {word} the {by} {name}"
+        return FailureSummary(by, name, count, text)

@@ -1,0 +1,56 @@
+"""The leader's duty to remove the records of machines that have left.
+
+A record with the annotation ``LEFT`` stays while it applies to an instance, so that no
+instance comes back onto the lists. Then it goes, and a new machine can use the address.
+"""
+
+import asyncio
+from contextlib import suppress
+
+import structlog
+
+from registry.errors import RegistryError
+from registry.model import Registration
+from registry.replication.context import ReplicaContext
+from registry.state.catalog.commands import Deregister
+from registry.state.catalog.indexes import LEFT
+from registry.state.catalog.views import Catalog
+from registry.support.names.prefix_patterns import matches
+
+EACH_S = 0.25
+# The pause grows by so much for each record that waits.
+PER_RECORD_S = 0.001
+
+_log = structlog.stdlib.get_logger("registry")
+
+
+def is_vacant(catalog: Catalog, record: Registration) -> bool:
+    """True if a record applies to no instance."""
+    guests = catalog.instances.on_machine(record)
+    return not any(matches(record.tags, each.registration.name) for each in guests)
+
+
+class LeftMachines:
+    """Removes the records of machines without instances."""
+
+    def __init__(self, context: ReplicaContext) -> None:
+        self._context = context
+
+    async def run(self) -> None:
+        """Look for such records until cancelled."""
+        while True:
+            waiting = len(self._context.catalog.instances.annotated.of(*LEFT))
+            await asyncio.sleep(EACH_S + waiting * PER_RECORD_S)
+            with suppress(RegistryError):  # The next round finds the same records.
+                await self.remove_vacant()
+
+    async def remove_vacant(self) -> None:
+        """Remove the records whose last instance has gone."""
+        context, catalog = self._context, self._context.catalog
+        lane = context.pacer.lane("left machines")
+        async for service_id in lane.paced(list(catalog.instances.annotated.of(*LEFT))):
+            record = catalog.registration(service_id)
+            if record and LEFT in record.annotations and is_vacant(catalog, record):
+                at_ms = context.clock.wall_ms()
+                await context.propose(Deregister(service_id=service_id, at_ms=at_ms))
+                _log.info("Machine has left", machine=record.machine[0])

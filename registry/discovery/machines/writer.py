@@ -1,0 +1,202 @@
+"""Writes to the records of machines, and to their maintenance.
+
+A writer is known by its *services*: the names, or prefixes with `*`, that it may
+register. What it writes applies to those services only, and it can end only what a
+writer with no more rights has written.
+
+A maintenance has records of its own, which end with it. So it never races with a change
+of the machine's checks. All of this needs schema 9, else UpgradePending. The caller
+must first wait until this replica holds every acknowledged write.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Collection, Iterable
+from contextlib import suppress
+from functools import partial
+from typing import TypeVar
+
+from msgspec.structs import replace
+
+from registry.discovery.machines.records import (
+    MAINTENANCE,
+    MAX_AT_AN_ADDRESS,
+    WRITER,
+    addresses_in,
+    instances_on,
+    is_maintenance,
+    is_named,
+    is_within,
+    record_request,
+)
+from registry.discovery.registration.registrar import Registrar
+from registry.errors import UnknownServiceId
+from registry.limits.budgets.pacer import Lane
+from registry.model import Instance, Registration, RegistrationRequest, ServiceId
+from registry.state.catalog.indexes import host_value
+from registry.state.catalog.instances.machines import names_of, record_id
+from registry.state.catalog.views import Catalog
+from registry.support.names.prefix_patterns import matches
+
+T = TypeVar("T")
+
+
+class MachineWriter:
+    """The writes of one client. They raise like ``Registrar``."""
+
+    def __init__(
+        self, catalog: Catalog, registrar: Registrar, services: Collection[str]
+    ) -> None:
+        self._catalog = catalog
+        self._registrar = registrar
+        self._services = services
+
+    def may_change(self, record: Registration) -> bool:
+        """True if the record's writer had no more rights than the client."""
+        return is_within(record, self._services)
+
+    def records(self, word: str) -> list[Registration]:
+        """Return the records with this name or address that the client may change."""
+        return list(filter(self.may_change, self._all(word)))
+
+    def named(self, name: str) -> list[Registration]:
+        """Like ``records``, without the machines that have this name as an address."""
+        return [r for r in self.records(name) if is_named(r, name)]
+
+    def reached(self, word: str) -> list[Registration]:
+        """Like ``records``, with those that know a machine at this address by name.
+
+        Any token can give a name an address. So a record of that name counts only if
+        it has no other address, and applies to no instance that is elsewhere.
+        """
+        found = {r.service_id: r for r in self.records(word)}
+        for name, services in self._nodes_at(word).items():
+            for r in self.named(name):
+                if all(matches(services, pattern) for pattern in r.tags) or (
+                    not addresses_in([r]) and self._is_only_at(r, word, services)
+                ):
+                    found[r.service_id] = r
+        return list(found.values())
+
+    def _is_only_at(self, record: Registration, word: str, services: set[str]) -> bool:
+        instances = self._catalog.instances.on_machine(record)
+        guests = (each.registration for each in instances)
+        return all(
+            matches(services, guest.name) or host_value(word) in names_of(guest)
+            for guest in guests
+            if matches(record.tags, guest.name)
+        )
+
+    def _all(self, word: str) -> list[Registration]:
+        return [each.registration for each in self._catalog.machines.find(word)]
+
+    def _nodes_at(self, word: str) -> dict[str, set[str]]:
+        """Return the machines with this address, and the services that it counts for.
+
+        These are the client's services that the writer of the address may register.
+        """
+        found: dict[str, set[str]] = {}
+        spellings: dict[str, str] = {}
+        for r in self._all(word):
+            if is_named(r, word) or is_maintenance(r):
+                continue
+            common = {p for p in r.tags if matches(self._services, p)}
+            common |= {p for p in self._services if matches(r.tags, p)}
+            if common:
+                name = spellings.setdefault(host_value(r.machine[0]), r.machine[0])
+                found.setdefault(name, set()).update(common)
+        return found
+
+    def _names_for(self, word: str) -> list[str]:
+        """Return the name, then the addresses, that count for all of its services.
+
+        Only records count whose writers may register all of the client's services.
+        Otherwise a narrow token could aim the maintenance at other services.
+        """
+        trusted = [
+            r
+            for r in self._all(word)
+            if all(matches(r.tags, own) for own in self._services)
+        ]
+        named = [r for r in trusted if is_named(r, word)]
+        others = [r for r in trusted if not is_named(r, word)]
+        if len({host_value(r.machine[0]) for r in others}) != 1:
+            return [named[0].machine[0] if named else word, *addresses_in(named)]
+        return [others[0].machine[0], *addresses_in((*others, *named)), word]
+
+    def maintenance_of(self, word: str, mark: str = "") -> list[RegistrationRequest]:
+        """Return the records of a maintenance of the machine with this name or address.
+
+        The first one is for all services of the client. Each other name at the address
+        gets one for the services that its address counts for. Maintenances with
+        different marks do not replace each other.
+        """
+        own, *addresses = self._names_for(word)
+        first = record_request(own, self._services, addresses)
+        requests = {record_id(own, self._services): first}
+        nodes, covered = self._nodes_at(word), set(map(host_value, first.machine))
+        for name, services in nodes.items() if len(nodes) <= MAX_AT_AN_ADDRESS else ():
+            if host_value(name) not in covered:
+                part_id = record_id(f"{name}\n{host_value(word)}", self._services)
+                requests[part_id] = replace(
+                    record_request(name, services, [word]),
+                    annotations=((WRITER, " ".join(sorted(self._services))),),
+                )
+        return [
+            replace(request, service_id=ServiceId(f"{plain_id}{mark}{MAINTENANCE}"))
+            for plain_id, request in requests.items()
+        ]
+
+    async def begin_maintenance(
+        self, records: Iterable[RegistrationRequest], reason: str, *, deadline_s: float
+    ) -> int:
+        """Write the result of ``maintenance_of``; return the index."""
+
+        async def begin(request: RegistrationRequest) -> int:
+            made, _ = await self._registrar.register(request, deadline_s=deadline_s)
+            return await self._registrar.set_maintenance(
+                made, is_on=True, reason=reason, deadline_s=deadline_s
+            )
+
+        return max(await _together(map(begin, records)))
+
+    async def end_maintenance(self, word: str, *, deadline_s: float) -> int:
+        """End each maintenance that the client may end; return how many records go."""
+        records = list(filter(is_maintenance, self.reached(word)))
+        return await self.remove(records, deadline_s=deadline_s)
+
+    async def remove(
+        self, records: Collection[Registration], *, deadline_s: float
+    ) -> int:
+        """Remove records that this writer has found; return how many.
+
+        The machine's instances stay.
+        """
+
+        async def end(record: Registration) -> None:
+            with suppress(UnknownServiceId):
+                await self._registrar.deregister(
+                    record.service_id, deadline_s=deadline_s
+                )
+
+        return len(await _together(map(end, records)))
+
+    async def instances_under(
+        self, records: Iterable[RegistrationRequest], lane: Lane
+    ) -> list[Instance]:
+        """Return the instances that these records apply to."""
+        found: dict[ServiceId, Instance] = {}
+        for record in records:
+            applies = partial(matches, record.tags)
+            under = await instances_on(self._catalog, record.machine, applies, lane)
+            found |= {each.registration.service_id: each for each in under}
+        return list(found.values())
+
+
+async def _together(writes: Iterable[Awaitable[T]]) -> list[T]:
+    """Wait for all writes, which share their entries of the log, before raising."""
+    results: list[T] = []
+    for result in await asyncio.gather(*writes, return_exceptions=True):
+        if isinstance(result, BaseException):
+            raise result
+        results.append(result)
+    return results

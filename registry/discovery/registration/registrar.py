@@ -1,0 +1,839 @@
+"""Register, heartbeat and deregister: from a checked request to commands in the log.
+
+With an id all three can be repeated safely: registering again replaces the registration
+by itself, and a second heartbeat or deregistration changes nothing more. So an error
+about an unknown outcome always names the id.
+"""
+
+import asyncio
+import os
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, nullcontext, suppress
+from dataclasses import dataclass, field
+from math import inf
+
+import msgspec
+import structlog
+
+from registry.errors import (
+    AddressDenied,
+    CatalogFull,
+    ClientGone,
+    InternalRefusal,
+    InvalidField,
+    OutcomeUnknown,
+    RegistrationChanged,
+    RegistryError,
+    SelfRegistered,
+    ServiceIdTaken,
+    SyncHeld,
+    TooManyBytes,
+    TooManyRegistrations,
+    TooManyServices,
+    UnknownCheck,
+    UnknownServiceId,
+)
+from registry.health.leases.batch_delay import AT_ONCE, IN_A_ROW, SHORT_WAIT_S, Sender
+from registry.health.leases.check_plan import CheckSettings
+from registry.health.leases.heartbeats import HeartbeatBatcher, Reported
+from registry.limits.quotas.shared_limits import Limit, registered
+from registry.model import (
+    Check,
+    CheckFinding,
+    CheckState,
+    RegistrationRequest,
+    ServiceId,
+    ServiceName,
+    Status,
+    description_of,
+)
+from registry.ports import Clock
+from registry.replication.command_groups import CommandGroups
+from registry.replication.context import ReplicaContext
+from registry.replication.proposals import TOOK_EFFECT, encode, with_schema
+from registry.replication.write_queue import WriteQueue
+from registry.state.catalog import limits
+from registry.state.catalog.causes import cause_texts
+from registry.state.catalog.causes.cause_kinds import SAID, kind_of
+from registry.state.catalog.commands import (
+    AnyCommand,
+    Deregister,
+    Fence,
+    Register,
+    ReportCheck,
+    SetMaintenance,
+    SetStatus,
+)
+from registry.state.catalog.instances.name_claims import rights_that_matter
+from registry.state.catalog.instances.named_checks import (
+    failing_probes,
+    is_repeated,
+    status_by_results,
+)
+from registry.state.catalog.outcomes import Code
+from registry.state.catalog.records import POSITION_BITS, Slot
+from registry.state.catalog.rules import SchemaRules
+from registry.state.catalog.syncs.sync_handlers import obstacle
+from registry.state.catalog.views import Catalog
+from registry.support.bounded_map import BoundedMap
+from registry.support.names.addresses import canonical_host
+from registry.support.names.leader_tag import LEADER, without_leader_tag
+from registry.support.names.prefix_patterns import matches
+from registry.support.names.remote_names import is_remote
+
+# The kind of check of a registration that names a health endpoint only.
+DEFAULT_KIND = "http"
+# Time between two warnings about the same shared address.
+SHARED_WARNING_S = 300.0
+# The number of addresses for which the time of the last warning is kept.
+SHARED_WARNED = 1_000
+# The number of services that a warning names.
+SHARED_NAMED = 8
+
+# The warning about an unknown check cuts the sent id and the valid ids to this.
+_SHOWN_ID_CHARS = 40
+_SHOWN_IDS_CHARS = 80
+
+_log = structlog.stdlib.get_logger("registry")
+
+# Looking up a member of an enum takes long.
+_OK, _HEALTHY = Code.OK, Status.HEALTHY
+
+_IDS_AT_ONCE = 256
+_ID_BYTES = 16
+# These tables set the bits of the version and of the variant in a byte.
+_VERSION = bytes(byte & 0x0F | 0x40 for byte in range(256))
+_VARIANT = bytes(byte & 0x3F | 0x80 for byte in range(256))
+_ID = b"00000000-0000-0000-0000-000000000000 "
+_DIGITS_AT = [at for at, sign in enumerate(_ID) if sign == ord("0")]
+
+
+def service_ids() -> Iterator[str]:
+    """Yield new random ids, as UUIDs of version 4, without end.
+
+    Each step is done for hundreds of ids at once, which costs a tenth of ``uuid4``.
+    """
+    while True:
+        random = bytearray(os.urandom(_IDS_AT_ONCE * _ID_BYTES))
+        random[6::_ID_BYTES] = random[6::_ID_BYTES].translate(_VERSION)
+        random[8::_ID_BYTES] = random[8::_ID_BYTES].translate(_VARIANT)
+        digits, ids = random.hex().encode(), bytearray(_ID * _IDS_AT_ONCE)
+        for digit, at in enumerate(_DIGITS_AT):
+            ids[at :: len(_ID)] = digits[digit :: len(_DIGITS_AT)]
+        yield from ids.decode().split()
+
+
+@dataclass(frozen=True, slots=True)
+class CheckRules:
+    """The health checks that this replica accepts.
+
+    A check that can never be made is refused with the registration, since it could only
+    fail later.
+    """
+
+    # All kinds, and whether the libraries that they need are installed.
+    kinds: Mapping[str, bool]
+    # Why an address may not be checked; empty if it may, and for names.
+    literal_refusal: Callable[[str], str]
+
+    def judge(self, kind: str, host: str) -> None:
+        """Raise InvalidField or AddressDenied for a check that cannot be made."""
+        if not self.kinds.get(kind, False):
+            able = ", ".join(name for name, is_able in self.kinds.items() if is_able)
+            rule = f"must be one of {able}"
+            if kind in self.kinds:
+                rule = (
+                    f"{kind} needs the package extra {kind}, which is not installed"
+                    f" here. On every replica, run `pip install '.[server,{kind}]'` in"
+                    " a clone of its version (or name the wheel in place of the dot),"
+                    f" and restart it. Until then, use the kind tcp and the tag {kind}"
+                )
+            raise InvalidField(f"check.kind {rule}", field="check.kind")
+        refusal = self.literal_refusal(host)
+        if refusal:
+            raise AddressDenied(
+                f"{host} may not be checked: {refusal} (health_check.allow and "
+                "health_check.deny); it can be registered without a check",
+                field="host",
+            )
+
+
+class SharedAddresses:
+    """Warns of addresses at which several services are registered."""
+
+    def __init__(self, catalog: Catalog, clock: Clock) -> None:
+        self._catalog = catalog
+        self._clock = clock
+        self._warned_s = BoundedMap[tuple[str, int], float](SHARED_WARNED)
+
+    def warn_if_shared(self, host: str, port: int) -> None:
+        """Log a warning if other services have the address of a new registration."""
+        names = self._catalog.instances.addresses.services_at(host, port)
+        if len(names) < 2:
+            return
+        now_s, host = self._clock.now_s(), canonical_host(host)
+        warned_s = self._warned_s.get((host, port))
+        if warned_s is not None and now_s - warned_s < SHARED_WARNING_S:
+            return
+        self._warned_s.put((host, port), now_s)
+        _log.warning(
+            "Address shared by several services",
+            host=host,
+            port=port,
+            services=list(names[:SHARED_NAMED]),
+            count=len(names),
+        )
+
+
+_LIMITS: dict[Code | None, Limit] = {
+    Code.TOO_MANY_REGISTRATIONS: Limit.REGISTRATIONS,
+    Code.TOO_MANY_SERVICES: Limit.SERVICES,
+    Code.TOO_MANY_BYTES: Limit.REGISTRATION_BYTES,
+}
+_REFUSALS: dict[Code, type[RegistryError]] = {
+    Code.TOO_MANY_REGISTRATIONS: TooManyRegistrations,
+    Code.TOO_MANY_SERVICES: TooManyServices,
+    Code.TOO_MANY_BYTES: TooManyBytes,
+}
+
+
+def _outcome_unknown(
+    service_id: ServiceId, *, is_repeatable: bool = True
+) -> OutcomeUnknown:
+    """Return the error that names the id under which a retry is safe.
+
+    ``is_repeatable``: the request named the id itself, so the same request is safe.
+    """
+    unknown = OutcomeUnknown(
+        "no answer by the deadline: the command may yet take effect; "
+        f"a retry with the service_id {service_id} is safe"
+    )
+    unknown.retry_safe = is_repeatable
+    return unknown
+
+
+def _unknown_id(service_id: ServiceId, remedy: str = "") -> UnknownServiceId:
+    return UnknownServiceId(f"no registration has the id {service_id}{remedy}")
+
+
+def _refusal(code: Code | None, service_id: ServiceId) -> RegistryError:
+    """Return the error for a command that did not take effect; None: withdrawn."""
+    if code is None:
+        return ClientGone(
+            "not registered: the client disconnected while it waited for a leader"
+        )
+    if code is Code.UNKNOWN_SERVICE_ID:
+        return _unknown_id(service_id)
+    if code is Code.SERVICE_ID_TAKEN:
+        return ServiceIdTaken(
+            f"{service_id} is registered under another service name, "
+            "or was until its lease ran out not long ago"
+        )
+    if code is Code.UNKNOWN_CHECK:
+        return UnknownCheck(f"{service_id} has no such check that it reports itself")
+    if code is Code.STALE_GENERATION:
+        return RegistrationChanged(f"another request has changed {service_id}")
+    if code is Code.NOT_THE_HOLDER:
+        return SyncHeld(
+            f"{service_id} is a copy, which only the holder of its sync changes"
+        )
+    if code is Code.SELF_REGISTERED:
+        return SelfRegistered("the instance has registered itself, and needs no copy")
+    error, text = _REFUSALS.get(code, InternalRefusal), f"refused: {code.name.lower()}"
+    if issubclass(error, CatalogFull) and is_remote(service_id):
+        text += (
+            f"; links may fill the catalog only to {limits.LINKS_SHARE:.0%} of this"
+            " limit: copy fewer services with --service"
+        )
+    return error(text)
+
+
+class StatusReport(msgspec.Struct, frozen=True, gc=False):
+    """The status that a service reports of itself with a heartbeat."""
+
+    status: Status
+    note: str = ""
+    # The id of the reported check that it is for; empty: the whole instance.
+    check: str = ""
+    # Set if the status was sent in a word that only a check can have.
+    state: CheckState | None = None
+
+    @property
+    def finding(self) -> CheckFinding:
+        """The result of its check."""
+        is_healthy = self.status is Status.HEALTHY
+        state = self.state or (CheckState.PASSING if is_healthy else CheckState.FAILING)
+        return CheckFinding(self.check, state, self.note)
+
+
+@dataclass(frozen=True, slots=True)
+class RegistrationDefaults:
+    """What a registration gets if its request does not say."""
+
+    ttl_seconds: float
+    # The first status of a checked instance. Without a check nothing would change it.
+    initial_status: Status = Status.HEALTHY
+    # Whether a registration ends those of other services at its address.
+    exclusive: bool = False
+    checks: CheckSettings = field(default_factory=CheckSettings)
+
+
+class Registrar:
+    """Turns checked requests into commands, and refusals into errors.
+
+    Every method returns the log index at which the write took effect.
+    """
+
+    def __init__(
+        self,
+        context: ReplicaContext,
+        *,
+        renewer: HeartbeatBatcher,
+        new_id: Callable[[], str],
+        settings: RegistrationDefaults,
+        checks: CheckRules,
+    ) -> None:
+        self._proposals = context.proposals
+        self._renewer = renewer
+        self.is_holding = renewer.is_holding
+        self.has_leader = context.proposals.has_leader
+        self._catalog = context.catalog
+        self._quotas = context.quotas
+        self._clock = context.clock
+        self._new_id = new_id
+        self.settings = settings
+        self._checks = checks
+        self._shared = SharedAddresses(context.catalog, context.clock)
+        queue = WriteQueue(context.clock, self.has_leader)
+        self._registrations = CommandGroups(context.proposals, queue)
+        self._others = CommandGroups(context.proposals)
+
+    def rules(self) -> SchemaRules:
+        """Return the newest rules, unless an upgrade is known not to be finalized."""
+        return self._proposals.agreed_rules()
+
+    async def register(
+        self,
+        request: RegistrationRequest,
+        *,
+        deadline_s: float,
+        may_replace: bool = True,
+        rights: tuple[str, ...] | None = None,
+        is_abandoned: Callable[[], bool] = lambda: False,
+        user: Callable[[], str] = str,
+    ) -> tuple[ServiceId, int]:
+        """Make or replace a registration. Returns its id as well as the index.
+
+        ``may_replace``: whether it may end the registrations of other services at its
+        address, if addresses are exclusive. If ``is_abandoned`` when it would be
+        proposed, it is not made: ClientGone. ``rights``: the services that its token
+        may register; None: all. ``user()``: see ``budgets.fair_share``.
+
+        Raises a leaf of NotReplicated, OutcomeUnknown (with the id to retry under),
+        ServiceIdTaken, CatalogFull, AddressDenied, RegistrationChanged, or InvalidField
+        for a kind of check.
+        """
+        if LEADER in request.tags:
+            request = self._without_elected_tag(request)
+        command = self._command(request, may_replace, rights)
+        service_id = command.service_id
+        try:
+            index = await self._within_quotas(
+                self._registrations, command, user, is_abandoned, deadline_s
+            )
+        except OutcomeUnknown as error:
+            is_named = request.service_id is not None
+            raise _outcome_unknown(service_id, is_repeatable=is_named) from error
+        if self._catalog.instances.addresses.shared:
+            self._shared.warn_if_shared(command.host, command.port)
+        return service_id, index
+
+    async def _within_quotas(
+        self,
+        groups: CommandGroups,
+        command: Register,
+        user: Callable[[], str],
+        is_abandoned: Callable[[], bool],
+        deadline_s: float,
+    ) -> int:
+        """Propose a registration, and again in a limit's reserve if its user may."""
+        quotas = self._quotas
+        while True:
+            if quotas.is_tight():
+                with self._growing(command, user()):
+                    group, place = groups.add(command, is_abandoned, deadline_s)
+                    index, failed = await group
+            else:
+                group, place = groups.add(command, is_abandoned, deadline_s)
+                index, failed = await group
+            if place not in failed:
+                return index
+            error = _refusal(failed[place], command.service_id)
+            if (limit := _LIMITS.get(failed[place])) is None or is_remote(command.name):
+                raise error
+            amount = len(encode(command)) if limit is Limit.REGISTRATION_BYTES else 1
+            if command.uses_reserve or not quotas.may_use_reserve(
+                limit, user(), registered(command), amount
+            ):
+                raise type(error)(error.detail + quotas.advice(limit, user()))
+            command = msgspec.structs.replace(command, uses_reserve=True)
+
+    def _growing(self, command: Register, user: str) -> AbstractContextManager[None]:
+        catalog, name = self._catalog, command.name
+        size_bytes = (
+            len(encode(command)) + len(command.checks) * limits.MAX_OUTPUT_LENGTH
+        )
+        former = catalog.lease(command.service_id)
+        thing = registered(command)
+        if former is not None and size_bytes <= former.size_bytes:
+            self._quotas.note(user, thing)
+            return nullcontext()
+        is_return = catalog.last_holder(command.service_id) is not None or (
+            not command.is_separate
+            and catalog.count_at((name, canonical_host(command.host), command.port)) > 0
+        )
+        return self._quotas.growing(user, thing, size_bytes, is_return=is_return)
+
+    def _without_elected_tag(self, request: RegistrationRequest) -> RegistrationRequest:
+        """A leader that writes back what it has read must not store the tag."""
+        election = self._catalog.elections.get(request.name)
+        if election is None or not election.is_led_by((request.service_id or "",)):
+            return request
+        stored = self._catalog.registration(election.service_id)
+        if stored is None or LEADER in stored.tags:
+            return request
+        return msgspec.structs.replace(request, tags=without_leader_tag(request.tags))
+
+    async def register_copy(
+        self,
+        request: RegistrationRequest,
+        fence: Fence | None,
+        *,
+        deadline_s: float,
+        rights: tuple[str, ...] | None = None,
+        user: Callable[[], str] = str,
+    ) -> bool:
+        """Make or replace the copy of a sync; without a fence, only check it.
+
+        Returns True if it waits, because its instance has registered itself.
+        Raises like ``register``, or SelfRegistered or SyncHeld.
+        """
+        command = self._command(request, may_replace=False, rights=rights)
+        service_id = command.service_id
+        try:
+            if fence is not None:
+                command = msgspec.structs.replace(command, fence=fence)
+                await self._within_quotas(
+                    self._others, with_schema(command), user, lambda: False, deadline_s
+                )
+            elif code := obstacle(self._catalog, command):
+                raise _refusal(code, service_id)
+        except OutcomeUnknown as error:
+            raise _outcome_unknown(service_id) from error
+        except ServiceIdTaken:
+            raise ServiceIdTaken(
+                f"the id {service_id} belongs to a registration that is not from this"
+                f" sync: choose another id, or run `registry deregister {service_id}`"
+            ) from None
+        if fence is None:
+            return self._catalog.copies.must_wait(command.service_id, command)
+        return service_id in self._catalog.copies.waiting
+
+    def _command(
+        self,
+        request: RegistrationRequest,
+        may_replace: bool,
+        rights: tuple[str, ...] | None,
+    ) -> Register:
+        """Choose the id and fill in the defaults."""
+        for check in request.checks:
+            if not check.is_reported:
+                self._checks.judge(check.kind, check.host or request.host)
+        settings, status = self.settings, _HEALTHY
+        if request.check is not None and request.check.is_lenient:
+            lenient = self._usable(request.check, request.host)
+            request = msgspec.structs.replace(request, check=lenient)
+        elif request.has_single_check:
+            kind = DEFAULT_KIND if request.check is None else request.check.kind
+            self._checks.judge(kind, request.host)
+            status = settings.initial_status
+        ttl_s = request.ttl_seconds
+        command = Register(
+            *description_of(request),
+            # The id is chosen here, since nothing behind the log may be random (I1).
+            service_id=request.service_id or ServiceId(self._new_id()),
+            at_ms=self._clock.wall_ms(),
+            ttl_seconds=settings.ttl_seconds if ttl_s is None else ttl_s,
+            initial_status=request.initial_status or status,
+            exclusive=settings.exclusive and may_replace and not request.is_machine,
+            expected=request.expected,
+            keeps_bars=request.keeps_bars,
+            rights=rights and self._needed_rights(rights, request),
+        )
+        return with_schema(command)
+
+    def _needed_rights(
+        self, rights: tuple[str, ...], request: RegistrationRequest
+    ) -> tuple[str, ...]:
+        """Leave out the rights that the catalog will not ask for."""
+        name = request.name
+        if rights == (name,):
+            return ()
+        found = rights_that_matter(rights, request)
+        if not request.service_id:
+            return found
+        last = self._catalog.last_holder(request.service_id)
+        if last is not None and last.name != name and matches(rights, last.name):
+            return (*found, last.name)
+        return found
+
+    def _usable(self, lenient: Check, host: str) -> Check | None:
+        """Return what can be stored of a lenient check. It is never refused.
+
+        Until its schema is agreed, the cluster does what its former version did: with
+        schema 5 it stores an ordinary check, and with the next schema no check.
+        """
+        try:
+            self._checks.judge(lenient.kind, host)
+        except (AddressDenied, InvalidField):
+            return None
+        rules = self.rules()
+        if rules.lenient_checks:
+            return lenient
+        if rules.no_strict_stand_in:
+            return None
+        return msgspec.structs.replace(lenient, is_lenient=False, other=None)
+
+    async def deregister(
+        self,
+        service_id: ServiceId,
+        *,
+        deadline_s: float,
+        name: str = "",
+        crashed: str = "",
+    ) -> int:
+        """End one registration; with ``name``, only if it is of that service.
+
+        ``crashed`` says how its program has failed.
+        Raises like ``register``, or UnknownServiceId.
+        """
+        command = Deregister(
+            service_id=service_id,
+            at_ms=self._clock.wall_ms(),
+            name=ServiceName(name),
+            crashed=crashed,
+        )
+        return await self._propose(command, service_id, deadline_s)
+
+    async def heartbeat(
+        self,
+        service_id: ServiceId,
+        *,
+        deadline_s: float,
+        report: StatusReport | None = None,
+        name: str = "",
+        warn: Callable[[str], None] = lambda _: None,
+        sender: Sender | None = None,
+        is_routine: Callable[[], bool] | None = None,
+    ) -> int:
+        """Renew the lease, then set the reported status if it differs.
+
+        With ``name``, a report counts only if the registration is of that service. The
+        lease is renewed first, since any heartbeat proves that the service lives. Only
+        a heartbeat with a ``sender`` waits for others, and for long only if it
+        ``is_routine``. Raises like ``deregister``.
+        """
+        try:
+            wait_s = self._wait_s(
+                service_id, sender, deadline_s, is_routine, report, name
+            )
+            if report is not None and report.check and sender and wait_s > SHORT_WAIT_S:
+                # A repeated report of a check also renews the lease, so one command is
+                # enough. If it is refused, the writes below find out why.
+                command = self._check_report(service_id, report.finding, name)
+                with suppress(UnknownCheck, UnknownServiceId):
+                    return await self._held(command, sender, wait_s, deadline_s)
+                wait_s = AT_ONCE
+            try:
+                index, codes = await self._renewer.renew(
+                    service_id, deadline_s, wait_s, sender
+                )
+            except OutcomeUnknown as error:
+                raise _outcome_unknown(service_id) from error
+        finally:
+            if sender is not None and sender.at_address is not None:
+                sender.answered(self._clock.now_s())
+        if (code := codes[service_id]) is not _OK and code not in TOOK_EFFECT:
+            if code is Code.UNKNOWN_SERVICE_ID:
+                raise _unknown_id(service_id, ": register again")
+            raise _refusal(code, service_id)
+        if report is None:
+            return index
+        if wait_s > SHORT_WAIT_S and code is _OK and self._is_past(service_id, index):
+            # A later registration or deregistration has overtaken this status (I5).
+            return index
+        reported = await self._write_report(service_id, report, deadline_s, name, warn)
+        return max(index, reported)
+
+    async def _write_report(
+        self,
+        service_id: ServiceId,
+        report: StatusReport,
+        deadline_s: float,
+        name: str,
+        warn: Callable[[str], None],
+    ) -> int:
+        """Store what a heartbeat reports. Returns the index, or 0 without a write."""
+        if report.check:
+            doubt = self._doubt_of(service_id, report.check)
+            if not doubt:
+                # The check is unknown only if the id was registered again meanwhile.
+                with suppress(UnknownCheck):
+                    return await self.report_check(
+                        service_id, report.finding, deadline_s=deadline_s, name=name
+                    )
+                doubt = _no_such_check(report.check, ())
+            # Older versions ignored `check`, so an unknown one is only a warning.
+            if report.state is not None:
+                warn(f"{doubt}; the heartbeat counts without its status")
+                return 0
+            undo = ', until a heartbeat sends only {"status": "healthy"}'
+            undo = "" if report.status is Status.HEALTHY else undo
+            warn(f"{doubt}; the status counts for the whole instance{undo}")
+        return await self._set_status(service_id, report, deadline_s, name)
+
+    def _wait_s(
+        self,
+        service_id: ServiceId,
+        sender: Sender | None,
+        deadline_s: float,
+        is_routine: Callable[[], bool] | None,
+        report: StatusReport | None,
+        name: str,
+    ) -> float:
+        """Return how long a heartbeat may wait for others to share its log entry."""
+        if sender is IN_A_ROW and report is None:
+            lease = self._catalog.lease(service_id)
+            return AT_ONCE if lease is None or lease.expired else SHORT_WAIT_S
+        if sender is None:
+            return AT_ONCE
+        wait_s = self._renewer.wait_s(service_id, sender, deadline_s)
+        if is_routine and wait_s > SHORT_WAIT_S and not is_routine():
+            return AT_ONCE
+        if report is not None and wait_s:
+            return min(wait_s, self._report_wait_s(service_id, report, name))
+        return wait_s
+
+    def _report_wait_s(
+        self, service_id: ServiceId, report: StatusReport, name: str
+    ) -> float:
+        """Return the longest wait for a heartbeat with this report."""
+        if report.check:
+            if self._doubt_of(service_id, report.check):
+                return SHORT_WAIT_S  # A client may repeat this mistake each time.
+            return inf if self._repeats(service_id, report.finding, name) else AT_ONCE
+        registration = self._catalog.registration(service_id)
+        if registration is None or name not in ("", registration.name):
+            return AT_ONCE
+        slot = self._catalog.instances.slot_of(registration)
+        return AT_ONCE if self._is_news(report, slot) else inf
+
+    def _repeats(self, service_id: ServiceId, finding: CheckFinding, name: str) -> bool:
+        """True if the report of a check would be accepted, and change nothing."""
+        registration = self._catalog.registration(service_id)
+        if registration is None or name not in ("", registration.name):
+            return False
+        return is_repeated(registration, self._catalog.results.of(service_id), finding)
+
+    def _is_past(self, service_id: ServiceId, index: int) -> bool:
+        """True if the id has ended, or its instance was registered since ``index``."""
+        catalog = self._catalog
+        if (found := catalog.registration(service_id)) is None:
+            return True
+        slot = catalog.instances.slot_of(found)
+        newest = catalog.instances.newest_lease(slot).registration
+        return newest.generation >> POSITION_BITS >= index
+
+    def _doubt_of(self, service_id: ServiceId, check_id: str) -> str:
+        """Return why a heartbeat cannot report this check, or ''."""
+        if not self.rules().native_named_checks:
+            return "check does not count until `registry upgrade finalize` has been run"
+        registration = self._catalog.registration(service_id)
+        checks = () if registration is None else registration.checks
+        valid = [one.id for one in checks if one.is_reported]
+        return "" if check_id in valid else _no_such_check(check_id, valid)
+
+    async def report_check(
+        self,
+        service_id: ServiceId,
+        finding: CheckFinding,
+        *,
+        deadline_s: float,
+        name: str = "",
+        sender: Sender | None = None,
+    ) -> int:
+        """Store the result of a reported check; a long output is cut.
+
+        With a ``sender``, a report that changes nothing may wait for others.
+        Raises like ``deregister``, or UnknownCheck.
+        """
+        command = self._check_report(service_id, finding, name)
+        if sender is None or sender is IN_A_ROW:
+            return await self._propose(command, service_id, deadline_s)
+        try:
+            wait_s = self._renewer.wait_s(service_id, sender, deadline_s)
+            if wait_s > SHORT_WAIT_S and self._repeats(
+                service_id, command.finding, name
+            ):
+                return await self._held(command, sender, wait_s, deadline_s)
+            return await self._propose(command, service_id, deadline_s)
+        finally:
+            if sender.at_address is not None:
+                sender.answered(self._clock.now_s())
+
+    def _check_report(
+        self, service_id: ServiceId, finding: CheckFinding, name: str
+    ) -> ReportCheck:
+        if len(finding.output) > limits.MAX_OUTPUT_LENGTH:
+            output = finding.output[: limits.MAX_OUTPUT_LENGTH]
+            finding = CheckFinding(finding.check_id, finding.state, output)
+        return ReportCheck(
+            service_id=service_id,
+            name=ServiceName(name),
+            finding=finding,
+            at_ms=self._clock.wall_ms(),
+        )
+
+    def _held(
+        self, command: ReportCheck, sender: Sender, wait_s: float, deadline_s: float
+    ) -> Awaitable[int]:
+        if self._others.is_gathering:  # The report must not overtake these commands.
+            return self._propose(command, command.service_id, deadline_s)
+        group, place = self._renewer.report(
+            command, deadline_s=deadline_s, wait_s=wait_s, sender=sender
+        )
+        return _index_of(group, place, command.service_id)
+
+    async def set_maintenance(
+        self,
+        service_id: ServiceId,
+        *,
+        is_on: bool,
+        deadline_s: float,
+        reason: str = "",
+        name: str = "",
+    ) -> int:
+        """Begin or end a drain that ends with the registration; a long reason is cut.
+
+        Raises like ``deregister``.
+        """
+        command = SetMaintenance(
+            service_id=service_id,
+            name=ServiceName(name),
+            is_on=is_on,
+            reason=reason[: limits.MAX_REASON_LENGTH],
+            at_ms=self._clock.wall_ms(),
+        )
+        return await self._propose(command, service_id, deadline_s)
+
+    async def _set_status(
+        self, service_id: ServiceId, report: StatusReport, deadline_s: float, name: str
+    ) -> int:
+        """Propose the reported status. Returns the index, or 0 if nothing changes."""
+        registration = self._catalog.registration(service_id)
+        if registration is None or name not in ("", registration.name):
+            # The registration ended after its renewal.
+            raise _unknown_id(service_id)
+        # The slot has the instance's own status, which a drain only hides.
+        slot = self._catalog.instances.slot_of(registration)
+        if not self._is_news(report, slot):
+            return 0
+        command = SetStatus(
+            service_id=service_id,
+            generation=registration.generation,
+            status=report.status,
+            cause=cause_texts.reported(report.status, report.note),
+            at_ms=self._clock.wall_ms(),
+            by_service=slot.status is report.status,
+        )
+        if report.status is Status.HEALTHY:
+            command = self._status_by_checks(slot) or command
+        # The report is stale if the registration has expired meanwhile, or was made
+        # again with a status of its own (I5).
+        return await self._propose(
+            command, service_id, deadline_s, accepted=(Code.STALE_GENERATION,)
+        )
+
+    def _is_news(self, report: StatusReport, slot: Slot) -> bool:
+        """True if a report for the whole instance changes its status or its cause."""
+        if slot.status is report.status:
+            return _replaces_cause(report, slot.cause)
+        return report.status is not Status.HEALTHY or not self._must_pass_check(slot)
+
+    def _status_by_checks(self, slot: Slot) -> SetStatus | None:
+        """Return the status that a failing check gives once no report hides it."""
+        newest = self._catalog.instances.newest_lease(slot).registration
+        failing = failing_probes(newest, self._catalog.results.of(newest.service_id))
+        status, cause = status_by_results(failing)
+        if status is not Status.UNHEALTHY:
+            return None
+        return SetStatus(
+            service_id=newest.service_id,
+            generation=newest.generation,
+            status=status,
+            cause=cause,
+            at_ms=self._clock.wall_ms(),
+            by_check=True,
+            bodies=self._catalog.results.bodies_of(newest.service_id),
+        )
+
+    def _must_pass_check(self, slot: Slot) -> bool:
+        """True if a check found the instance unhealthy: only a check can undo that."""
+        if slot.status is not Status.UNHEALTHY or kind_of(slot.cause) in SAID:
+            return False
+        return self._catalog.instances.newest_lease(slot).registration.is_probed
+
+    def _propose(
+        self,
+        command: AnyCommand,
+        service_id: ServiceId,
+        deadline_s: float,
+        accepted: tuple[Code, ...] = (),
+    ) -> Awaitable[int]:
+        group, place = self._others.add(with_schema(command), lambda: False, deadline_s)
+        return _index_of(group, place, service_id, accepted)
+
+
+async def _index_of(
+    group: "asyncio.Future[Reported]",
+    place: int,
+    service_id: ServiceId,
+    accepted: tuple[Code, ...] = (),
+) -> int:
+    """Wait for one command of a group, and raise its refusal."""
+    try:
+        index, failed = await group
+    except OutcomeUnknown as error:
+        raise _outcome_unknown(service_id) from error
+    if place in failed and failed[place] not in accepted:
+        raise _refusal(failed[place], service_id)
+    return index
+
+
+def _no_such_check(sent: str, valid: Sequence[str]) -> str:
+    ids = ", ".join(valid) or "none"
+    if len(ids) > _SHOWN_IDS_CHARS:
+        ids = f"{ids[:_SHOWN_IDS_CHARS]}…"
+    return (
+        f'check "{sent[:_SHOWN_ID_CHARS]}" is not the id of a reported check of this'
+        f" registration (it has {ids})"
+    )
+
+
+def _replaces_cause(report: StatusReport, cause: str) -> bool:
+    """True if the service's own "unhealthy" must replace the cause of a check.
+
+    Otherwise the next check that passes would make the service healthy against its own
+    word.
+    """
+    return report.status is Status.UNHEALTHY and kind_of(cause) not in SAID

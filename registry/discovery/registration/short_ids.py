@@ -1,0 +1,164 @@
+"""Finds registrations by their short ids, which work in place of the full ones.
+
+A protocol derives a short id from a registration; several may have the same. The index
+is not part of the catalog. It is built when a client first sends what can be a short
+id, and follows the catalog from then on. So it costs nothing until then.
+
+Invariant: while ``_scan`` is None, the index has each present or ended registration
+with a short id. It may also have outdated entries, so a look-up checks what it finds.
+"""
+
+from collections import deque
+from collections.abc import Callable, Iterator
+from typing import NamedTuple
+
+from registry.errors import AmbiguousId
+from registry.model import Registration, ServiceId
+from registry.replication.context import ReplicaContext
+from registry.state.catalog.commands import InstanceKey
+from registry.state.catalog.machine import Listener
+from registry.state.catalog.records import key_of
+
+# How many ids the error for an ambiguous id names.
+MAX_NAMED = 5
+
+
+class Derivation(NamedTuple):
+    """How a protocol derives short ids."""
+
+    # Returns the short id of a registration; empty if it has none.
+    short_id_of: Callable[[Registration], str]
+    # False if no short id looks like this text.
+    may_be_short: Callable[[str], bool]
+
+
+class ShortIds(Listener):
+    """The short ids of one replica."""
+
+    def __init__(self, context: ReplicaContext) -> None:
+        self._context = context
+        self._catalog = context.catalog
+        self._lane = context.pacer.lane("short ids")
+        self._short_id_of, self.may_be_short = Derivation(lambda _: "", lambda _: False)
+        self._is_used = False
+        self._ids: dict[str, set[ServiceId]] = {}
+        # The same entries, in the order in which they are checked for removal.
+        self._entries: deque[tuple[str, ServiceId]] = deque()
+        self._scan: Iterator[None] | None = None
+
+    def derive(self, derivation: Derivation) -> None:
+        """Say what short ids are. Call it once, before the first request."""
+        self._short_id_of, self.may_be_short = derivation
+
+    def is_exact(self, sent: str, covers: Callable[[str], bool]) -> bool:
+        """True if an id stands for itself, and needs no look-up."""
+        if not self.may_be_short(sent):
+            return True
+        found = self._catalog.registration(sent)
+        return found is not None and covers(found.name)
+
+    async def meant(
+        self, sent: str, covers: Callable[[str], bool], *, by_address: bool = False
+    ) -> ServiceId | None:
+        """Return the id that a client means, among the services that ``covers`` allows.
+
+        A present registration comes before ended ones, and a full id before short ones.
+        ``by_address``: the request acts on an address, whichever id there is named.
+        Raises AmbiguousId.
+        """
+        if self.is_exact(sent, covers):
+            return ServiceId(sent)
+        await self._settle()
+        catalog = self._catalog
+        holders = map(catalog.last_holder, {sent, *self._ids.get(sent, ())})
+        found = [r for r in holders if r and self._is_named(r, sent) and covers(r.name)]
+        if not found:
+            return None
+        rivals = [r for r in found if catalog.registration(r.service_id)]
+        own = next((r for r in found if r.service_id == sent), None)
+        if own and any(self._has_run_beside(own, other) for other in rivals):
+            # A repeated deregistration must not end another instance.
+            return own.service_id
+        if rivals:
+            chosen = max(rivals, key=lambda r: (r.service_id == sent, r.generation))
+        else:
+            chosen = max(found, key=self._ended_at)
+            if catalog.holder(chosen.service_id):  # A heartbeat would revive it.
+                rivals = [r for r in found if catalog.holder(r.service_id)]
+        meanings = {key_of(r) if by_address else r.service_id for r in rivals}
+        if len(meanings) > 1 and chosen.service_id != sent:
+            raise _ambiguous(sent, rivals)
+        return chosen.service_id
+
+    def _is_named(self, registration: Registration, sent: str) -> bool:
+        return sent in (registration.service_id, self._short_id_of(registration))
+
+    def _has_run_beside(self, ended: Registration, other: Registration) -> bool:
+        """True if both were registered at the same time, at different addresses."""
+        is_later = self._ended_at(ended) > other.generation
+        return is_later and key_of(ended) != key_of(other)
+
+    def _ended_at(self, registration: Registration) -> int:
+        gone = self._catalog.tombstones.get(registration.service_id)
+        return gone.position if gone else 0
+
+    async def _settle(self) -> None:
+        """Finish the index. Callers share the work, and a later one continues it."""
+        if not self._is_used:
+            self._is_used = True
+            self._context.listen(self)
+            self.restored()
+        while self._scan is not None:
+            if not self._lane.has_time():
+                await self._lane.pause()
+            elif next(self._scan, True):
+                self._scan = None
+
+    def restored(self) -> None:
+        self._scan = self._read_catalog()
+
+    def _read_catalog(self) -> Iterator[None]:
+        for key in self._catalog.instance_keys():
+            self.instances_changed([key])
+            yield
+        # Read ended registrations last, as some may end during the loop above.
+        for gone in self._catalog.tombstones.latest():
+            self._add(gone.registration)
+            yield
+
+    def instances_changed(self, keys: list[InstanceKey]) -> None:
+        catalog = self._catalog
+        for key in keys:
+            if (slot := catalog.instances.slot(key)) is not None:
+                self._add(catalog.instances.newest_lease(slot).registration)
+
+    def _add(self, registration: Registration) -> None:
+        if not registration.annotations:
+            return
+        short_id, service_id = self._short_id_of(registration), registration.service_id
+        if not short_id or service_id in self._ids.get(short_id, ()):
+            return
+        self._ids.setdefault(short_id, set()).add(service_id)
+        self._entries.append((short_id, service_id))
+        # Two entries are checked for each new one, so outdated ones cannot pile up.
+        for _ in range(2):
+            self._check_oldest()
+
+    def _check_oldest(self) -> None:
+        entry = short_id, service_id = self._entries.popleft()
+        holder = self._catalog.last_holder(service_id)
+        if holder is not None and self._short_id_of(holder) == short_id:
+            self._entries.append(entry)
+            return
+        self._ids[short_id].remove(service_id)
+        if not self._ids[short_id]:
+            del self._ids[short_id]
+
+
+def _ambiguous(sent: str, rivals: list[Registration]) -> AmbiguousId:
+    ids = sorted(r.service_id for r in rivals)
+    more = ", …" if len(ids) > MAX_NAMED else ""
+    return AmbiguousId(
+        f"{sent} is short for {len(ids)} ids, so nothing was done. Name one of them:"
+        f" {', '.join(ids[:MAX_NAMED])}{more}"
+    )

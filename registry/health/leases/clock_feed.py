@@ -1,0 +1,90 @@
+"""Tells the lease clock of each replica if proofs of life can be taken now.
+
+They can if the replica has caught up, heard the leader (as the leader: a majority) a
+moment ago, has applied what is in the log (so it was synced and committed), and has
+disk space.
+"""
+
+import asyncio
+from collections.abc import Callable
+
+from registry.health.leases.clock import LeaseClock
+from registry.ports import Clock, ClusterView
+
+EACH_S = 0.05
+# Appends and the keep-alives of an idle leader come every 50 ms. This is three times
+# the usual silence, and a margin.
+HEARD_S = 0.35
+USUAL_SILENCE_S = 0.1
+COMMITS_S = 0.25
+# With little disk space a replica refuses writes. In a cluster of one those are all
+# writes.
+DISK_LOW = "disk_low"
+
+
+class LeaseClockFeed:
+    """A background task of every replica."""
+
+    def __init__(
+        self, lease_clock: LeaseClock, clock: Clock, view: Callable[[], ClusterView]
+    ) -> None:
+        self._lease_clock = lease_clock
+        self._clock = clock
+        self._view = view
+        self._applied_index = -1
+        self._moved_s = 0.0
+        self._term: int | None = None
+        self._commit_index = 0
+        # When the leader last committed: then it had a majority.
+        self._committed_s = 0.0
+
+    async def run(self) -> None:
+        """Observe until cancelled."""
+        while True:
+            self.observe()
+            await asyncio.sleep(EACH_S)
+
+    def observe(self) -> None:
+        now_s, view = self._clock.now_s(), self._view()
+        # Progress is measured by the applied index. The commit index may count this
+        # replica's copy before it is on disk.
+        if view.applied_index != self._applied_index:
+            self._applied_index = view.applied_index
+            self._moved_s = now_s
+        if view.applied_index >= view.last_index:
+            self._moved_s = now_s
+        stalled_s = now_s - self._moved_s
+        silent_s = _silent_s(view)
+        able = (
+            view.caught_up
+            and view.leader is not None
+            and stalled_s < COMMITS_S
+            and silent_s < HEARD_S
+            and DISK_LOW not in view.degraded
+        )
+        if view.term != self._term:
+            if self._term is not None:
+                # The former leader may have continued without a majority while this
+                # replica still heard it. Only its last commit proves a majority.
+                able, silent_s = False, max(silent_s, now_s - self._committed_s)
+            self._term, self._commit_index = view.term, view.commit_index
+        elif view.commit_index > self._commit_index:
+            self._commit_index, self._committed_s = view.commit_index, now_s
+        unnoticed_s = max(stalled_s, silent_s - USUAL_SILENCE_S)
+        self._lease_clock.observe(now_s, able=able, unnoticed_s=unnoticed_s)
+
+
+def _silent_s(view: ClusterView) -> float:
+    """Return how long the leader, or on the leader a majority, has been silent."""
+    if view.role != "leader":
+        # Without a leader, this is the time since the last leader fell silent.
+        return float("inf") if view.contact_age_s is None else view.contact_age_s
+    ages_s = [
+        0.0
+        if member.node_id == view.node_id
+        else float("inf")
+        if member.contact_age_s is None
+        else member.contact_age_s
+        for member in view.voters
+    ]
+    return sorted(ages_s)[len(ages_s) // 2]

@@ -1,0 +1,211 @@
+"""Knows when each lease must be examined next, and which leases are at risk.
+
+    sound --a third of its time left--> at risk --no time left--> due --> ended
+      ^------------- renewed ---------------'         `-- held back (mass expiry)
+
+Only leases that depend on heartbeats alone are ever at risk or held back. The others
+have their checks and second opinions. A lease is examined only when its state could
+change.
+
+Named checks have countdowns, too: the TTL of a report counts as a lease that depends on
+heartbeats. The queue holds only the countdown of a registration that ends first.
+"""
+
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from registry.health.leases.apply_times import ApplyTimes
+from registry.health.leases.check_plan import CheckSettings, lease_s
+from registry.health.leases.deadlines import Deadlines
+from registry.model import CheckState, ServiceId
+from registry.state.catalog.records import POSITION_BITS, Lease
+from registry.state.catalog.views import Catalog
+
+# A lease is at risk if this share of its time is left, or less.
+AT_RISK_SHARE = 1 / 3
+# Fewer leases at risk are never a mass expiry.
+LEAST_AT_RISK = 5
+
+
+class Countdown(NamedTuple):
+    """The running time-out of a registration's lease, or of a named check."""
+
+    # The position at which the countdown began.
+    position: int
+    lasts_s: float
+    # True if it may depend on heartbeats alone, so that a mass expiry holds it back.
+    is_heartbeat_only: bool
+    # The id of the named check; empty for the lease.
+    check_id: str = ""
+
+
+class ExpiryQueue:
+    """All leases that can end. Belongs to one leadership."""
+
+    def __init__(
+        self, catalog: Catalog, apply_times: ApplyTimes, settings: CheckSettings
+    ) -> None:
+        self._catalog = catalog
+        self._apply_times = apply_times
+        self._settings = settings
+        self._deadlines: Deadlines[ServiceId] = Deadlines()
+        self._heartbeat_only: set[ServiceId] = set()
+        self._at_risk: dict[ServiceId, None] = {}
+        # True during a mass expiry: due leases get one more lease time.
+        self.is_holding = False
+
+    def __len__(self) -> int:
+        return len(self._deadlines)
+
+    def enter(self, service_id: ServiceId, now_s: float) -> None:
+        """Enter a lease that is new, changed or gone."""
+        if self._examine(service_id, now_s):
+            self._deadlines.put(service_id, now_s)
+
+    def enter_all(self, service_ids: list[ServiceId], now_s: float) -> None:
+        """Do ``enter`` for each. Nearly all are sound and depend on heartbeats alone:
+        those take a shorter way, with one look-up of the time for each log entry.
+        """
+        lease_of, at_risk = self._catalog.lease, self._at_risk
+        index, applied_s = -1, 0.0
+        for service_id in service_ids:
+            lease = lease_of(service_id)
+            if lease is not None and not lease.expired and service_id not in at_risk:
+                own = lease.registration
+                ttl_s = own.ttl_seconds
+                if ttl_s and not own.has_any_check:
+                    if lease.renewed_at >> POSITION_BITS != index:
+                        index = lease.renewed_at >> POSITION_BITS
+                        applied_s = self._apply_times.at(index)
+                    next_s = applied_s + ttl_s - ttl_s * AT_RISK_SHARE
+                    if next_s > now_s:
+                        self._heartbeat_only.add(service_id)
+                        self._deadlines.put(service_id, next_s)
+                        continue
+            self.enter(service_id, now_s)
+
+    def examine_at(self, service_id: ServiceId, at_s: float) -> None:
+        self._deadlines.put(service_id, at_s)
+
+    def next_s(self) -> float | None:
+        """Return when the next lease must be examined."""
+        return self._deadlines.next_s()
+
+    def take_due(self, now_s: float, max_leases: int) -> list[ServiceId]:
+        """Examine the next leases, and remove and return those that are due."""
+        return self.still_due(self._deadlines.pop_due(now_s, max_leases), now_s)
+
+    def still_due(self, service_ids: list[ServiceId], now_s: float) -> list[ServiceId]:
+        """Return the leases that are still due. The others are in the queue again."""
+        return [item for item in service_ids if self._examine(item, now_s)]
+
+    def lasts_s(self, lease: Lease) -> float | None:
+        """Return how long a lease lasts without a proof of life; None: for ever."""
+        if lease.expired:
+            return self._settings.deregister_after_s or None
+        return lease_s(lease.registration, self._settings) or None
+
+    def countdown(self, lease: Lease) -> Countdown | None:
+        """Return the countdown that ends first; None if none ever does."""
+        if not lease.registration.checks:
+            return self._own_countdown(lease)
+        return min(self.countdowns(lease), key=self._ends_s, default=None)
+
+    def countdowns(self, lease: Lease) -> Iterable[Countdown]:
+        """Return the countdowns of the lease and of its named checks."""
+        others = self._countdowns_of_checks(lease) if lease.registration.checks else ()
+        return filter(None, (self._own_countdown(lease), *others))
+
+    def _own_countdown(self, lease: Lease) -> Countdown | None:
+        registration = lease.registration
+        has_check = lease.expired or registration.is_probed
+        lasts_s = self.lasts_s(lease) if has_check else registration.ttl_seconds
+        # Heartbeats may be all that an instance with a lenient check has.
+        may_be_held = not lease.expired and (
+            not has_check or registration.has_lenient_check
+        )
+        return Countdown(lease.renewed_at, lasts_s, may_be_held) if lasts_s else None
+
+    def _countdowns_of_checks(self, lease: Lease) -> Iterator[Countdown]:
+        registration = lease.registration
+        results = self._catalog.results.of(registration.service_id)
+        for check, result in zip(registration.checks, results, strict=True):
+            is_failing = result.state is CheckState.FAILING
+            lasts_s = check.remove_after_seconds if is_failing else check.ttl_seconds
+            if lasts_s:
+                yield Countdown(result.position, lasts_s, not is_failing, check.id)
+
+    def is_heartbeat_only(self, service_id: ServiceId) -> bool:
+        return service_id in self._heartbeat_only
+
+    def at_risk(self) -> list[ServiceId]:
+        """Return the leases that were at risk when last examined.
+
+        Some may have been renewed since; ``refresh`` finds out.
+        """
+        return list(self._at_risk)
+
+    def is_mass_expiry(self) -> bool:
+        """Tell if so many leases are at risk that the network must be suspected.
+
+        That is more than half of those that depend on heartbeats alone.
+        """
+        at_risk = len(self._at_risk)
+        return at_risk >= LEAST_AT_RISK and 2 * at_risk > len(self._heartbeat_only)
+
+    def refresh(self, service_id: ServiceId, now_s: float) -> None:
+        """Examine if a lease is still at risk. A due lease keeps its place."""
+        self._examine(service_id, now_s)
+
+    def extend(self, service_id: ServiceId, now_s: float) -> None:
+        """Give a lease that was held back a third of its time: enough for one
+        heartbeat.
+
+        In all it is held back for one lease time at most.
+        """
+        lease = self._catalog.lease(service_id)
+        countdown = None if lease is None else self.countdown(lease)
+        if self._examine(service_id, now_s) and countdown is not None:
+            held_until_s = self._ends_s(countdown) + countdown.lasts_s
+            soon_s = now_s + countdown.lasts_s * AT_RISK_SHARE
+            if not countdown.is_heartbeat_only:
+                soon_s = now_s
+            self._deadlines.put(service_id, min(soon_s, held_until_s))
+
+    def _ends_s(self, countdown: Countdown) -> float:
+        return (
+            self._apply_times.at(countdown.position >> POSITION_BITS)
+            + countdown.lasts_s
+        )
+
+    def _examine(self, service_id: ServiceId, now_s: float) -> bool:
+        """Return True if a lease is due, else plan when to examine it again."""
+        lease = self._catalog.lease(service_id)
+        countdown = None if lease is None else self.countdown(lease)
+        if countdown is None:  # The lease is gone, or never ends.
+            self._forget(service_id)
+            return False
+        lasts_s, ends_s = countdown.lasts_s, self._ends_s(countdown)
+        if not countdown.is_heartbeat_only:
+            self._heartbeat_only.discard(service_id)
+            self._at_risk.pop(service_id, None)
+            next_s = ends_s
+        else:
+            self._heartbeat_only.add(service_id)
+            next_s = ends_s - lasts_s * AT_RISK_SHARE
+            if next_s > now_s:
+                self._at_risk.pop(service_id, None)
+            else:
+                self._at_risk[service_id] = None
+                next_s = ends_s
+                if self.is_holding and ends_s <= now_s:
+                    next_s = ends_s + lasts_s
+        if next_s <= now_s:
+            return True
+        self._deadlines.put(service_id, next_s)
+        return False
+
+    def _forget(self, service_id: ServiceId) -> None:
+        self._deadlines.drop(service_id)
+        self._heartbeat_only.discard(service_id)
+        self._at_risk.pop(service_id, None)

@@ -1,0 +1,350 @@
+"""Puts proofs of life into the log, many of them in one entry.
+
+An entry costs about the same whatever it holds, so proofs wait for each other:
+heartbeats, reports of checks that change nothing, and the leader's renewals after
+checks. The batch is proposed when its most urgent proof is due (`batch_delay.py`), or
+ahead of any other command of this replica. Each proof is answered after its commit.
+
+A heartbeat with the short wait leaves 20 ms after the first heartbeat that waits, or
+when as many ids are there as can be expected. Expected are the ids that were just
+answered, since busy clients may ask again at once, and at least eight. But a client
+that sends in a row does not wait at all while it is the only one with the short wait.
+
+Not a WorkQueue: each caller waits for an answer, and the answers decide how long to
+gather.
+"""
+
+import asyncio
+from collections.abc import Awaitable, Callable, Mapping
+from functools import partial
+from math import inf
+from typing import TypeVar
+
+from registry.errors import InternalRefusal, OutcomeUnknown, Overloaded, RegistryError
+from registry.health.leases.batch_delay import (
+    AT_ONCE,
+    LONG_WAIT_S,
+    SHORT_WAIT_S,
+    BatchDelay,
+    Sender,
+)
+from registry.model import ServiceId
+from registry.replication.context import DEADLINE_S, ReplicaContext
+from registry.replication.proposals import encode
+from registry.replication.shared import Shared
+from registry.state.catalog.commands import InstanceKey, Renew, ReportCheck
+from registry.state.catalog.machine import Listener
+from registry.state.catalog.outcomes import Code
+from registry.state.catalog.records import Lease, instance_key
+from registry.state.catalog.rules import SchemaOf
+
+T = TypeVar("T")
+
+# A Renew needs at least this many ids to be proposed before its wait is over.
+ENOUGH_IDS = 8
+# This share of the expected ids is enough. Waiting for all would delay the rest.
+ENOUGH_SHARE = 0.9
+# The ids in one command, which is applied in well under a millisecond.
+MAX_IDS, MAX_CHECKED_IDS = 128, 200
+# A batch of reports is full at either limit. An entry has room for one report more.
+MAX_REPORTS, MAX_REPORT_BYTES = 64, 16 * 1024
+# A long wait takes at most this share of the time until the request's deadline.
+DEADLINE_SHARE = 0.1
+# How long to wait beyond the deadline. The consensus answers before that, and knows
+# more about the outcome.
+GRACE_S = 0.08
+# The most heartbeats that may wait for an answer. More are refused as overloaded.
+MAX_WAITING = 16_384
+COUNT_REPLICAS_EACH_S = 1.0
+
+# The log index, and the outcome of each id of a Renew.
+Renewed = tuple[int, Mapping[ServiceId, Code]]
+# The log index, and the codes of the reports that failed, by their places.
+Reported = tuple[int, dict[int, Code | None]]
+
+
+class _Gathering:
+    """The proofs for one entry, and their answers. Several callers may share an id."""
+
+    def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
+        self.ids: dict[ServiceId, None] = {}
+        self.renewed: Shared[Renewed] = Shared(loop=loop)
+        self.callers = 0
+        self.first_id_s = inf
+        self.has_short_wait = False
+        self.checked_ids: dict[ServiceId, None] = {}
+        self.checked: Shared[Renewed] | None = None
+        self.reports: list[bytes] = []
+        self.report_bytes = 0
+        self.reported: Shared[Reported] | None = None
+        # The proofs with a long wait: their senders and arrivals, and their instances.
+        self.held: list[tuple[Sender, float]] = []
+        self.held_keys: set[InstanceKey] = set()
+        self.due_s = inf
+        # The latest deadline of all, and the earliest of the held proofs.
+        self.latest_s = 0.0
+        self.earliest_s = inf
+
+    @property
+    def deadline_s(self) -> float:
+        return min(self.latest_s, self.earliest_s + SHORT_WAIT_S)
+
+
+class HeartbeatBatcher(Listener):
+    """Collects the proofs of life of one replica.
+
+    Invariant: a timer runs exactly while there are proofs to send.
+    """
+
+    def __init__(
+        self, context: ReplicaContext, spare_s: Callable[[Lease], float] = lambda _: 0.0
+    ) -> None:
+        """``spare_s`` tells how long the renewal of a running lease can safely wait."""
+        # The loop is looked up once: in Python 3.11 each look-up is a system call.
+        self._loop = asyncio.get_running_loop()
+        self._context = context
+        self._now_s = context.clock.now_s
+        self._lease = context.catalog.lease
+        self._spare_s = spare_s
+        self._batch_delay = BatchDelay()
+        self._count_replicas_s = -inf
+        self._is_stopping = False
+        self._gathering = _Gathering(self._loop)
+        # A batch with this many ids is sent at once, if no other Renew is in flight.
+        self._enough = ENOUGH_IDS
+        self._in_flight = 0
+        # True if the last heartbeat with the short wait was alone in its batch.
+        self._was_alone = False
+        # The number of tasks that carry held proofs and have not started yet.
+        self._unproposed = 0
+        self._timer: asyncio.Handle | None = None
+        self._waiting = 0
+        self._tasks: set[asyncio.Task[None]] = set()
+        context.proposals.before_each = self.flush
+        context.listen(self)
+
+    def is_holding(self) -> bool:
+        """True while a proof has the long wait, which only a working replica grants."""
+        return bool(self._gathering.held)
+
+    def wait_s(self, service_id: ServiceId, sender: Sender, deadline_s: float) -> float:
+        """Return how long a proof may wait. Call ``sender.answered`` at its end."""
+        now_s = self._now_s()
+        if now_s >= self._count_replicas_s:  # Not for each proof: the view is costly.
+            self._count_replicas_s = now_s + COUNT_REPLICAS_EACH_S
+            self._batch_delay.replicas = max(1, len(self._context.view().voters))
+        wait_s = self._batch_delay.arrived(sender, service_id, now_s)
+        lease = self._lease(service_id)
+        if lease is None or lease.expired or self._is_stopping:
+            return AT_ONCE
+        if wait_s <= SHORT_WAIT_S:
+            return wait_s
+        safe_s = min(self._spare_s(lease), (deadline_s - now_s) * DEADLINE_SHARE)
+        return max(SHORT_WAIT_S, min(wait_s, safe_s))
+
+    def renew(
+        self,
+        service_id: ServiceId,
+        deadline_s: float,
+        wait_s: float = SHORT_WAIT_S,
+        sender: Sender | None = None,
+    ) -> "asyncio.Future[Renewed]":
+        """Renew one lease. Its outcome in the result is OK, REVIVED or a refusal.
+
+        All heartbeats that are sent together get the same future, which cannot be
+        cancelled. It is done soon after the latest of their deadlines. It fails with a
+        subclass of NotReplicated, or with OutcomeUnknown.
+        """
+        if self._waiting >= MAX_WAITING:
+            refused: Shared[Renewed] = Shared(loop=self._loop)
+            message = f"{MAX_WAITING} heartbeats already wait for an answer"
+            refused.fail(Overloaded(message))
+            return refused
+        gathering = self._gathering
+        if deadline_s > gathering.latest_s:
+            gathering.latest_s = deadline_s
+        gathering.callers += 1
+        self._waiting += 1
+        ids = gathering.ids
+        if not ids:
+            gathering.first_id_s = self._now_s()
+        ids[service_id] = None
+        if self._was_alone and not self._in_flight and sender and sender.is_in_row:
+            wait_s = AT_ONCE
+        if wait_s == SHORT_WAIT_S:
+            if not gathering.has_short_wait:
+                gathering.has_short_wait = True
+                self._send_by(gathering.first_id_s + SHORT_WAIT_S)
+        elif wait_s and sender is not None:
+            self._hold(service_id, sender, wait_s, deadline_s)
+        else:
+            self._send_by(-inf)
+        count = len(ids)
+        if count == MAX_IDS:
+            self.flush()
+        elif count >= self._enough and gathering.has_short_wait and not self._in_flight:
+            self._send_by(-inf)
+        return gathering.renewed
+
+    def report(
+        self, command: ReportCheck, *, deadline_s: float, wait_s: float, sender: Sender
+    ) -> "tuple[asyncio.Future[Reported], int]":
+        """Hold a report that changes nothing. Also return its place in the result."""
+        gathering, encoded = self._gathering, encode(command)
+        if gathering.reported is None:
+            gathering.reported = Shared(loop=self._loop)
+        gathering.latest_s = max(gathering.latest_s, deadline_s)
+        reports = gathering.reports
+        reports.append(encoded)
+        gathering.report_bytes += len(encoded)
+        self._hold(command.service_id, sender, wait_s, deadline_s)
+        if len(reports) == MAX_REPORTS or gathering.report_bytes >= MAX_REPORT_BYTES:
+            self.flush()
+        return gathering.reported, len(reports) - 1
+
+    def renew_checked(self, service_id: ServiceId) -> "asyncio.Future[Renewed]":
+        """Renew a lease after a passing check. No client waits for that."""
+        gathering = self._gathering
+        if gathering.checked is None:
+            gathering.checked = Shared(loop=self._loop)
+            self._send_by(self._now_s() + LONG_WAIT_S)
+        gathering.checked_ids[service_id] = None
+        if len(gathering.checked_ids) == MAX_CHECKED_IDS:
+            self.flush()
+        return gathering.checked
+
+    def stop_waiting(self) -> None:
+        """Send each proof at once from now on, as this replica stops."""
+        self._is_stopping = True
+        self.flush()
+
+    def instances_changed(self, keys: list[InstanceKey]) -> None:
+        # After another replica's write, a held proof may change something after all.
+        held_keys = self._gathering.held_keys
+        if held_keys and not held_keys.isdisjoint(keys):
+            self._send_by(-inf)
+
+    def restored(self) -> None:
+        if self._gathering.held:
+            self._send_by(-inf)
+
+    def _hold(
+        self, service_id: ServiceId, sender: Sender, wait_s: float, deadline_s: float
+    ) -> None:
+        gathering, now_s = self._gathering, self._now_s()
+        gathering.held.append((sender, now_s))
+        if (lease := self._lease(service_id)) is not None:
+            gathering.held_keys.add(instance_key(lease.registration))
+        gathering.earliest_s = min(gathering.earliest_s, deadline_s)
+        self._send_by(now_s + wait_s)
+
+    def _send_by(self, due_s: float) -> None:
+        """Propose the batch by ``due_s``, or in the next turn if that time is past."""
+        if due_s >= self._gathering.due_s:
+            return
+        self._gathering.due_s = due_s
+        if self._timer is not None:
+            self._timer.cancel()
+        left_s = due_s - self._now_s()
+        if left_s > 0:
+            self._timer = self._loop.call_later(left_s, self.flush)
+        else:
+            self._timer = self._loop.call_soon(self.flush)
+
+    def _expect(self, answered: int) -> None:
+        """Set the size of the next batch: the answered clients may soon send again."""
+        gathered = len(self._gathering.ids)
+        self._was_alone = answered <= 1 and not self._gathering.has_short_wait
+        self._enough = max(ENOUGH_IDS, int(ENOUGH_SHARE * (answered + gathered)))
+        if gathered >= self._enough and self._gathering.has_short_wait:
+            self._send_by(-inf)
+
+    def flush(self) -> bool:
+        """Propose what is gathered, in the next turn.
+
+        Returns True until then if some proofs were held. Another command must let them
+        go first, or an old pass could undo a failure or reach a new registration.
+        """
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+            gathering, self._gathering = self._gathering, _Gathering(self._loop)
+            now_s = self._now_s()
+            for sender, arrived_s in gathering.held:
+                sender.waited_s = now_s - arrived_s
+            if gathering.ids:
+                self._in_flight += 1
+                self._begin(gathering, gathering.renewed, self._propose_heartbeats)
+            if gathering.reported is not None:
+                self._begin(gathering, gathering.reported, self._propose_reports)
+            if gathering.checked is not None:
+                self._begin(gathering, gathering.checked, self._propose_checked)
+        return self._unproposed > 0
+
+    def _begin(
+        self,
+        gathering: _Gathering,
+        answer: Shared[T],
+        propose: Callable[[_Gathering], Awaitable[T]],
+    ) -> None:
+        is_held = bool(gathering.held)
+        self._unproposed += is_held
+        work = self._answer(answer, partial(propose, gathering), is_held=is_held)
+        answer.begin(work, self._tasks)
+
+    async def _answer(
+        self, answer: Shared[T], propose: Callable[[], Awaitable[T]], *, is_held: bool
+    ) -> None:
+        self._unproposed -= is_held
+        try:
+            answer.set_result(await propose())
+        except RegistryError as error:
+            answer.fail(error)
+        except Exception:
+            # Callers get an answer at once, whatever the error is.
+            answer.fail(InternalRefusal("the renewal failed"))
+            raise
+
+    async def _propose_heartbeats(self, gathering: _Gathering) -> Renewed:
+        ids = gathering.ids
+        try:
+            index, codes = await self._renewed(ids, gathering.deadline_s)
+        finally:
+            self._waiting -= gathering.callers
+            self._in_flight -= 1
+            self._expect(len(ids) - len(gathering.held))
+        self._context.observer.observe_revivals(codes.count(Code.REVIVED))
+        return index, dict(zip(ids, codes, strict=True))
+
+    async def _propose_checked(self, gathering: _Gathering) -> Renewed:
+        ids, deadline_s = gathering.checked_ids, self._now_s() + DEADLINE_S
+        index, codes = await self._renewed(ids, deadline_s, by_check=True)
+        return index, dict(zip(ids, codes, strict=True))
+
+    async def _propose_reports(self, gathering: _Gathering) -> Reported:
+        applied = await self._context.proposals.propose_all(
+            gathering.reports,
+            tuple,
+            schema=SchemaOf.named_checks,
+            deadline_s=gathering.deadline_s,
+            alone=False,
+        )
+        return applied.index, applied.outcome
+
+    async def _renewed(
+        self, ids: dict[ServiceId, None], deadline_s: float, *, by_check: bool = False
+    ) -> tuple[int, tuple[Code, ...]]:
+        at_ms = self._context.clock.wall_ms()
+        command = Renew(service_ids=tuple(ids), at_ms=at_ms, by_check=by_check)
+        left_s = max(0.0, deadline_s - self._now_s())
+        try:
+            async with asyncio.timeout(left_s + GRACE_S):
+                proposed = await self._context.proposals.propose(
+                    command, deadline_s=deadline_s, alone=False
+                )
+        except TimeoutError:
+            raise OutcomeUnknown("no answer by the deadline") from None
+        codes = proposed.outcome.items
+        if len(codes) != len(ids):
+            raise InternalRefusal("the renewal was refused")
+        return proposed.index, codes

@@ -1,0 +1,215 @@
+"""Ends sessions and lock-delays on the leader.
+
+Their time is lease time, so I4 holds for them. A session is never revived, renewed by a
+check, or held back in a mass expiry. It also ends when one of its ties breaks. Ending
+late is always safe, so a command that fails is simply retried.
+"""
+
+import asyncio
+from collections.abc import Callable
+from contextlib import suppress
+
+import structlog
+
+from registry.errors import RegistryError
+from registry.health.leases.apply_times import ApplyTimes
+from registry.health.leases.deadlines import Deadlines
+from registry.model import CheckState, Status
+from registry.replication.context import ReplicaContext
+from registry.replication.supervise import supervise
+from registry.state.catalog.commands import InstanceKey
+from registry.state.catalog.instances.named_checks import shown_status
+from registry.state.catalog.machine import Listener
+from registry.state.catalog.records import POSITION_BITS, instance_key
+from registry.state.catalog.views import Catalog
+from registry.state.keys.commands import ExpireSessions
+from registry.state.keys.machine import KeysListener, KeysMachine
+from registry.state.keys.records import Session, Tie
+from registry.support.names.remote_names import is_remote
+
+EACH_S = 0.05
+RETRY_S = 0.25
+DEADLINE_S = 1.0
+# The most sessions and lock-delays that one command ends.
+MAX_ITEMS = 200
+# A command is full once it frees this many keys. Each key takes 10 to 20 µs.
+ENOUGH_KEYS = 1_000
+
+log = structlog.get_logger()
+
+# The ids of sessions, each with the last renewal that the leader saw.
+LastRenewals = tuple[tuple[str, int], ...]
+
+
+def is_intact(catalog: Catalog, tie: Tie) -> bool:
+    """False if the registration of a tie is gone, or what the tie names has failed."""
+    if tie.listed_in:
+        return catalog.lists(tie.listed_in, tie.service_id)
+    lease = catalog.lease(tie.service_id)
+    if lease is None or lease.expired or is_remote(tie.service_id):
+        return False
+    registration, results = lease.registration, catalog.results.of(tie.service_id)
+    slot = catalog.instances.slot_of(registration)
+    status = shown_status(slot, registration, results)[0] if results else slot.status
+    if not tie.check_id:
+        return status is Status.HEALTHY
+    states = [result.state for result in results if result.check_id == tie.check_id]
+    # A service's own report outranks its probes.
+    return bool(states) and (
+        status is Status.HEALTHY or CheckState.FAILING not in states
+    )
+
+
+class SessionExpiry(Listener, KeysListener):
+    """``now_s`` returns the lease time that has certainly passed."""
+
+    _NAME = "sessions"
+
+    def __init__(
+        self,
+        context: ReplicaContext,
+        apply_times: ApplyTimes,
+        now_s: Callable[[], float],
+    ) -> None:
+        self._context = context
+        self._keys = self._machine()
+        self._apply_times = apply_times
+        self._now_s = now_s
+        self._lane = context.pacer.lane(f"expiry of {self._NAME}")
+        self._has_changes = asyncio.Event()
+        # The sessions that this replica has ended, by cause.
+        self.ended = {"not_renewed": 0, "check_failed": 0}
+        self._reset(is_leading=False)
+        context.listen(self)
+        self._keys.listen(self)
+
+    def _machine(self) -> KeysMachine:
+        return self._context.keys
+
+    def _command(
+        self, silent: LastRenewals, failed: tuple[str, ...], delays: tuple[str, ...]
+    ) -> ExpireSessions:
+        return ExpireSessions(silent=silent, failed=failed, delays=delays)
+
+    def _note_end(self, session: Session, *, has_failed: bool) -> None:
+        cause = "check_failed" if has_failed else "not_renewed"
+        self.ended[cause] += 1
+        log.info("Session ended", name=session.terms.name, cause=cause)
+
+    def _reset(self, *, is_leading: bool) -> None:
+        self._is_leading = is_leading
+        # The sessions to look at again.
+        self._changed: dict[str, None] = {}
+        self._deadlines: Deadlines[str] = Deadlines()
+        # The sessions that are tied to each instance, and the reverse.
+        self._tied: dict[InstanceKey, dict[str, None]] = {}
+        self._instances: dict[str, list[InstanceKey]] = {}
+
+    def restored(self) -> None:
+        """Only followers get snapshots, and each leadership reads the store again."""
+
+    keys_restored = restored
+
+    def sessions_changed(self, session_ids: list[str]) -> None:
+        if self._is_leading:
+            self._changed.update(dict.fromkeys(session_ids))
+            self._has_changes.set()
+
+    def instances_changed(self, keys: list[InstanceKey]) -> None:
+        for key in keys if self._tied else ():
+            if key in self._tied:
+                self.sessions_changed(list(self._tied[key]))
+
+    async def run(self) -> None:
+        """End sessions and lock-delays until cancelled."""
+        await supervise(self._lead, name=self._NAME, observer=self._context.observer)
+
+    async def _lead(self) -> None:
+        self._reset(is_leading=True)
+        try:
+            store = self._keys.store
+            self.sessions_changed([*store.sessions, *store.delays])
+            while True:
+                if not self._deadlines:
+                    await self._has_changes.wait()
+                self._has_changes.clear()
+                changed, self._changed = self._changed, {}
+                async for session_id in self._lane.paced(changed):
+                    self._enter(session_id)
+                # Propose one command in each round, so a backlog delays no change.
+                if due := self._deadlines.pop_due(self._now_s(), MAX_ITEMS):
+                    await self._end(due)
+                    await self._lane.pause()
+                else:
+                    await asyncio.sleep(EACH_S)
+        finally:
+            self._reset(is_leading=False)
+
+    def _enter(self, session_id: str, not_before_s: float = float("-inf")) -> None:
+        """Note when a session or its lock-delay ends, and which instances it needs."""
+        for key in self._instances.pop(session_id, ()):
+            del self._tied[key][session_id]
+            if not self._tied[key]:
+                del self._tied[key]
+        session = self._keys.store.sessions.get(session_id)
+        if session is not None and session.terms.ties:
+            find = self._context.catalog.registration
+            found = filter(None, [find(tie.service_id) for tie in session.terms.ties])
+            keys = self._instances[session_id] = [
+                *dict.fromkeys(map(instance_key, found))
+            ]
+            for key in keys:
+                self._tied.setdefault(key, {})[session_id] = None
+        if (ends_s := self._ends_s(session_id)) is None:
+            self._deadlines.drop(session_id)
+        else:
+            self._deadlines.put(session_id, max(ends_s, not_before_s))
+
+    def _ends_s(self, session_id: str) -> float | None:
+        """Return when a session or its lock-delay is over; None if no time is set."""
+        store, at = self._keys.store, self._apply_times.at
+        if (delay := store.delays.get(session_id)) is not None:
+            return at(delay.ended_at >> POSITION_BITS) + delay.lasts_s
+        if (session := store.sessions.get(session_id)) is None:
+            return None
+        if self._has_failed(session):
+            return float("-inf")
+        lasts_s = session.terms.lasts_s
+        return at(session.renewed_at >> POSITION_BITS) + lasts_s if lasts_s else None
+
+    def _has_failed(self, session: Session) -> bool:
+        catalog = self._context.catalog
+        return not all(is_intact(catalog, tie) for tie in session.terms.ties)
+
+    async def _end(self, due: list[str]) -> None:
+        """End those of the due items that were not renewed, as far as a command may."""
+        store, now_s = self._keys.store, self._now_s()
+        silent, failed, delays = [], [], []
+        ending: list[Session] = []
+        room = ENOUGH_KEYS
+        for session_id in due:
+            ends_s = self._ends_s(session_id)
+            if ends_s is None or ends_s > now_s or room <= 0:
+                self._enter(session_id)
+            elif (session := store.sessions.get(session_id)) is None:
+                delays.append(session_id)
+                room -= len(store.delays[session_id].keys)
+            else:
+                if self._has_failed(session):
+                    failed.append(session_id)
+                else:
+                    silent.append((session_id, session.renewed_at))
+                ending.append(session)
+                room -= len(store.held.get(session_id, ()))
+        if not ending and not delays:
+            return
+        command = self._command(tuple(silent), tuple(failed), tuple(delays))
+        with suppress(RegistryError):
+            await self._context.propose(command, DEADLINE_S)
+        for session in ending:
+            present = store.sessions.get(session.id)
+            if present is None or present.created_at != session.created_at:
+                self._note_end(session, has_failed=session.id in failed)
+        retry_s = self._now_s() + RETRY_S
+        for session_id in (*delays, *[session.id for session in ending]):
+            self._enter(session_id, retry_s)

@@ -1,0 +1,44 @@
+"""The leader's duty to end records of the past early, when they outgrow the memory.
+
+The kind that takes the most memory loses its oldest records. So a client's churn
+first costs the records that it has left behind itself.
+"""
+
+import asyncio
+from contextlib import suppress
+from math import ceil
+
+from registry.errors import RegistryError
+from registry.limits.quotas import memory_model
+from registry.replication.context import ReplicaContext
+from registry.state.catalog import past
+from registry.state.catalog.commands import Trim
+from registry.state.catalog.rules import SchemaOf
+
+# Churn adds some megabytes in this time.
+EACH_S = 0.5
+
+
+async def trim_past(context: ReplicaContext) -> None:
+    """Keep the past within its room until cancelled."""
+    while True:
+        await asyncio.sleep(EACH_S)
+        with suppress(RegistryError):  # The next round tries again.
+            while command := _next_trim(context):
+                await context.propose(command)
+
+
+def _next_trim(context: ReplicaContext) -> Trim | None:
+    catalog, keys, locks = context.catalog, context.keys.store, context.locks.store
+    if catalog.rules.schema < SchemaOf.trimming:
+        return None
+    used_bytes = memory_model.state_bytes(catalog, keys, locks)
+    room = memory_model.room_for_past_bytes(context.quotas.quota_bytes, used_bytes)
+    sizes = memory_model.past_bytes(catalog)
+    if (excess_bytes := sum(sizes.values()) - room) <= 0:
+        return None
+    kind = max(sizes, key=sizes.__getitem__)
+    count = past.count_of(catalog, kind)
+    # At most a tenth, as another kind may be the largest then.
+    keep = count - ceil(count * min(0.1, excess_bytes / sizes[kind]))
+    return Trim(records=kind, keep=keep, at_ms=context.clock.wall_ms())

@@ -1,0 +1,32 @@
+"""The one rule for a limit that all clients share. Pure.
+
+    0 ------------- everyone -------------- limit -- ever lighter users -- reserve's end
+
+Up to the limit, anyone may take everything. There the heaviest user is refused, and the
+others go on in a reserve. As that fills, ever lighter users are refused, so a second
+client with a leak cannot use it up either. A user that holds nothing is refused last.
+
+A user is a token's name, a ServiceAccount, or an address without tokens.
+"""
+
+from registry.state.catalog.limits import with_reserve
+
+# From this share of a limit on, the doctor and an alert name what fills it.
+WARNING_SHARE = 0.8
+
+
+def is_refused(own: float, heaviest: float, used: float, limit: int) -> bool:
+    """True if a user that holds ``own`` of ``used`` may take no more.
+
+    ``heaviest`` is the most that any user holds.
+
+    >>> [is_refused(own, 900, 1_000, 1_000) for own in (900, 100)]
+    [True, False]
+    >>> [is_refused(own, 900, 1_090, 1_000) for own in (100, 5)]
+    [True, False]
+    """
+    if used < limit:
+        return False
+    reserve = with_reserve(limit) - limit
+    left = limit + reserve - used
+    return left <= 0 or (own > 0 and own * reserve >= heaviest * left)

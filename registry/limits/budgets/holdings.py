@@ -1,0 +1,85 @@
+"""Counts what each user holds of one replica's limit, for ``fair_share``."""
+
+from collections import OrderedDict
+from itertools import islice
+from typing import Generic, TypeVar
+
+from registry.limits.budgets.fair_share import is_refused
+
+# Searching all users is slow, so it waits until the heaviest has shrunk to this share.
+SEARCH_AT_SHARE = 15 / 16
+
+T = TypeVar("T")
+
+
+class Holdings(Generic[T]):
+    """Things such as connections, by user. The owner's limit bounds all its maps."""
+
+    def __init__(self) -> None:
+        self.used = 0
+        self._users: dict[T, str] = {}
+        self._things: dict[str, OrderedDict[T, int]] = {}
+        self._amounts: dict[str, int] = {}
+        # The user that was last seen to hold the most, and that amount.
+        self._heaviest, self._most = "", 0
+
+    def put(self, user: str, thing: T, amount: int = 1) -> None:
+        """Count a thing for a user, instead of its former user and amount."""
+        if thing in self._users:
+            self.remove(thing)
+        self._users[thing] = user
+        if user not in self._things:
+            self._things[user], self._amounts[user] = OrderedDict(), 0
+        self._things[user][thing] = amount
+        self._amounts[user] = own = self._amounts[user] + amount
+        self.used += amount
+        if own > self._most:
+            self._heaviest, self._most = user, own
+
+    def remove(self, thing: T) -> None:
+        """Stop counting a thing, if it is counted."""
+        if (user := self._users.pop(thing, None)) is None:
+            return
+        amount = self._things[user].pop(thing)
+        self._amounts[user] -= amount
+        self.used -= amount
+        if not self._things[user]:
+            del self._things[user], self._amounts[user]
+
+    def user_of(self, thing: T) -> str:
+        """Return the user of a thing; empty if it is not counted."""
+        return self._users.get(thing, "")
+
+    def held_by(self, user: str) -> int:
+        """Return the sum of a user's amounts."""
+        return self._amounts.get(user, 0)
+
+    def heaviest(self) -> str:
+        """Return the user that holds the most, or nearly so."""
+        if self.held_by(self._heaviest) < SEARCH_AT_SHARE * self._most:
+            self._heaviest = max(self._amounts, key=self.held_by, default="")
+            self._most = self.held_by(self._heaviest)
+        return self._heaviest
+
+    def sample(self, user: str, count: int) -> list[T]:
+        """Return some things of a user. Repeated calls go through all of them."""
+        things = self._things.get(user, OrderedDict())
+        found = list(islice(things, count))
+        for thing in found:
+            things.move_to_end(thing)
+        return found
+
+    def refusal(self, user: str, limit: int) -> str:
+        """Return the end of a refusal's text, or "" if the user may take more."""
+        if self.used < limit:
+            return ""
+        most = self.held_by(self.heaviest())
+        return refusal(self.held_by(user), most, self.used, limit)
+
+
+def refusal(own: int, heaviest: int, used: int, limit: int) -> str:
+    """Like ``is_refused``, as the end of a refusal's text; "" if there is none."""
+    if not is_refused(own, heaviest, used, limit):
+        return ""
+    share = "none" if not own else "the most" if own >= heaviest else "some"
+    return f"this client holds {share} of them"

@@ -1,0 +1,32 @@
+"""Finds the look-ups that get nothing in a failover, as no stand-in has their tags."""
+
+from collections import defaultdict
+from collections.abc import Iterable
+from functools import cache, partial
+
+from registry.state.catalog.views import Catalog, is_listed
+
+
+class LackingTags:
+    """Judges the look-ups of one batch. It reads each service once."""
+
+    def __init__(self, catalog: Catalog) -> None:
+        self._holders = cache(partial(_holders, catalog))
+
+    def lacks(self, name: str, tags: Iterable[str], *, ignores_case: bool) -> bool:
+        """True if no listed instance has all these tags; see ``has_tags``."""
+        holders, wanted = self._holders(name, ignores_case), []
+        for tag in tags:
+            wanted += [tag] if tag in holders else [p.strip() for p in tag.split(",")]
+        return not set.intersection(*[holders.get(tag, set()) for tag in wanted])
+
+
+def _holders(catalog: Catalog, name: str, ignores_case: bool) -> dict[str, set[int]]:
+    """Number the different sets of tags, and return those that have each tag."""
+    every = view.every() if (view := catalog.service(name)) else ()
+    kinds = {one.registration.tags for one in every if is_listed(one, is_panic=False)}
+    holders = defaultdict(set)
+    for number, tags in enumerate(kinds):
+        for tag in tags:
+            holders[tag.lower() if ignores_case else tag].add(number)
+    return holders

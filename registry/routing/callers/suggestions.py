@@ -1,0 +1,69 @@
+"""The nearest name of each unknown name, searched in the background.
+
+A search of a large catalog takes seconds, and the list of outages must not wait for it.
+"""
+
+import asyncio
+from collections.abc import Collection, Hashable, Iterable
+from itertools import chain
+
+from registry.discovery.hidden_names import Sees
+from registry.discovery.nearest import nearest_names
+from registry.limits.budgets.cache import Cache
+from registry.replication.context import ReplicaContext
+from registry.support.names.remote_names import is_remote
+
+WAIT_S = 0.2
+MAX_SEARCHES, MAX_RESULTS = 40, 1_000
+# A result is used for this multiple of the time that its search took, up to a limit.
+KEPT_FACTOR, MAX_KEPT_S = 1_000, 3_600.0
+
+# What the client may discover, and the unknown name.
+_Key = tuple[Hashable, str]
+
+
+class Suggestions:
+    """Runs the searches and caches their results, for all requests of a replica."""
+
+    def __init__(self, context: ReplicaContext) -> None:
+        self._catalog = context.catalog
+        self._now_s = context.clock.now_s
+        self._lane = context.pacer.lane("suggestions")
+        self._one_at_a_time = asyncio.Lock()
+        self._searches: dict[_Key, asyncio.Task[None]] = {}
+        # The nearest name, and when to search again.
+        self._results: Cache[_Key, tuple[str | None, float]] = Cache(MAX_RESULTS)
+
+    async def of(
+        self, names: Collection[str], rights: Hashable, sees: Sees
+    ) -> list[str | None]:
+        """Return each nearest name; None if there is none, or it is not found yet.
+
+        Clients with equal ``rights`` must see the same services.
+        """
+        keys, searches = [(rights, name) for name in names], self._searches
+        for key in keys:
+            is_due = self._results.get(key, (None, 0.0))[1] <= self._now_s()
+            if is_due and key not in searches and len(searches) < MAX_SEARCHES:
+                searches[key] = asyncio.create_task(self._search(key, sees))
+        if running := [searches[key] for key in keys if key in searches]:
+            await asyncio.wait(running, timeout=WAIT_S)
+        return [self._results.get(key, (None, 0.0))[0] for key in keys]
+
+    def _candidates(self, name: str) -> Iterable[str]:
+        """Our own ``shop`` is no correction of ``shop@west``, nor the reverse."""
+        if is_remote(name):
+            return self._catalog.instances.remote_names.all()
+        return chain(self._catalog.names(), list(self._catalog.outages.down))
+
+    async def _search(self, key: _Key, sees: Sees) -> None:
+        try:
+            async with self._one_at_a_time:
+                began_s = self._now_s()
+                known = self._candidates(key[1])
+                found = await nearest_names(key[1], filter(sees, known), 1, self._lane)
+            kept_s = min(MAX_KEPT_S, KEPT_FACTOR * (self._now_s() - began_s))
+            result = found[0] if found else None, self._now_s() + kept_s
+            self._results.put(key, result, 1)
+        finally:
+            del self._searches[key]

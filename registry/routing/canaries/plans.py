@@ -1,0 +1,332 @@
+"""The policy that each step of a release needs. Pure.
+
+A release owns the default route, and leaves the rest of the policy alone. Its split is
+
+    the other versions, the canary, the retired versions at 0 %, any version at 0 %
+
+A share without instances passes its calls on in this order, so no step fails a call.
+The other versions divide their part by their instances. A subset cannot say "every
+version but this one", so the leader keeps the split up to date (``keeper``).
+"""
+
+from collections import defaultdict
+from typing import NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from registry.errors import CanaryRefused, UnknownVersion
+from registry.model import Status
+from registry.routing.policies import rules
+from registry.routing.traffic.splits import (
+    ANY,
+    canary_of,
+    split_of,
+    with_default_route,
+    without_split,
+)
+from registry.selection.shares import weight_of
+from registry.state.catalog.causes.cause_kinds import is_unlisted
+from registry.state.catalog.policies.policy import DEFAULT, Policy, Route, Share, Subset
+from registry.state.catalog.policies.policy_history import Release, ReleasePhase
+from registry.state.catalog.policies.subsets import is_in
+from registry.state.catalog.records import ServiceView
+from registry.support.parsing.spelling import Names
+from registry.support.wording.enumerations import listed
+
+# The split is adapted once a version's share is off by more than this factor.
+TOLERANCE = 1.2
+# Splits are exact to a thousandth of a percent.
+LEAST_PCT = 0.001
+MAX_NAMED = 10
+
+
+class Plan(NamedTuple):
+    """The policy and the release to store. None means the defaults, or no release."""
+
+    policy: Policy | None
+    release: Release | None
+
+
+class Planner:
+    """Plans for one service at one moment. Its methods raise CanaryRefused.
+
+    Those that return None have found nothing to change.
+    """
+
+    def __init__(
+        self,
+        name: str,
+        view: ServiceView | None,
+        policy: Policy,
+        release: Release | None,
+        strategy: str,
+    ) -> None:
+        """``strategy`` is the balancing for a policy that names none."""
+        split = split_of(policy)
+        if split is None:
+            raise CanaryRefused(
+                f"the split of {name} tells instances apart by more than their version;"
+                f" remove it with `registry policy {name} edit`"
+            )
+        self._name, self._policy, self._release = name, policy, release
+        self._conditions, self._pcts = split
+        # The weight of each version's healthy instances; 0 if none is healthy.
+        weights: dict[str, float] = defaultdict(float)
+        for one in view.every() if view else ():
+            if is_in(one.registration, self._conditions):
+                weight = weight_of(
+                    one.registration, policy.balancing.policy or strategy
+                )
+                is_healthy = one.status is Status.HEALTHY or is_unlisted(one)
+                weights[one.registration.version] += weight * is_healthy
+        self._weights = dict(weights)
+        self._view = view
+
+    def share(
+        self, version: str, pct: float, now_ms: int, *, counts_old: bool = False
+    ) -> Plan | None:
+        """Give a version a share of the calls. Also raises UnknownVersion."""
+        self._demand_known(version)
+        release, is_going_on = self._release, self._is_running(version)
+        if is_going_on and self._pcts.get(version) == pct:
+            return None
+        if not is_going_on:
+            self._demand_versions()
+        retired = self._retired(version) | self._abandoned(version)
+        others, keeps = self._others(version, retired)
+        if not any(map(self._weights.get, others)):
+            raise self._no_other(retired, "the rest of the calls")
+        step_ms = max(now_ms, release.step_ms + 1 if release else 0)
+        if release and is_going_on:
+            began_ms, old = release.began_ms, release.old_instances
+        else:
+            every = self._view.listed if self._view and counts_old else ()
+            began_ms = step_ms
+            old = sum(i.registration.version in others for i in every)
+        release = Release(
+            version, ReleasePhase.RUNNING, began_ms, step_ms, keeps, old_instances=old
+        )
+        return self._plan(
+            _divided(others, 100 - pct) | {version: pct}, retired, release
+        )
+
+    def promote(self, version: str | None, now_ms: int) -> Plan | None:
+        """Give a version all calls, and retire the others."""
+        if version is None and self._is_in(ReleasePhase.ROLLED_BACK):
+            raise CanaryRefused(
+                f"{self._canary()} was rolled back; to promote it all the same, name it"
+            )
+        version = version or self._canary()
+        if self._is_in(ReleasePhase.PROMOTED, version):
+            return None
+        self._demand_known(version)
+        if not self._weights[version]:
+            raise CanaryRefused(
+                f"{version} of {self._name} has no healthy instance to take all calls"
+            )
+        named = {*self._weights, *self._pcts} - {version, ANY}
+        unnamed = self._weights.keys() & {ANY}
+        former = tuple(sorted((named | unnamed) - self._retired(version)))
+        release = self._ended(version, ReleasePhase.PROMOTED, now_ms)
+        return self._plan({version: 100.0}, named, replace(release, former=former))
+
+    def roll_back(
+        self, version: str | None, now_ms: int, *, unlist: bool = False
+    ) -> Plan | None:
+        """Retire a version, and give its calls to the others."""
+        version = version or self._canary()
+        last, added = self._release, (version,) if unlist else ()
+        if last and self._is_in(ReleasePhase.ROLLED_BACK, version):
+            if not unlist or version in last.unlisted:
+                return None
+            return Plan(self._policy, replace(last, unlisted=last.unlisted + added))
+        if version not in self._pcts:
+            self._demand_known(version)
+        if self._pcts.get(ANY):
+            self._demand_versions()
+        retired = self._retired(version) | self._abandoned(version)
+        others, keeps = self._others(version, retired)
+        if not others:
+            raise self._no_other(retired, f"the calls of {version}")
+        release = self._ended(version, ReleasePhase.ROLLED_BACK, now_ms)
+        release = replace(release, keeps_proportions=keeps, unlisted=added)
+        return self._plan(_divided(others, 100), retired | {version}, release)
+
+    def adapted(self) -> Plan | None:
+        """Divide the calls among the versions that are there now."""
+        release = self._release
+        assert release is not None
+        if self._would_swamp():
+            # A retired version must not get a share back before its time.
+            return self.without_split() if self._is_running(release.version) else None
+        canary = release.version if release.phase is ReleasePhase.RUNNING else ANY
+        retired = self._retired(canary)
+        others, keeps = self._others(canary, retired)
+        if keeps or not others:
+            return None
+        own = {canary: self._pcts.get(canary, 0.0)} if canary else {}
+        pcts = _divided(others, 100 - sum(own.values())) | own
+        present = {version: pct for version, pct in self._pcts.items() if pct}
+        if pcts.keys() == present.keys() and all(
+            1 / TOLERANCE <= pct / present[v] <= TOLERANCE for v, pct in pcts.items()
+        ):
+            return None
+        return self._plan(pcts, retired, replace(release, keeps_proportions=False))
+
+    def is_needless(self) -> bool:
+        """True if the split has no instances to keep apart."""
+        release, versions = self._release, self._weights.keys()
+        assert release is not None
+        if release.phase is ReleasePhase.RUNNING:
+            return versions == {release.version}
+        held_back = self._retired(ANY) | {*release.former}
+        is_one_sided = held_back.isdisjoint(versions) or versions <= held_back | {ANY}
+        return (is_one_sided or self._would_swamp()) and not release.keeps_proportions
+
+    def _would_swamp(self) -> bool:
+        """True if a few new instances would get the calls that many others have now.
+
+        That is so when the versions with the main share are gone, as after a roll-out
+        that went on without a promotion, and a later version begins to arrive.
+        """
+        release, weights = self._release, self._weights
+        assert release is not None
+        is_running = release.phase is ReleasePhase.RUNNING
+        stand_ins = {release.version} if is_running else self._retired(ANY)
+        named = weights.keys() & self._pcts.keys() - {ANY}
+        later = sum(weights[version] for version in weights.keys() - named - {ANY})
+        return named <= stand_ins and 0 < later < sum(weights[v] for v in named)
+
+    def without_split(self) -> Plan:
+        """End the release: every version gets calls by its instances."""
+        policy = without_split(self._policy)
+        return Plan(None if policy == DEFAULT else policy, None)
+
+    def _canary(self) -> str:
+        if (version := canary_of(self._policy, self._release)) is None:
+            raise CanaryRefused(f"{self._name} has no canary; name a version")
+        return version
+
+    def _is_running(self, version: str) -> bool:
+        return self._is_in(ReleasePhase.RUNNING, version)
+
+    def _is_in(self, phase: ReleasePhase, version: str | None = None) -> bool:
+        release = self._release
+        if release is None or release.phase is not phase:
+            return False
+        return version in (None, release.version)
+
+    def _ended(self, version: str, phase: ReleasePhase, now_ms: int) -> Release:
+        """The release keeps its attempt, so the calls behind its verdict are kept."""
+        last = self._release
+        step_ms = max(now_ms, last.step_ms + 1 if last else 0)
+        return Release(version, phase, last.began_ms if last else 0, step_ms)
+
+    def _no_other(self, retired: set[str], calls: str) -> CanaryRefused:
+        text = (
+            f"no other version of {self._name} has a healthy instance to take {calls}"
+        )
+        if healthy := sorted(filter(self._weights.get, retired)):
+            names = listed(healthy, MAX_NAMED)
+            text += f", but for the retired {names}"
+        return CanaryRefused(text)
+
+    def _demand_versions(self) -> None:
+        if self._weights.get(ANY):
+            raise CanaryRefused(
+                f"some instances of {self._name} have no version, so a split cannot"
+                " give them the rest of the calls; register them with a `version`"
+            )
+
+    def _demand_known(self, version: str) -> None:
+        if version in self._weights:
+            return
+        known = sorted(filter(None, self._weights))
+        nearest = Names(known).nearest(version)
+        hint = f"did you mean {nearest}?" if nearest else ""
+        if not hint:
+            hint = (
+                f"it has {listed(known, MAX_NAMED)}" if known else "none has a version"
+            )
+        routed = "" if self._conditions == Subset() else " that its routes lead to"
+        raise UnknownVersion(
+            f"{self._name} has no instance of version {version}{routed}; {hint}"
+        )
+
+    def _abandoned(self, version: str) -> set[str]:
+        """Return the canary of another release, if that has no instance left."""
+        release = self._release
+        if release is None or not self._is_running(release.version):
+            return set()
+        if release.version != version and release.version in self._weights:
+            raise CanaryRefused(
+                f"{release.version} of {self._name} is being released; promote it or"
+                " roll it back first"
+            )
+        return {release.version} - {version}
+
+    def _retired(self, canary: str) -> set[str]:
+        """Return the versions besides the canary that get no calls on purpose."""
+        release, pcts = self._release, self._pcts
+        if release is not None:
+            retired = {version for version, pct in pcts.items() if not pct}
+            if self._is_in(ReleasePhase.PROMOTED, canary):
+                retired -= set(release.former)
+        elif pcts.get(ANY) or not self._has_others_in_use(canary):
+            retired = set()
+        else:
+            retired = {v for v in (*pcts, *self._weights) if not pcts.get(v)}
+        return retired - {canary, ANY}
+
+    def _has_others_in_use(self, canary: str) -> bool:
+        """False after a mistake such as `V1` for `v1`, which retires no version."""
+        in_use = {version for version, pct in self._pcts.items() if pct} - {canary}
+        return not in_use or not in_use.isdisjoint(self._weights)
+
+    def _others(self, canary: str, retired: set[str]) -> tuple[dict[str, float], bool]:
+        """Return the weights of the other versions, and if they were set by hand."""
+        left_out = {canary, ANY, *retired}
+        healthy = {v: w for v, w in self._weights.items() if w and v not in left_out}
+        named = {v: pct for v, pct in self._pcts.items() if pct and v not in left_out}
+        release = self._release
+        is_by_hand = release.keeps_proportions if release else not self._pcts.get(ANY)
+        if is_by_hand and len(named) > 1 and healthy.keys() <= named.keys():
+            return named, True
+        return dict(sorted(healthy.items())) or named, False
+
+    def _plan(
+        self, pcts: dict[str, float], retired: set[str], release: Release
+    ) -> Plan:
+        room = rules.MAX_SHARES - len(pcts) - 1
+        present = sorted(retired & self._weights.keys())
+        if len(present) > room:
+            raise CanaryRefused(
+                f"{self._name} has too many versions: a split can name"
+                f" {rules.MAX_SHARES - 1}"
+            )
+        # A version that keeps crashing has no instance now and then.
+        gone = sorted(retired - {*present}, key=lambda v: (v != release.version, v))
+        # A version that was just rolled back is the last to stand in for the others.
+        named = sorted((present + gone)[:room], key=lambda v: v == release.version)
+        pcts = pcts | dict.fromkeys([*named, ANY], 0.0)
+        shares = [
+            Share(replace(self._conditions, version=v), p) for v, p in pcts.items()
+        ]
+        policy = with_default_route(self._policy, Route(split=tuple(shares)))
+        is_too_large = len(msgspec.json.encode(policy)) > rules.MAX_POLICY_BYTES
+        if is_too_large or len(policy.routes) > rules.MAX_ROUTES:
+            raise CanaryRefused(f"the policy of {self._name} has no room for a split")
+        # A version stays unlisted through later releases, for as long as it is retired.
+        marked = release.unlisted + (self._release.unlisted if self._release else ())
+        unlisted = tuple(version for version in named if version in marked)
+        return Plan(policy, replace(release, unlisted=unlisted))
+
+
+def _divided(weights: dict[str, float], pct: float) -> dict[str, float]:
+    """Divide a share. No version gets 0, which would retire it."""
+    each = pct / sum(weights.values())
+    pcts = {v: max(LEAST_PCT, round(each * weight, 3)) for v, weight in weights.items()}
+    largest = max(pcts, key=pcts.__getitem__)
+    pcts[largest] = round(pcts[largest] + pct - sum(pcts.values()), 3)
+    return pcts

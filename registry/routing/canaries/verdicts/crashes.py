@@ -1,0 +1,191 @@
+"""Tells whether a canary crashes more often than the other versions.
+
+A crash is whatever ``catalog.outages.setbacks`` counts as the failure of an instance.
+
+1. Instances that ran side by side and failed together are one event, as they may share
+   a host. If five fail in each event, twenty instances count as four units.
+2. If the versions are equal, each event falls on the canary with its share of the
+   units. A likelihood ratio says how badly that explains the events.
+3. The worst old instance never excuses the canary. A proof leaves that instance out
+   only if it is clearly in a crash loop.
+4. Without proof, a canary is not good until its next crash is overdue, unless the
+   others have crashed about as often in this release.
+
+Like the calls, the crashes are not in a snapshot. But the catalog's own record of a
+crash loop is, and keeps the canary from being good on every replica.
+"""
+
+from collections import Counter, defaultdict
+from math import inf, log
+from statistics import fmean
+from typing import NamedTuple
+
+from registry.model import ServiceName
+from registry.routing.traffic.splits import split_of
+from registry.state.catalog.outages.setbacks import CRASHES, InstanceFailure
+from registry.state.catalog.views import Catalog
+from registry.support.bounded_map import BoundedMap
+from registry.support.names.addresses import host_port
+from registry.wire.traffic import MAX_CRASH_WAIT_S
+
+# The likelihood ratio that proves a canary worse, and the one that makes it a suspect.
+PROOF, SUSPICION = 2_000, 10
+# A canary may crash so many times as often as the others.
+TOLERATED = 2
+# With so many crashes more than the rest, an old instance is in a loop, not unlucky.
+LOOP_LEAD = 4
+# Each period is tested, so that a long good past does not hide a new loop.
+PERIODS_MS = (60_000, 240_000, 900_000, 3_600_000)
+# Leases and checks may notice the failure of one host so far apart.
+TOGETHER_MS = 40_000
+# The others may share a few hosts, so they get at most so many units for each new one.
+MAX_ODDS = 3
+# The others are credited with one more unit that has run so long without a crash.
+# So a fast loop needs fewer crashes for its proof than a slow one. The credit shrinks
+# if the others crash, too, as a few crashes in a row may then be chance.
+CREDIT_MS = 600_000
+# How long a crash keeps a canary from being good: at least, and as a suspect.
+MIN_WAIT_MS, SUSPECT_WAIT_MS = 30_000, 600_000
+# A service's instances are counted at most once in this time.
+COUNT_EVERY_MS = 5_000
+MAX_SERVICES, MAX_CRASHES, MAX_VERSIONS = 500, 200, 32
+
+
+class _Crash(NamedTuple):
+    failure: InstanceFailure
+    # The number of instances that each version had then.
+    sizes: Counter[str]
+
+
+class VersionCrashes:
+    """The last crashes, also before a release: they tell which version was looping."""
+
+    def __init__(self, catalog: Catalog) -> None:
+        self._catalog = catalog
+        # The service with the oldest last crash comes first.
+        self._crashes = BoundedMap[str, list[_Crash]](MAX_SERVICES)
+        self._sizes: dict[str, Counter[str]] = {}
+        self._counted_ms = 0
+
+    def add(self, failures: list[InstanceFailure]) -> None:
+        """Note the failures of one entry of the log."""
+        if abs(failures[0].at_ms - self._counted_ms) >= COUNT_EVERY_MS:
+            self._sizes, self._counted_ms = {}, failures[0].at_ms
+        by_service = defaultdict(list)
+        for one in failures:
+            if one.is_withdrawn:
+                crashes = self._crashes.get(one.service, [])
+                if there := [c for c in crashes if c.failure.address == one.address]:
+                    crashes.remove(there[-1])
+            elif one.version:
+                by_service[one.service].append(one)
+        for name, failed in by_service.items():
+            if name not in self._sizes:
+                self._sizes[name] = Counter(self._versions(name, failed).values())
+            if len(sizes := self._sizes[name]) <= MAX_VERSIONS:
+                new = [_Crash(one, sizes) for one in failed]
+                crashes = self._crashes.get(name, []) + new
+                self._crashes.put(name, crashes[-MAX_CRASHES:])
+
+    def objection(
+        self, name: str, canary: str, since_ms: int, now_ms: int
+    ) -> tuple[bool, str]:
+        """Return whether a canary is worse, and a reason if it cannot be good.
+
+        A crash before ``since_ms`` proves nothing, and only causes a wait.
+        """
+        crashes = self._crashes.get(name, [])
+        if own := [c for c in crashes if c.failure.version == canary]:
+            last, sizes = own[-1]
+            split = split_of(self._catalog.policies.in_force(name))
+            old = {v for v in sizes if not split or split.pcts.get(v) != 0} - {canary}
+            counted = [c for c in crashes if c.failure.failed_ms >= since_ms]
+            each = [_compare(counted, canary, old, last.at_ms, p) for p in PERIODS_MS]
+            wait_ms = _overdue_ms(own) if each[-1] else 0
+            for ratio, events, reason in filter(None, reversed(each)):
+                if events >= CRASHES and ratio >= log(PROOF):
+                    return True, reason
+                if events > 1 and ratio >= log(SUSPICION):
+                    wait_ms = SUSPECT_WAIT_MS
+            if wait_ms and (left_s := (last.at_ms + wait_ms - now_ms) // 1_000) > 0:
+                return False, f"{last.address} crashed; watching it for {left_s} s more"
+        if looping := self._catalog.setbacks.crashing_addresses(ServiceName(name)):
+            # An instance that was gone before this attempt is no part of it.
+            last_ms = {one.address: one.failed_ms for one, _ in crashes}
+            if earlier := {at for at in looping if last_ms.get(at, inf) < since_ms}:
+                looping -= earlier.difference(self._versions(name, []))
+            known = self._versions(name, [one for one, _ in crashes])
+            if blamed := [at for at in looping if known.get(at, canary) == canary]:
+                return False, f"{min(blamed)} keeps crashing"
+        return False, ""
+
+    def _versions(self, name: str, failed: list[InstanceFailure]) -> dict[str, str]:
+        """Return the version at each address of a service, and of these failures."""
+        service = self._catalog.instances.service(name)
+        each = (one.registration for one in service.shown.values()) if service else ()
+        present = {host_port(r.host, r.port): r.version for r in each}
+        return present | {one.address: one.version for one in failed}
+
+
+def _overdue_ms(own: list[_Crash]) -> int:
+    """Return twice the time between crashes, if all instances live as the last did."""
+    last, sizes = own[-1]
+    together = sum(one.at_ms > last.at_ms - TOGETHER_MS for one, _ in own)
+    gap_ms = (last.at_ms - last.up_ms) * together // max(together, sizes[last.version])
+    return min(max(MIN_WAIT_MS, 2 * gap_ms), MAX_CRASH_WAIT_S * 1_000)
+
+
+def _compare(
+    crashes: list[_Crash], canary: str, old: set[str], end_ms: int, period_ms: int
+) -> tuple[float, int, str] | None:
+    """Return the log of the likelihood ratio, the canary's events, and the figures.
+
+    Returns None if the others' crashes excuse those of the canary.
+    """
+    all_others = [one for one, _ in crashes if one.version in old]
+    crashes = [c for c in crashes if c.failure.at_ms > end_ms - period_ms]
+    own = [one for one, _ in crashes if one.version == canary]
+    others = [one for one, _ in crashes if one.version in old]
+    if not own:
+        return 0, 0, ""
+    size = max(1, fmean(c.sizes[canary] for c in crashes))
+    old_size = max(1, fmean(sum(c.sizes[v] for v in old) for c in crashes))
+    if old_size > 1 and len(own) / size <= TOLERATED * _rate(others, old_size, -inf):
+        return None
+    events, old_rate = _count_events(own, TOGETHER_MS), _rate(others, old_size)
+    if len(own) / size <= TOLERATED * old_rate:
+        return 0, events, ""
+    units, old_units = (max(1, n * events / len(own)) for n in (size, old_size))
+    old_units = min(old_units, MAX_ODDS * units)
+    credit_ms = CREDIT_MS / (1 + _rate(all_others, old_size)) ** 2
+    share = units / (units + old_units + credit_ms / period_ms)
+    sides = ((events, share), (old_rate * old_units, 1 - share))
+    total = sum(count for count, _ in sides)
+    ratio = sum(count * log(count / total / chance) for count, chance in sides if count)
+    reason = (
+        f"it crashed {len(own)} times, or {len(own) / size:.1f} per instance;"
+        f" the others {len(others) / old_size:.1f}"
+    )
+    return ratio, events, reason
+
+
+def _rate(
+    failures: list[InstanceFailure], size: float, lead: float = LOOP_LEAD
+) -> float:
+    """Return the crashes per instance, without one that has ``lead`` crashes more."""
+    worst = _count_events(failures, inf)
+    if size > 1 and worst >= (rest := (len(failures) - worst) / (size - 1)) + lead:
+        return rest
+    return len(failures) / size
+
+
+def _count_events(failures: list[InstanceFailure], within_ms: float) -> int:
+    """Count the failures of instances that ran side by side within this time as one.
+
+    Without a limit, that gives the most failures that one instance can have had.
+    """
+    count, last_ms = 0, 0
+    for failed_ms, up_ms in sorted((one.failed_ms, one.up_ms) for one in failures):
+        if up_ms >= last_ms or failed_ms - last_ms > within_ms:
+            count, last_ms = count + 1, failed_ms
+    return count

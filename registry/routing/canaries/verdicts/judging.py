@@ -1,0 +1,435 @@
+"""Tells whether a version does worse than the others of its service. Pure.
+
+1. It is worse if one measure proves that, since any period. A key keeps its version, so
+   the proof must hold without the keys that stand out, and without the worst key. A
+   short burst proves nothing either, as its calls have one cause.
+2. It is good if no measure suggests that it is worse, and the calls of the present step
+   rule out a large difference. Instances of the others that stand out do not count.
+   Nor do one or two of its own keys, if the service failed about as often without it.
+3. An older version is judged only by its failures, and only by lasting ones. Versions
+   that have long run side by side may do different work, and any instance can crash.
+4. Breakers may leave a failing old version too few calls for a comparison. Then a
+   canary is good if hardly any of its own calls is bad.
+"""
+
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from heapq import nlargest
+from math import sqrt
+from typing import NamedTuple
+
+from registry.routing.canaries.verdicts.evidence import (
+    MIN_CALLS_WORSE,
+    NO_EVIDENCE,
+    NO_GROUP,
+    PROOF,
+    SUSPICION,
+    Evidence,
+    Groups,
+    kept_parts,
+    largest_difference,
+    largest_share,
+    outliers,
+    reaches,
+    together,
+    worst,
+)
+from registry.routing.canaries.verdicts.measures import (
+    FAILED,
+    GIVEN_UP,
+    OF_RESULTS,
+    SLOW,
+    Measure,
+    Period,
+    Series,
+    Table,
+    Totals,
+    add_groups,
+    results_of,
+    speed_of,
+    total_of,
+)
+from registry.selection.results import GROUPS
+from registry.wire.traffic import VersionVerdict
+
+# The fewest calls, of the version and of the others, for "good".
+MIN_CALLS_GOOD = 100
+# "Good" rules out so many more bad calls than the others have, plus half of theirs.
+# The upper bound is for failures. Other bad calls can be usual, so theirs is doubled.
+GOOD_MARGIN, MAX_GOOD_MARGIN = 0.04, 0.10
+# A good version may have so many keys that stand out.
+EXCUSED_KEYS = 2
+# A key with this share of the others' keyed calls stands for many users.
+CROWD_SHARE = 0.25
+# Any process pauses now and then. Slow calls, or a burst of failures, must add up to
+# more than this time. Beyond a minute it grows with the square root, as chance does.
+PAUSE_MS = 3_000
+# A little more load also makes some calls slow. Below this, that only raises doubt.
+SLOW_PROOF_MARGIN = 0.075
+# One burst falls into so many groups of ``Period.by_time``.
+BURST_SLOTS = 2
+# While a version warms up and is slow, this share of its calls may run out of time.
+COLD_MARGIN = 0.25
+# With this share of failed calls a version is never good.
+FAILING_SHARE = 0.5
+# For rule 4: the canary's calls in a step, and the others' failures in the release.
+MIN_CALLS_FIX, MIN_BROKEN_CALLS, BROKEN_SHARE = 300, 5, 1 / 3
+# The failed calls of an instance that is killed fall into so many calendar minutes.
+CRASH_MINUTES = 2
+# Finding outliers is slow, so longer times are tested in strides of so many periods.
+STRIDE = 8
+
+ALONE_REASON = "no other version gets calls, so there is nothing to compare with"
+FIX_SCOPE = "speed was not judged, as the others have too few calls"
+
+
+class Judgement(NamedTuple):
+    """A verdict, its reason in words, and the version's calls since ``since_ms``."""
+
+    verdict: VersionVerdict
+    reason: str
+    counts: Totals
+    since_ms: int | None = None
+    compared: tuple[str, ...] = ()
+    not_compared: tuple[str, ...] = ()
+
+
+def judge(
+    version: str,
+    periods: Sequence[Period],
+    now_ms: int,
+    *,
+    step_ms: int | None,
+    is_new: bool,
+    before: Totals | None = None,
+) -> Judgement:
+    """Judge one version by its periods, oldest first.
+
+    With ``step_ms``, only the calls of that step make it good. ``before`` has the calls
+    of the other versions just before the release.
+    """
+    total = total_of(p.counts[version] for p in periods if version in p.counts)
+    since_ms = periods[0].since_ms if periods else None
+    if total.calls and all(v == version for p in periods for v in p.counts):
+        return Judgement(VersionVerdict.ALONE, ALONE_REASON, total, since_ms)
+    seen = {m for p in periods for _, m in p.strata} if is_new else set()
+    results = [
+        results_of(version, measure, periods, before or Totals())
+        for measure in OF_RESULTS
+        if measure is FAILED or measure in seen
+    ]
+    speed = speed_of(version, periods) if is_new else []
+    starts_slowly = any(_proof(_cold(one), now_ms, SUSPICION) for one in speed)
+    results = [
+        one._replace(cold_margin=COLD_MARGIN)
+        if starts_slowly or one.measure is GIVEN_UP
+        else one
+        for one in results
+    ]
+    proofs = (_proof(one, now_ms) for one in (*results, *map(_warm, speed)))
+    reason = next(filter(None, proofs), "")
+    if reason and (is_new or _proof(_without_crash(results[0]), now_ms)):
+        verdict = VersionVerdict.WORSE
+    elif is_new and step_ms is not None and (fix := _as_fix(results[0], step_ms)):
+        verdict, reason = VersionVerdict.GOOD, f"{fix}; {FIX_SCOPE}"
+        return Judgement(verdict, reason, total, since_ms, ("failures",), (FIX_SCOPE,))
+    else:
+        verdict, reason = _without_proof(results, speed, step_ms, now_ms)
+    compared, missing = _scope(total, speed, seen)
+    if verdict is VersionVerdict.GOOD:
+        if any(_excused(one, step_ms)[0] < 1 for one in results):
+            missing += ("one or two keys with many bad calls were not judged",)
+        reason = "; ".join((reason, *missing))
+    return Judgement(verdict, reason, total, since_ms, compared, missing)
+
+
+def _scope(
+    total: Totals, speed: list[Series], seen: set[Measure]
+) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """Return what was compared, and a sentence on each thing that could not be."""
+    compared, missing = ["failures"], []
+    if speed and total.calls:
+        answered = max(1, total.calls - total.errors - total.given_up)
+        if total.without_status < answered:
+            compared += ["given-up calls", "4xx answers"]
+        elif GIVEN_UP in seen:  # Otherwise the callers may be unable to report them.
+            compared.append("given-up calls")
+        if part := total.without_status / answered:
+            some = f" for {_pct(part)} of the calls" if part < 1 else ""
+            cause = "as the reports have no status"
+            missing.append(f"4xx answers were not judged{some}, {cause}")
+        timed = _sum(speed[0])
+        if min(timed.calls, timed.other_calls) >= MIN_CALLS_WORSE:
+            compared.append("speed")
+        else:
+            missing.append("speed was not judged, as too few reports have a latency")
+    return tuple(compared), tuple(missing)
+
+
+def _proof(series: Series, now_ms: int, e_value: float = PROOF) -> str:
+    """Describe the longest time that reaches an e-value; empty if none does."""
+    measure, text = series.measure, ""
+    sums = list(_since_each(series))
+    if not any(reaches(found, e_value, measure.margin) for _, found in sums):
+        return ""
+    keys: Groups = {}
+    slots: Groups = {}
+    is_proof = e_value == PROOF
+    margin = SLOW_PROOF_MARGIN if is_proof and measure is SLOW else measure.margin
+    for count, (period, found) in enumerate(sums, 1):
+        if series.version in period.cold:
+            margin = max(margin, series.cold_margin)
+        add_groups(keys, period.by_key.get(series.version, {}), measure)
+        if not measure.percentile:
+            add_groups(slots, period.by_time.get(series.version, {}), measure)
+        is_skipped = (keys or slots) and STRIDE < count < len(sums) and count % STRIDE
+        if is_skipped or not reaches(found, e_value, margin):
+            continue
+        span_ms = max(1_000, now_ms - period.since_ms)
+        rests = [_trimmed(found, keys, is_proof)]
+        pauses = _in_pauses(rests[0], span_ms)
+        if measure.percentile and is_proof and pauses < 1:
+            continue
+        # A breaker cuts off the good calls after a burst, so a proof needs more room.
+        if pauses < 1 + is_proof:
+            rests.append(_trimmed(found, slots, BURST_SLOTS * is_proof))
+        if all(reaches(rest, e_value, margin) for rest in rests):
+            is_all = found.calls == sums[-1][1].calls
+            when = "" if is_all else f"in the last {span_ms // 1_000:,} s, "
+            text = when + _figures(series, found)
+    return text
+
+
+def _trimmed(found: Evidence, groups: Groups, fewest: int) -> Evidence:
+    """Leave out the groups that stand out, and at least so many of the worst."""
+    left_out = {*outliers(groups, GROUPS), *worst(groups, fewest)}
+    return found.scaled(kept_parts(groups, list(left_out)))
+
+
+def _in_pauses(found: Evidence, span_ms: int) -> float:
+    """Return its surplus of bad calls; 1 is as much as pauses can explain."""
+    lost_ms = (found.share - found.other_share) * span_ms
+    return lost_ms / PAUSE_MS / sqrt(max(1, span_ms / 60_000))
+
+
+def _since_each(series: Series) -> Iterator[tuple[Period, Evidence]]:
+    """Yield the evidence of the last period, of the last two, and so on."""
+    found = NO_EVIDENCE
+    for period, one in reversed(series.each):
+        yield period, (found := found.plus(one))
+
+
+def _without_proof(
+    results: list[Series], speed: list[Series], step_ms: int | None, now_ms: int
+) -> tuple[VersionVerdict, str]:
+    failures = results[0]
+    found = _sum(_of_step(failures, step_ms))
+    when = "in this step, " if found.calls < _sum(failures).calls else ""
+    if min(found.calls, found.other_calls) < MIN_CALLS_GOOD:
+        whose = "it has" if found.calls < MIN_CALLS_GOOD else "the other versions have"
+        count = found.calls if found.calls < MIN_CALLS_GOOD else found.other_calls
+        lack = f"{count:.0f} of the {MIN_CALLS_GOOD} calls that a verdict needs"
+        return VersionVerdict.TOO_FEW_CALLS, f"{when}{whose} {lack}"
+    if found.share >= FAILING_SHARE:
+        return VersionVerdict.FAILING, when + _figures(failures, found)
+    for one in (*results, *map(_warm, speed)):
+        if hint := _proof(one, now_ms, SUSPICION):
+            return VersionVerdict.TOO_FEW_CALLS, f"{hint}, but that is no proof yet"
+    for one in speed:
+        if doubt := _doubt_of_speed(_of_step(one, step_ms), now_ms):
+            return VersionVerdict.TOO_FEW_CALLS, doubt
+    for one in results:
+        if doubt := _doubt(one, step_ms):
+            return VersionVerdict.TOO_FEW_CALLS, when + doubt
+    calls, errors = _latest(failures)
+    if errors >= FAILING_SHARE * calls > 0:
+        reason = f"{_pct(errors / calls)} of its last {calls:,} calls failed"
+        return VersionVerdict.FAILING, reason
+    return VersionVerdict.GOOD, when + _figures(failures, found)
+
+
+def _as_fix(failures: Series, step_ms: int) -> str:
+    """Describe a version that works while the others fail; empty if it is not so."""
+    found = _sum(_of_step(failures, step_ms))
+    if min(found.calls, found.other_calls) >= MIN_CALLS_GOOD:
+        return ""
+    counts = [(p, *item) for p, _ in failures.each for item in p.counts.items()]
+    others = total_of(one for _, version, one in counts if version != failures.version)
+    own = total_of(
+        one for p, v, one in counts if v == failures.version and p.step_ms == step_ms
+    )
+    broken = others.errors + others.given_up
+    calls, errors = _latest(failures)
+    if (
+        own.calls < MIN_CALLS_FIX
+        or own.errors + own.given_up + own.client_errors >= GOOD_MARGIN * own.calls
+        or errors > MAX_GOOD_MARGIN * calls
+        or broken < max(MIN_BROKEN_CALLS, BROKEN_SHARE * others.calls)
+    ):
+        return ""
+    return (
+        f"{_pct(own.errors / own.calls)} of {own.calls:,} calls failed; of the"
+        f" others' calls {_pct(broken / others.calls)} failed or were given up"
+    )
+
+
+def _doubt(series: Series, step_ms: int | None) -> str:
+    """Say why the calls of a step do not rule out a large difference, if so."""
+    step, measure = _of_step(series, step_ms), series.measure
+    found, own = _sum(step), _excused(series, step_ms)
+    if not _is_close(found.scaled(own), measure):
+        return f"{_figures(series, found)}, so it may still be worse"
+    # Instances also stand out if breakers have cut off the rest during a shared outage.
+    # So the version's own calls of such a time are left out here.
+    slots, other_slots = _groups(step, lambda period: period.by_time)
+    calm = found.scaled(own).scaled(kept_parts(slots, outliers(other_slots, GROUPS)))
+    _, instances = _groups(step, lambda period: period.by_instance)
+    _, keys = _groups(step, lambda period: period.by_key)
+    # A sick instance and a failing key together could hide a bad version.
+    rest, names = calm, []
+    for name, groups, most in (
+        ("instances", instances, GROUPS),
+        ("keys", keys, EXCUSED_KEYS),
+    ):
+        if calm.calls and (left_out := outliers(groups, most)):
+            rest = rest.scaled(others=kept_parts(groups, left_out))
+            names.append(name)
+            # Keys differ by chance, so only calls without one prove a small difference.
+            is_worse = not keys and reaches(rest, PROOF, measure.margin)
+            if is_worse or not _is_close(rest, measure):
+                which = " and ".join(names)
+                but = f"only {_pct(rest.other_share)} without their worst {which}"
+                return f"{_figures(series, found)}, and {but}"
+    return ""
+
+
+def _doubt_of_speed(step: Series, now_ms: int) -> str:
+    """Like ``_doubt``. Reports may have few latencies, so it needs a visible excess."""
+    if _sum(_warm(step)).calls >= MIN_CALLS_GOOD:
+        step = _warm(step)
+    elif hint := _proof(step, now_ms, SUSPICION):
+        return f"{hint}, but it may still be warming up"
+    found, margin = _sum(step).scaled(_excused(step, None)), step.measure.margin
+    # Without a bound, no difference could be large enough if many calls are slow.
+    usual = min(found.other_share / 2, SLOW.margin)
+    if (
+        found.share - found.other_share >= margin / 2
+        and largest_difference(found) >= margin + usual
+    ):
+        return f"{_figures(step, found)}, so it may still be slower"
+    return ""
+
+
+def _is_close(found: Evidence, measure: Measure) -> bool:
+    most = MAX_GOOD_MARGIN * (1 if measure is FAILED else 2)
+    return largest_difference(found) < min(most, GOOD_MARGIN + found.other_share / 2)
+
+
+def _excused(series: Series, step_ms: int | None) -> tuple[float, float]:
+    """Return the parts of a step's calls that count without the keys that stand out.
+
+    A key that fails everywhere has failed before this step, too. So if the service as a
+    whole now has many more bad calls, the version may have broken that key.
+    """
+    step = _of_step(series, step_ms)
+    before = _sum(_only(series, lambda period: step_ms not in (None, period.step_ms)))
+    if before.calls and _overall(_sum(step)) - _overall(before) >= GOOD_MARGIN:
+        return 1.0, 1.0
+    if series.before is not None and _exceeds_former(series, step, step_ms):
+        return 1.0, 1.0
+    keys, other_keys = _groups(step, lambda period: period.by_key)
+    left_out = outliers(keys, GROUPS)
+    if len(left_out) > EXCUSED_KEYS or any(_is_crowd(k, other_keys) for k in left_out):
+        return 1.0, 1.0
+    return kept_parts(keys, left_out)
+
+
+def _exceeds_former(series: Series, step: Series, step_ms: int | None) -> bool:
+    """True if the service has many more bad calls than the other versions ever had.
+
+    A key that has been with the version since the first step shows only in this way
+    that it worked before. Without earlier calls, a heavy key is therefore not excused.
+    """
+    found = _sum(step)
+    if step_ms is None or not found.calls:
+        return False
+    earlier = _sum(_only(series, lambda period: period.step_ms != step_ms))
+    most = max(found.other_share, earlier.other_share) + GOOD_MARGIN
+    if series.before and series.before.calls >= MIN_CALLS_WORSE:
+        before = series.before
+        most = max(most, before.share + GOOD_MARGIN, largest_share(before))
+    return _overall(found) >= most
+
+
+def _is_crowd(key: int, others: Groups) -> bool:
+    """True if a key is busy and well at the others, like a load balancer's address."""
+    keyed = sum([calls for group, (calls, _) in others.items() if group != NO_GROUP])
+    is_busy = key in others and others[key][0] >= CROWD_SHARE * keyed
+    return is_busy and key not in outliers(others, GROUPS)
+
+
+def _overall(found: Evidence) -> float:
+    return (found.bad + found.other_bad) / (found.calls + found.other_calls)
+
+
+def _groups(
+    series: Series, table_of: Callable[[Period], Table]
+) -> tuple[Groups, Groups]:
+    """Return the groups of the version, and those of the others."""
+    own: Groups = {}
+    others: Groups = {}
+    for period, _ in series.each:
+        for version, rows in table_of(period).items():
+            add_groups(
+                own if version == series.version else others, rows, series.measure
+            )
+    return own, others
+
+
+def _latest(series: Series) -> tuple[int, int]:
+    """Return its last calls and errors, also if no other version had calls then."""
+    calls = errors = 0
+    for period, _ in reversed(series.each):
+        if calls < MIN_CALLS_WORSE and (own := period.counts.get(series.version)):
+            calls, errors = calls + own.calls, errors + own.errors
+    return calls, errors
+
+
+def _only(series: Series, is_kept: Callable[[Period], bool]) -> Series:
+    return series._replace(each=[one for one in series.each if is_kept(one[0])])
+
+
+def _warm(series: Series) -> Series:
+    return _only(series, lambda period: series.version not in period.cold)
+
+
+def _cold(series: Series) -> Series:
+    return _only(series, lambda period: series.version in period.cold)
+
+
+def _of_step(series: Series, step_ms: int | None) -> Series:
+    return _only(series, lambda period: step_ms in (None, period.step_ms))
+
+
+def _without_crash(series: Series) -> Series:
+    """Leave out its worst minutes."""
+    excess: dict[int, float] = defaultdict(float)
+    for period, found in series.each:
+        excess[period.minute] += found.bad - found.expected
+    minutes = nlargest(CRASH_MINUTES, excess, excess.__getitem__)
+    return _only(series, lambda period: period.minute not in minutes)
+
+
+def _sum(series: Series) -> Evidence:
+    return together(found for _, found in series.each)
+
+
+def _figures(series: Series, found: Evidence) -> str:
+    calls = "its" if series.limit_ms else f"{found.calls:,.0f}"
+    what = series.measure.text.format(series.limit_ms)
+    own, others = _pct(found.share), _pct(found.other_share)
+    return f"{own} of {calls} calls {what}; of the others' calls {others}"
+
+
+def _pct(share: float) -> str:
+    return f"{100 * share:.1f}".removesuffix(".0") + " %"

@@ -1,0 +1,461 @@
+"""Counts the reported calls by version and by instance, and writes them to the log.
+
+A replica writes its counts once a round. Those of a version under release are written
+sooner, so that a bad one is rolled back sooner.
+
+A round has a budget for versions and one for instances. Counts that do not fit, or that
+find no leader, wait and go on growing. The oldest are written first, and services with
+a release or several versions count as older than they are. So none starves.
+"""
+
+import asyncio
+from collections import defaultdict
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from heapq import nlargest
+from operator import itemgetter
+from typing import Generic, TypeVar
+
+import msgspec
+
+from registry.errors import NotReplicated, RegistryError
+from registry.limits.budgets.memory_budget import Worth
+from registry.model import ServiceName
+from registry.replication.context import ReplicaContext
+from registry.replication.proposals import encode
+from registry.routing.callers.reporter import ROUND_S
+from registry.routing.callers.spreading import COMMAND_STEPS, Sleep, Spreader
+from registry.routing.traffic.first_tries import (
+    WARM_UP_MS,
+    Tries,
+    add_key,
+    add_tries,
+    group_of,
+)
+from registry.routing.traffic.instance_rows import packed
+from registry.routing.traffic.latencies import bucket_of, in_whole_calls
+from registry.routing.traffic.meter import RESTS_S
+from registry.routing.traffic.splits import canary_of
+from registry.state.catalog.commands import (
+    InstanceCounts,
+    Key,
+    NoteVersions,
+    ServiceCounts,
+    TryCounts,
+    VersionCounts,
+    VersionTries,
+)
+from registry.state.catalog.policies.policy_history import ReleasePhase
+from registry.support.names.addresses import host_port
+
+# How often the counts of a service with a running release are written.
+RELEASE_ROUND_S = 2.0
+# Every replica applies a command in one step, so commands are small.
+COMMAND_BYTES = 16 * 1024
+# The most that a replica writes in a round. Between rounds it writes single commands.
+VERSIONS_BYTES, INSTANCES_BYTES = 192 * 1024, 96 * 1024
+# How much older a service counts with a running release, and with several versions.
+RELEASE_LEAD_S, SEVERAL_LEAD_S = 120.0, 60.0
+# Counts that have waited for longer are dropped.
+MAX_WAIT_S = 300.0
+# The most versions and instances of one service that a round writes.
+MAX_VERSIONS, MAX_INSTANCES = 16, 2_000
+# With more versions, the latencies by key could make a command too large.
+MAX_WITH_KEY_LATENCIES = 4
+# The services that are counted by key, and the same limit for a running release. Keys
+# make the counts ten times larger, so without a limit other services would starve.
+MAX_WITH_KEYS, MAX_RELEASES_WITH_KEYS = 50, 500
+# The waiting counts by key of one service take about so much memory.
+KEYS_BYTES = 40_000
+# A call is reported within about this time.
+REPORT_DELAY_MS = 5_000
+# The instances that have counts waiting. Running releases may have as many again.
+MAX_PENDING = 50_000
+# The waiting counts of a service, or of an instance, take about so much memory.
+PENDING_BYTES = 700
+# The single successes that wait to be added. Further ones are added at once.
+MAX_SUCCESSES = 20_000
+# The instances in one ``InstanceCounts``, which take about a millisecond to encode.
+ROWS_AT_ONCE = 200
+
+_SUCCESS = (Tries(1),)
+
+K = TypeVar("K")
+# An item of a command, and the number of its calls.
+_Item = tuple[ServiceCounts | InstanceCounts, int]
+
+
+class _Pending(msgspec.Struct, Generic[K], gc=False):
+    """The calls of one service that this replica has not written yet."""
+
+    since_s: float
+    counts: dict[K, VersionCounts]
+    # The step of the service's release at the first of these calls.
+    step_ms: int = 0
+    has_several_versions: bool = False
+    # True if these counts did not fit into an earlier round.
+    is_late: bool = False
+    # By version; None if the service has no versions to compare.
+    first_tries: dict[str, VersionTries] | None = None
+
+    def calls(self) -> int:
+        return sum([one.calls for one in self.counts.values()])
+
+
+class _Batch:
+    """The items of one command."""
+
+    def __init__(self) -> None:
+        self.versions: list[ServiceCounts] = []
+        self.instances: list[InstanceCounts] = []
+        self.size_bytes = self.version_calls = self.instance_calls = 0
+        # When its last item was taken.
+        self.at_ms = 0
+
+    def add(self, item: ServiceCounts | InstanceCounts, calls: int, at_ms: int) -> int:
+        """Return the size of the item in bytes."""
+        if isinstance(item, ServiceCounts):
+            self.versions.append(item)
+            self.version_calls += calls
+        else:
+            self.instances.append(item)
+            self.instance_calls += calls
+        size_bytes = len(encode(item))
+        self.size_bytes, self.at_ms = self.size_bytes + size_bytes, at_ms
+        return size_bytes
+
+
+class CallCounter:
+    """Collects the calls that are reported to this replica."""
+
+    evictable_up_to = Worth.FAILING
+
+    def __init__(self, context: ReplicaContext, sleep: Sleep = asyncio.sleep) -> None:
+        self._context = context
+        self._catalog = context.catalog
+        self._clock = context.clock
+        self._sleep = sleep
+        self._lane = context.pacer.lane("callers")
+        self._versions: dict[ServiceName, _Pending[str]] = {}
+        self._instances: dict[ServiceName, _Pending[tuple[Key, str]]] = {}
+        self._instance_count = 0
+        self._with_keys: set[ServiceName] = set()
+        self._successes: list[tuple[Key, str, float, bool]] = []
+        # The next command. It stays until the log has taken it.
+        self._batch = _Batch()
+        # When the last round began, and when the releases were last written.
+        self._round_s = self._releases_s = self._clock.now_s()
+        self._dropped_of_versions = self._dropped_of_instances = 0
+
+    def counters(self) -> dict[str, float]:
+        """Return the metrics."""
+        return {
+            "registry_version_calls_dropped_total": self._dropped_of_versions,
+            "registry_instance_calls_dropped_total": self._dropped_of_instances,
+        }
+
+    @property
+    def memory_bytes(self) -> int:
+        waiting = len(self._versions) + self._instance_count
+        return PENDING_BYTES * waiting + KEYS_BYTES * len(self._with_keys)
+
+    def names(self) -> list[str]:
+        return list(dict.fromkeys([*self._instances, *self._versions]))
+
+    def forget(self, name: str) -> None:
+        """The versions of a running service stay, as every replica judges by them."""
+        name = ServiceName(name)
+        if rows := self._instances.pop(name, None):
+            self._instance_count -= len(rows.counts)
+            self._dropped_of_instances += rows.calls()
+        has_ended = self._catalog.instances.service(name) is None
+        if has_ended and (versions := self._versions.pop(name, None)):
+            self._dropped_of_versions += versions.calls()
+            self._with_keys.discard(name)
+
+    def add(
+        self,
+        key: Key,
+        version: str,
+        calls: int,
+        errors: int,
+        sample_ms: Sequence[float],
+        first: Sequence[Tries] | None = None,
+        given_up: int = 0,
+    ) -> None:
+        """Count calls to an instance. ``sample_ms`` has the latencies of some.
+
+        ``first`` has the first tries, also those that were rejected or given up, which
+        are not among ``calls``. None: the report has no such details.
+        """
+        pending = self._versions.get(key[0])
+        own = pending and pending.counts.get(version)
+        own = own or self._new_version(key[0], version)
+        pending = pending or self._versions[key[0]]
+        if pending.first_tries is not None:
+            if first is None:
+                first = (Tries(calls, errors, has_status=False),)
+            if (total := pending.first_tries.get(version)) is None:
+                total = VersionTries(version, TryCounts())
+                pending.first_tries[version] = total
+            self._add_first(total, key, pending.step_ms, first)
+        if not (calls or given_up):
+            return
+        instances = self._instances.get(key[0])
+        row = instances and instances.counts.get((key, version))
+        row = row or self._new_instance(key, version, calls)
+        own.calls += calls
+        row.calls += calls
+        if errors:
+            own.errors += errors
+            row.errors += errors
+        if given_up:
+            own.given_up += given_up
+            row.given_up += given_up
+        if sample_ms:
+            weight = calls / len(sample_ms) if calls > len(sample_ms) else 1
+            own.squares += calls * weight
+            of_version, of_instance = own.latencies, row.latencies
+            for latency_ms in sample_ms[:calls]:
+                bucket = bucket_of(latency_ms)
+                of_version[bucket] = of_version.get(bucket, 0) + weight
+                of_instance[bucket] = of_instance.get(bucket, 0) + weight
+
+    def _add_first(
+        self, total: VersionTries, key: Key, step_ms: int, first: Sequence[Tries]
+    ) -> None:
+        # Only a version with a share must prove that it is good.
+        has_routes = self._catalog.policies.in_force(key[0]).routes
+        group = group_of(key, step_ms) if has_routes else None
+        shown = self._catalog.shown(key)
+        warm_ms = self._clock.wall_ms() - WARM_UP_MS - REPORT_DELAY_MS
+        for tries in first:
+            add_tries(total, tries, group)
+            if tries.key_hash is not None and self._admits_keys(key[0]):
+                add_key(total, tries, tries.key_hash)
+            if shown is not None and shown.since_ms > warm_ms:
+                total.cold += tries.calls
+
+    def _admits_keys(self, name: ServiceName) -> bool:
+        if name not in self._with_keys:
+            most = MAX_RELEASES_WITH_KEYS if self._is_released(name) else MAX_WITH_KEYS
+            if len(self._with_keys) < most:
+                self._with_keys.add(name)
+        return name in self._with_keys
+
+    def add_success(
+        self, key: Key, version: str, latency_ms: float, has_status: bool = False
+    ) -> None:
+        """Count one successful call before the next write; ``latency_ms`` 0: unknown.
+
+        Adding many calls together is cheaper, as the processor's caches are then warm.
+        """
+        if len(self._successes) < MAX_SUCCESSES:
+            self._successes.append((key, version, latency_ms, has_status))
+        else:
+            self._add_success(key, version, latency_ms, has_status)
+
+    async def _add_successes(self) -> None:
+        successes, self._successes = self._successes, []
+        async for part in self._lane.slices(successes):
+            for success in part:
+                self._add_success(*success)
+
+    def _add_success(
+        self, key: Key, version: str, latency_ms: float, has_status: bool
+    ) -> None:
+        sample_ms = (latency_ms,) if latency_ms else ()
+        self.add(key, version, 1, 0, sample_ms, _SUCCESS if has_status else None)
+
+    def _new_version(self, name: ServiceName, version: str) -> VersionCounts:
+        if (pending := self._versions.get(name)) is None:
+            release = self._catalog.policies.release(name)
+            since_s = self._releases_s if self._is_released(name) else self._round_s
+            step_ms = release.step_ms if release else 0
+            pending = self._versions[name] = _Pending(since_s, {}, step_ms)
+            pending.first_tries = {} if self._is_compared(name) else None
+        pending.has_several_versions = bool(pending.counts)
+        counts = pending.counts[version] = VersionCounts(version)
+        return counts
+
+    def _is_compared(self, name: ServiceName) -> bool:
+        """Decide once for a round, so that all versions are counted alike."""
+        if self._catalog.policies.in_force(name).routes:
+            return True
+        service = self._catalog.instances.service(name)
+        instances = service.every() if service else ()
+        return len({one.registration.version for one in instances}) > 1
+
+    def _new_instance(self, key: Key, version: str, calls: int) -> VersionCounts:
+        """Return the counts of an instance. Beyond MAX_PENDING they are dropped."""
+        name, counts = key[0], VersionCounts(version)
+        if self._instance_count >= MAX_PENDING * (1 + self._is_released(name)):
+            self._dropped_of_instances += calls
+            return counts
+        if (pending := self._instances.get(name)) is None:
+            pending = self._instances[name] = _Pending(self._round_s, {})
+        pending.has_several_versions |= self._versions[name].has_several_versions
+        pending.counts[key, version] = counts
+        self._instance_count += 1
+        return counts
+
+    def _is_released(self, name: str) -> bool:
+        release = self._catalog.policies.release(name)
+        return release is not None and release.phase is ReleasePhase.RUNNING
+
+    async def run(self) -> None:
+        """Report until cancelled."""
+        while True:
+            left_s = self._round_s + ROUND_S - self._clock.now_s()
+            if left_s > RELEASE_ROUND_S:
+                await self._sleep(RELEASE_ROUND_S)
+                await self.report_releases()
+            else:
+                await self._sleep(max(0.0, left_s))
+                await self.report()
+
+    async def report(self) -> None:
+        """Write the counts of this round."""
+        await self._add_successes()
+        self._round_s = self._releases_s = self._clock.now_s()
+        if not self._catalog.rules.version_traffic:
+            self._versions, self._instances, self._instance_count = {}, {}, 0
+            self._with_keys.clear()
+            return
+        spreader = Spreader(self._lane, self._sleep, RESTS_S)
+        if await self._send():
+            versions = self._taken(self._versions, self._take_versions, VERSIONS_BYTES)
+            rows = self._taken(self._instances, self._take_instances, INSTANCES_BYTES)
+            for commands in (versions, rows):
+                async for _ in commands:
+                    if not await self._send():
+                        return
+                    await spreader.rest(COMMAND_STEPS)
+            await self._send()
+
+    async def report_releases(self) -> None:
+        """Write the counts of the versions of the services with a running release."""
+        await self._add_successes()
+        self._releases_s = self._clock.now_s()
+        releases = self._catalog.policies.history.releases
+        names = filter(self._is_released, releases.keys() & self._versions.keys())
+        waiting = sorted((self._versions[name].since_s, name) for name in names)
+        if await self._send():
+            async for _, name in self._lane.paced(waiting):
+                if name in self._versions:
+                    self._keep(self._take_versions(name))
+                if self._batch.size_bytes >= COMMAND_BYTES:
+                    break
+            await self._send()
+
+    async def _taken(
+        self,
+        waiting: dict[ServiceName, _Pending[K]],
+        take: Callable[[ServiceName], Iterator[_Item]],
+        left_bytes: int,
+    ) -> AsyncIterator[None]:
+        """Move counts into the open command, and yield whenever that is full."""
+        ranked: list[tuple[float, ServiceName]] = []
+        async for part in self._lane.slices(list(waiting.items())):
+            ranked += [(self._rank_s(name, pending), name) for name, pending in part]
+        async for _, name in self._lane.paced(sorted(ranked, key=itemgetter(0))):
+            if name not in waiting:  # The memory budget has evicted it.
+                continue
+            if left_bytes <= 0:
+                waiting[name].is_late = True
+                continue
+            async for item in self._lane.paced(take(name)):
+                left_bytes -= self._keep([item])
+            if self._batch.size_bytes >= COMMAND_BYTES:
+                yield
+
+    def _rank_s(self, name: str, pending: _Pending[K]) -> float:
+        if self._is_released(name):
+            return pending.since_s - RELEASE_LEAD_S
+        return pending.since_s - SEVERAL_LEAD_S * pending.has_several_versions
+
+    def _keep(self, items: Iterable[_Item]) -> int:
+        at_ms = self._clock.wall_ms()
+        return sum(self._batch.add(item, calls, at_ms) for item, calls in items)
+
+    async def _send(self) -> bool:
+        """Propose the open command. False: it is kept, as there is no leader."""
+        batch = self._batch
+        if not self._context.proposals.has_leader():
+            return False
+        if not batch.size_bytes:
+            return True
+        command = NoteVersions(
+            versions=tuple(batch.versions),
+            instances=tuple(batch.instances),
+            at_ms=batch.at_ms,
+        )
+        try:
+            await self._context.propose(command)
+        except NotReplicated:
+            return False
+        except RegistryError:  # The log may have taken it, and no call may count twice.
+            self._dropped_of_versions += batch.version_calls
+            self._dropped_of_instances += batch.instance_calls
+        self._batch = _Batch()
+        return True
+
+    def _take_versions(self, name: ServiceName) -> Iterator[_Item]:
+        """Keep the canary, and the versions with the most calls."""
+        pending = self._versions.pop(name)
+        self._with_keys.discard(name)
+        kept = list(pending.counts.values())
+        all_calls = pending.calls()
+        if self._is_too_old(pending):
+            kept = []
+        elif len(kept) > MAX_VERSIONS:
+            catalog = self._catalog
+            policies = catalog.policies
+            canary = canary_of(policies.in_force(name), policies.release(name))
+            kept = nlargest(
+                MAX_VERSIONS, kept, lambda v: (v.version == canary, v.calls)
+            )
+        calls = sum([one.calls for one in kept])
+        self._dropped_of_versions += all_calls - calls
+        for one in kept:  # Whole numbers take a fraction of the bytes.
+            one.latencies = in_whole_calls(one.latencies)
+            one.squares = round(one.squares)
+        tries = pending.first_tries
+        first = tuple([tries[one.version] for one in kept]) if tries else ()
+        has_room = len(first) <= MAX_WITH_KEY_LATENCIES
+        for group in (group for one in first for group in one.by_key.values()):
+            group.latencies = in_whole_calls(group.latencies) if has_room else {}
+        called = tuple([one for one in kept if one.calls or one.given_up])
+        if called or (first and self._catalog.rules.rounds_without_calls):
+            span_ms, late_ms = self._times_ms(pending)
+            step_ms = pending.step_ms
+            yield ServiceCounts(name, span_ms, step_ms, called, late_ms, first), calls
+
+    def _take_instances(self, name: ServiceName) -> Iterator[_Item]:
+        """Keep the instances with the most errors, and then with the most calls."""
+        pending = self._instances.pop(name)
+        self._instance_count -= len(pending.counts)
+        kept = list(pending.counts.items())
+        limit = 0 if self._is_too_old(pending) else MAX_INSTANCES
+        if len(kept) > limit:
+            kept.sort(
+                key=lambda one: (one[1].errors + one[1].given_up, one[1].calls),
+                reverse=True,
+            )
+            self._dropped_of_instances += sum([one.calls for _, one in kept[limit:]])
+        by_version = defaultdict(list)
+        for ((_, host, port), version), counts in kept[:limit]:
+            by_version[version].append((host_port(host, port), counts))
+        span_ms, late_ms = self._times_ms(pending)
+        for version, rows in by_version.items():
+            for first in range(0, len(rows), ROWS_AT_ONCE):
+                part = rows[first : first + ROWS_AT_ONCE]
+                item = InstanceCounts(name, span_ms, packed(version, part), late_ms)
+                yield item, sum([counts.calls for _, counts in part])
+
+    def _is_too_old(self, pending: _Pending[K]) -> bool:
+        return self._clock.now_s() - pending.since_s > MAX_WAIT_S
+
+    def _times_ms(self, pending: _Pending[K]) -> tuple[int, int]:
+        """Return the fields ``span_ms`` and ``late_ms``."""
+        span_ms = max(1, int((self._clock.now_s() - pending.since_s) * 1000))
+        return span_ms, max(0, span_ms - int(ROUND_S * 1000)) * pending.is_late

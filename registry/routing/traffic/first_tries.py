@@ -1,0 +1,62 @@
+"""The first tries of calls, by which versions are compared. Pure.
+
+Retries are left out: a request that fails everywhere would count against the version
+that gets its retry. Keys and instances are hashed into a few groups. That bounds the
+counts, and still shows if a few of them have most of the bad calls.
+"""
+
+from collections.abc import Sequence
+from typing import NamedTuple
+from zlib import crc32
+
+from registry.routing.traffic.latencies import add_sample
+from registry.selection.results import GROUPS
+from registry.state.catalog.commands import Key, TryCounts, VersionTries
+
+# For so long a new version, or a new instance, is not blamed for being slow.
+WARM_UP_MS = 30_000
+# A prime. CRC is linear, so its low bits would keep the same pairs together.
+_MIX = 65_521
+
+
+class Tries(NamedTuple):
+    """Some first tries at one instance. No call is in two of the three bad kinds."""
+
+    calls: int
+    errors: int = 0
+    given_up: int = 0
+    client_errors: int = 0
+    key_hash: int | None = None
+    # The latencies of some of these calls. They are needed only with a key.
+    sample_ms: Sequence[float] = ()
+    # False if the report does not tell 4xx answers from successes.
+    has_status: bool = True
+
+
+def group_of(key: Key, step_ms: int) -> int:
+    """Return the group of an instance. Each step of a release has other groups."""
+    return crc32(f"{step_ms} {key[1]} {key[2]}".encode()) % _MIX % GROUPS
+
+
+def add_kinds(total: TryCounts, more: Tries | TryCounts) -> None:
+    """Add calls to a sum, without their latencies."""
+    total.calls += more.calls
+    total.errors += more.errors
+    total.given_up += more.given_up
+    total.client_errors += more.client_errors
+
+
+def add_tries(own: VersionTries, tries: Tries, instance_group: int | None) -> None:
+    """Add first tries to those of their version."""
+    add_kinds(own.total, tries)
+    if not tries.has_status:
+        own.without_status += tries.calls - tries.errors - tries.given_up
+    if instance_group is not None:
+        add_kinds(own.by_instance.setdefault(instance_group, TryCounts()), tries)
+
+
+def add_key(own: VersionTries, tries: Tries, key_hash: int) -> None:
+    """Add first tries to the group of their key."""
+    group = own.by_key.setdefault(key_hash % GROUPS, TryCounts())
+    add_kinds(group, tries)
+    add_sample(group.latencies, tries.calls, tries.sample_ms)

@@ -1,0 +1,222 @@
+"""The calls of each version and instance in the last minute, from all replicas.
+
+Few of them are ever asked for, so they are kept encoded. Counts that were written late
+are moved forward by that time: the next ones may be as late, and until those arrive the
+rate must not fall.
+"""
+
+from collections import defaultdict
+from collections.abc import Iterable
+from typing import NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from registry.limits.budgets.memory_budget import Worth
+from registry.replication.context import ReplicaContext
+from registry.routing.traffic.instance_rows import (
+    InstanceRows,
+    addresses_in,
+    latencies_in,
+    unpacked,
+)
+from registry.routing.traffic.latencies import add_latencies
+from registry.routing.traffic.meter import (
+    WINDOW_MS,
+    Counted,
+    recent_ms,
+    traffic_of,
+    weights_of,
+)
+from registry.state.catalog.commands import (
+    CallCounts,
+    InstanceCounts,
+    NoteVersions,
+    ServiceCounts,
+)
+from registry.state.catalog.machine import Listener
+from registry.wire.traffic import InstanceTraffic
+
+_NO_KEY = ("", "", "")
+_TIME_BYTES = 8
+# A round takes about so much memory beside its bytes.
+_ROUND_BYTES = 150
+
+_encode = msgspec.msgpack.Encoder().encode
+_versions_in = msgspec.msgpack.Decoder(ServiceCounts).decode
+_instances_in = msgspec.msgpack.Decoder(InstanceCounts).decode
+
+
+class CalledInstances(NamedTuple):
+    """Some instances with calls, and the number of the others."""
+
+    shown: list[InstanceTraffic]
+    left_out: int
+
+
+class _Rounds:
+    """By service: the time of each round, followed by its encoded counts."""
+
+    def __init__(self) -> None:
+        self.entries: dict[str, list[bytes]] = {}
+        self.memory_bytes = 0
+
+    def add(self, at_ms: int, items: Iterable[ServiceCounts | InstanceCounts]) -> None:
+        entries = self.entries
+        for item in items:
+            entry = (at_ms + item.late_ms).to_bytes(_TIME_BYTES) + _encode(item)
+            entries.setdefault(item.service, []).append(entry)
+            self.memory_bytes += _ROUND_BYTES + len(entry)
+
+    def since(self, name: str, since_ms: int) -> list[tuple[int, bytes]]:
+        first = since_ms.to_bytes(_TIME_BYTES)
+        return [
+            (int.from_bytes(entry[:_TIME_BYTES]), entry[_TIME_BYTES:])
+            for entry in self.entries.get(name, ())
+            if entry >= first
+        ]
+
+    def forget(self, names: list[str], before_ms: int) -> None:
+        first = before_ms.to_bytes(_TIME_BYTES)
+        for name in names:
+            self.keep(name, [e for e in self.entries.get(name, ()) if e >= first])
+
+    def keep(self, name: str, kept: list[bytes]) -> None:
+        self.memory_bytes += _memory_of(kept) - _memory_of(self.entries.get(name, []))
+        if kept:
+            self.entries[name] = kept
+        else:
+            self.entries.pop(name, None)
+
+
+def _memory_of(rounds: list[bytes]) -> int:
+    return _ROUND_BYTES * len(rounds) + sum(map(len, rounds))
+
+
+class LastMinute(Listener):
+    """The recent rounds. The budget of each replica's round bounds its size."""
+
+    # If evicted, a running service would seem to have had no calls.
+    evictable_up_to = Worth.DOWN
+
+    def __init__(self, context: ReplicaContext) -> None:
+        self._clock = context.clock
+        self._pacer = context.pacer
+        self._versions, self._instances = _Rounds(), _Rounds()
+
+    def restored(self) -> None:
+        """Counts may have been skipped, so the rates begin again."""
+        self._versions, self._instances = _Rounds(), _Rounds()
+
+    def versions_counted(self, command: NoteVersions) -> None:
+        if command.at_ms in recent_ms(self._clock.wall_ms()):
+            plain = [
+                replace(one, first_tries=()) if one.first_tries else one
+                for one in command.versions
+            ]
+            self._versions.add(command.at_ms, plain)
+            self._instances.add(command.at_ms, command.instances)
+
+    @property
+    def memory_bytes(self) -> int:
+        return self._versions.memory_bytes + self._instances.memory_bytes
+
+    def names(self) -> list[str]:
+        return list(self._versions.entries | self._instances.entries)
+
+    def forget(self, name: str) -> None:
+        self._versions.keep(name, [])
+        self._instances.keep(name, [])
+
+    async def forget_old(self) -> None:
+        """Free the rounds that no longer count."""
+        for rounds in (self._versions, self._instances):
+            async for names in self._pacer.lane("callers").slices(list(rounds.entries)):
+                rounds.forget(names, self._since_ms())
+
+    def _since_ms(self) -> int:
+        return recent_ms(self._clock.wall_ms()).start
+
+    def has_calls(self, service: str) -> bool:
+        """True if calls to a version of this service were reported lately."""
+        return bool(self._versions.since(service, self._since_ms()))
+
+    def of_versions(self, service: str) -> dict[str, list[Counted]]:
+        """Return the rounds of each version."""
+        found = defaultdict(list)
+        for at_ms, encoded in self._versions.since(service, self._since_ms()):
+            item = _versions_in(encoded)
+            for one in item.versions:
+                calls = one.calls + one.given_up
+                counts = CallCounts(_NO_KEY, item.span_ms, calls, one.errors)
+                counts.latencies, counts.given_up = one.latencies, one.given_up
+                found[one.version].append(Counted(at_ms, counts))
+        return dict(found)
+
+    async def of_instances(self, service: str, limit: int) -> CalledInstances:
+        """Return the instances with most failed or given-up calls, then by address."""
+        if not limit:
+            return CalledInstances([], await self._count_instances(service))
+        lane, now_ms = self._pacer.lane("traffic"), self._clock.wall_ms()
+        # The key of each table is the version. ``errors`` is then by address.
+        parts: dict[str, list[InstanceRows]] = defaultdict(list)
+        rounds: dict[str, list[Counted]] = defaultdict(list)
+        errors: dict[str, dict[str, int]] = defaultdict(dict)
+        kept = self._instances.since(service, self._since_ms())
+        async for at_ms, encoded in lane.paced(kept):
+            item = _instances_in(encoded)
+            rows = unpacked(item.rows)
+            parts[rows.version].append(rows)
+            rounds[rows.version].append(
+                Counted(at_ms, CallCounts(_NO_KEY, item.span_ms))
+            )
+            failed = errors[rows.version]
+            columns = zip(rows.addresses, rows.errors, rows.given_up, strict=True)
+            for address, count, given_up in columns:
+                failed[address] = failed.get(address, 0) + count + given_up
+        ranked = [(-n, a, v) for v, failed in errors.items() for a, n in failed.items()]
+        sums = {(a, v): _Sum(_NO_KEY) for _, a, v in sorted(ranked)[:limit]}
+        # The window is that of the version, as an instance may be called seldom.
+        weighted = (
+            each
+            for version, found in rounds.items()
+            for each in zip(parts[version], weights_of(found, now_ms), strict=True)
+        )
+        async for rows, weight in lane.paced(weighted):
+            _add_rows(sums, rows, weight)
+        shown = [_shown(*key, own) async for key, own in lane.paced(sums.items())]
+        return CalledInstances(shown, len(ranked) - len(shown))
+
+    async def _count_instances(self, service: str) -> int:
+        by_version: dict[str, set[str]] = defaultdict(set)
+        kept = self._instances.since(service, self._since_ms())
+        async for _, encoded in self._pacer.lane("traffic").paced(kept):
+            found = addresses_in(_instances_in(encoded).rows)
+            by_version[found.version].update(found.addresses)
+        return sum(map(len, by_version.values()))
+
+
+class _Sum(CallCounts, gc=False):
+    per_second: float = 0.0
+
+
+def _add_rows(
+    sums: dict[tuple[str, str], _Sum], rows: InstanceRows, weight: float
+) -> None:
+    columns = rows.addresses, rows.calls, rows.errors, rows.given_up, rows.latencies
+    for address, calls, errors, given_up, latencies in zip(*columns, strict=True):
+        if (own := sums.get((address, rows.version))) is not None:
+            own.calls += calls + given_up
+            own.errors += errors
+            own.given_up += given_up
+            own.per_second += (calls + given_up) * weight
+            add_latencies(own.latencies, latencies_in(latencies))
+
+
+def _shown(address: str, version: str, own: _Sum) -> InstanceTraffic:
+    # Its first calls may all be newer than the window.
+    rate = own.per_second or 1000 * own.calls / WINDOW_MS
+    traffic = traffic_of(rate, own)
+    return InstanceTraffic(
+        address, version, own.calls, own.errors, traffic, own.given_up
+    )

@@ -1,0 +1,418 @@
+"""Rate, errors and latency of the calls that clients report, for the whole cluster.
+
+Each replica writes its counts into the log once a round, and keeps those of all
+replicas for a minute. Nothing is stored, and counts that miss the log are lost. So are
+those of a replica whose wall clock is more than a minute off.
+"""
+
+import asyncio
+from collections import deque
+from collections.abc import Iterable, Sequence
+from contextlib import suppress
+from typing import NamedTuple
+
+from registry.discovery.reach import is_replaced
+from registry.errors import RegistryError
+from registry.limits.budgets.memory_budget import Worth
+from registry.replication.context import ReplicaContext
+from registry.replication.proposals import encode
+from registry.routing.callers.naming import Client, Naming
+from registry.routing.callers.reporter import MAX_BYTES, ROUND_S
+from registry.routing.callers.spreading import COMMAND_STEPS, Sleep, Spreader
+from registry.routing.traffic.failing_calls import FailingCalls
+from registry.routing.traffic.latencies import (
+    add_latencies,
+    add_sample,
+    bucket_of,
+    percentile_ms,
+    short,
+)
+from registry.routing.traffic.onsets import Onsets
+from registry.state.catalog.commands import CallCounts, DependencyKey, NoteTraffic
+from registry.state.catalog.limits import MAX_DEPENDENCIES
+from registry.state.catalog.machine import Listener
+from registry.state.catalog.outages.outage_kinds import ServiceState
+from registry.wire.traffic import Traffic
+
+WINDOW_MS = 60_000
+# The counts of all replicas have arrived after this time.
+COMPLETE_MS = int(ROUND_S * 1000) + 1_000
+# The total time of a round's pauses. It must fit into the extra second above.
+RESTS_S = 0.5
+# The most commands that a replica writes in a round, and the most that it remembers.
+MAX_COMMANDS, MAX_KEPT = 4, 250
+# A service, and the counts of one caller in one round, take about so much memory.
+SERVICE_BYTES, COUNTED_BYTES = 350, 800
+# A call that takes this long can make its caller's caller give up.
+SLOW_MS = 1_000
+_SLOW_BUCKET = bucket_of(SLOW_MS)
+# A dependency works if so many of its calls did, and at most this share failed.
+MIN_WORKING_CALLS, WORKING_SHARE = 10, 0.05
+
+
+class Calls(NamedTuple):
+    """How many calls were reported in about the last minute, and how many failed."""
+
+    total: int = 0
+    errors: int = 0
+    # Hung calls are not among the errors, but timeouts are.
+    hung: int = 0
+    timeouts: int = 0
+
+    @property
+    def bad(self) -> int:
+        """The calls that failed or hung."""
+        return self.errors + self.hung
+
+    @property
+    def mostly_hang(self) -> bool:
+        """True if most bad calls got no response in time."""
+        return 2 * (self.hung + self.timeouts) > self.bad
+
+
+class BadCalls(NamedTuple):
+    """The calls of a dependency since the onset of its trouble, for up to a minute."""
+
+    # 0 if the onset is older than what this replica has heard.
+    since_ms: int
+    total: int
+    bad: float
+    # The bad calls were only slow; or most of them got no response in time; or 5xx.
+    are_slow: bool = False
+    hang: bool = False
+    are_answered: bool = False
+    # Most bad calls took long, in whatever way they ended.
+    wait: bool = True
+
+    @property
+    def share(self) -> float:
+        """The share of the bad calls."""
+        return min(1.0, self.bad / self.total)
+
+
+class Counted(NamedTuple):
+    """The calls of one round of one replica, and the time at which it ended."""
+
+    at_ms: int
+    counts: CallCounts
+
+
+class TrafficMeter(Listener):
+    """Counts the calls of each caller, and sums up the counts of all replicas."""
+
+    # Alerts need the calls of failing services.
+    evictable_up_to = Worth.RUNNING
+
+    def __init__(self, context: ReplicaContext, sleep: Sleep = asyncio.sleep) -> None:
+        self._context = context
+        self._sleep = sleep
+        self._clock = context.clock
+        self._lane = context.pacer.lane("callers")
+        self._pending: dict[tuple[str, Client], CallCounts] = {}
+        self._since_s = self._clock.now_s()
+        # The counts that did not fit into the last round, oldest first.
+        self._unsent: dict[DependencyKey, CallCounts] = {}
+        # The time of each command, and the lists in ``_heard`` to which it has added.
+        self._kept: deque[tuple[int, list[list[Counted]]]] = deque()
+        self._kept_counts = 0
+        self._heard: dict[str, dict[DependencyKey, list[Counted]]] = {}
+        # The errors and hung calls in ``_heard``, by service. No entry is 0.
+        self._errors: dict[str, int] = {}
+        self.failing = FailingCalls()
+        self._failed, self._slow = Onsets(), Onsets()
+        # Rounds up to this time may have been missed.
+        self._missed_ms = 0
+        context.listen(self)
+
+    def add(
+        self,
+        service: str,
+        client: Client,
+        *,
+        calls: int,
+        errors: int,
+        latencies_ms: Sequence[float] = (),
+        server_errors: int = 0,
+        given_up: int = 0,
+        hung: int = 0,
+        timeouts: int = 0,
+    ) -> None:
+        """Count calls that have just ended. ``latencies_ms`` is a sample of them."""
+        if (counts := self._pending.get((service, client))) is None:
+            if not calls or len(self._pending) >= MAX_DEPENDENCIES:
+                return
+            counts = self._pending[service, client] = CallCounts((service, "", ""))
+        counts.calls += calls
+        counts.errors += errors
+        counts.server_errors += server_errors
+        counts.given_up += given_up
+        counts.hung += hung
+        counts.timeouts += timeouts
+        add_sample(counts.latencies, calls - given_up or calls, latencies_ms)
+
+    async def run(self) -> None:
+        """Report until cancelled."""
+        while True:
+            await self._sleep(ROUND_S)
+            await self.report()
+
+    async def report(self) -> None:
+        """Write the counts of this round."""
+        context, now_s = self._context, self._clock.now_s()
+        pending, self._pending = self._pending, {}
+        span_ms, self._since_s = max(1, int((now_s - self._since_s) * 1000)), now_s
+        if not context.catalog.rules.outages or not context.proposals.has_leader():
+            return
+        naming = Naming(context.catalog)
+        spreader = Spreader(self._lane, self._sleep, RESTS_S)
+        async for part in spreader.steps(list(pending)):
+            for service, client in part:
+                counts = pending.pop((service, client))  # Freeing them takes time, too.
+                if context.catalog.state_of(service) is ServiceState.UNKNOWN:
+                    continue
+                key = naming.key(service, client, is_direct=True)
+                if key in self._unsent or len(self._unsent) < MAX_DEPENDENCIES:
+                    _add_to(self._unsent.setdefault(key, CallCounts(key)), counts)
+        for counts in self._unsent.values():
+            counts.span_ms += span_ms
+        with suppress(RegistryError):
+            for _ in range(MAX_COMMANDS):
+                if items := self._take_unsent():
+                    at_ms = self._clock.wall_ms()
+                    await context.propose(NoteTraffic(items=items, at_ms=at_ms))
+                if self._unsent:
+                    await spreader.rest(COMMAND_STEPS)
+
+    def _take_unsent(self) -> tuple[CallCounts, ...]:
+        items, size_bytes = [], 0
+        for counts in self._unsent.values():
+            if size_bytes > MAX_BYTES:
+                break
+            items.append(counts)
+            size_bytes += len(encode(counts))
+        return tuple([self._unsent.pop(counts.key) for counts in items])
+
+    def restored(self) -> None:
+        """Counts may have been skipped, so the rates begin again."""
+        self._kept.clear()
+        self._kept_counts = 0
+        self._heard.clear()
+        self._errors.clear()
+        if self._context.catalog.callers.entries:
+            self._missed_ms = self._clock.wall_ms()
+
+    def counted(self, command: NoteTraffic) -> None:
+        recent = recent_ms(self._clock.wall_ms())
+        if command.at_ms not in recent:
+            if command.at_ms < recent.start:
+                self._missed_ms = max(self._missed_ms, command.at_ms)
+            return
+        added = []
+        for counts in command.items:
+            callers = self._heard.setdefault(counts.key[0], {})
+            added.append(rounds := callers.setdefault(counts.key, []))
+            rounds.append(Counted(command.at_ms, counts))
+            if bad := counts.errors + counts.hung:
+                self._add_errors(counts.key[0], bad)
+            if bad or counts.key in self._failed.levels:
+                self._failed.add(command.at_ms, counts, bad)
+            if (slow := _slow_in(counts)) or counts.key in self._slow.levels:
+                self._slow.add(command.at_ms, counts, slow)
+        self._kept.append((command.at_ms, added))
+        self._kept_counts += len(added)
+        while len(self._kept) > MAX_KEPT or self._kept[0][0] not in recent:
+            for rounds in filter(None, self._kept.popleft()[1]):
+                self._drop_oldest(rounds)
+        self._follow_streaks(command)
+
+    def _follow_streaks(self, command: NoteTraffic) -> None:
+        failing, catalog = self.failing, self._context.catalog
+        failing.expire(command.at_ms)
+        for counts in command.items:
+            name = counts.key[0]
+            if not (counts.errors or counts.hung) and name not in failing.streaks:
+                continue
+            if catalog.counts(name)[1] and not is_replaced(catalog, name):
+                failing.add(command.at_ms, counts, self._heard[name].values())
+            else:  # These errors must not count against the service once it is back.
+                failing.streaks.pop(name, None)
+
+    def _drop_oldest(self, rounds: list[Counted]) -> None:
+        counts = rounds.pop(0).counts
+        service = counts.key[0]
+        self._kept_counts -= 1
+        if bad := counts.errors + counts.hung:
+            self._add_errors(service, -bad)
+        if not rounds:
+            del self._heard[service][counts.key]
+            if not self._heard[service]:
+                del self._heard[service]
+
+    @property
+    def memory_bytes(self) -> int:
+        return SERVICE_BYTES * len(self._heard) + COUNTED_BYTES * self._kept_counts
+
+    def names(self) -> list[str]:
+        return list(self._heard)
+
+    def forget(self, name: str) -> None:
+        self._errors.pop(name, None)
+        for rounds in self._heard.pop(name, {}).values():
+            self._kept_counts -= len(rounds)
+            rounds.clear()
+
+    def has_errors(self, service: str) -> bool:
+        """True if a call of this service may have failed lately."""
+        return service in self._errors
+
+    def _add_errors(self, service: str, errors: int) -> None:
+        if total := self._errors.pop(service, 0) + errors:
+            self._errors[service] = total
+
+    def with_errors(self) -> list[str]:
+        """Return the services of which a call may have failed lately; a copy."""
+        return list(self._errors)
+
+    def failed(
+        self, service: str, keys: Iterable[DependencyKey] | None = None
+    ) -> Calls:
+        """Count the calls of a service, or of some callers; 0 if no call has failed."""
+        if service not in self._errors:
+            return Calls()
+        found = [one.counts for one in self._found(service, keys)]
+        return Calls(
+            sum([c.calls for c in found]),
+            sum([c.errors for c in found]),
+            sum([c.hung for c in found]),
+            sum([c.timeouts for c in found]),
+        )
+
+    def callers_of(self, service: str) -> list[DependencyKey]:
+        """Return the dependencies on a service that have reported calls lately."""
+        recent = recent_ms(self._clock.wall_ms())
+        callers = self._heard.get(service, {}).items()
+        return [key for key, rounds in callers if rounds[-1].at_ms in recent]
+
+    def failed_calls(self, key: DependencyKey) -> BadCalls | None:
+        """Return the calls of a dependency that fail or hang; None if none do."""
+        since_ms, c = self._since_onset(self._failed, key)
+        if not (bad := c.errors + c.hung):
+            return None
+        hang = 2 * (c.hung + c.timeouts) > bad
+        wait = hang or 2 * _slow_in(c) > bad
+        are_answered = 2 * c.server_errors > bad
+        return BadCalls(since_ms, c.calls, bad, False, hang, are_answered, wait)
+
+    def slow_calls(self, key: DependencyKey) -> BadCalls | None:
+        """Return the slow calls of a dependency; None if it has none."""
+        since_ms, counts = self._since_onset(self._slow, key)
+        slow = _slow_in(counts)
+        return BadCalls(since_ms, counts.calls, slow, are_slow=True) if slow else None
+
+    def works(self, key: DependencyKey, since_ms: int) -> bool:
+        """True if a dependency's calls have worked after an onset's first round."""
+        c = self._sum(key, since_ms + COMPLETE_MS)
+        bad = c.errors + c.given_up + _slow_in(c)
+        return c.calls >= MIN_WORKING_CALLS and bad <= WORKING_SHARE * c.calls
+
+    def _since_onset(
+        self, onsets: Onsets, key: DependencyKey
+    ) -> tuple[int, CallCounts]:
+        if (level := onsets.levels.get(key)) is None:
+            return 0, CallCounts(key)
+        is_known = level.since_ms > self._missed_ms + COMPLETE_MS
+        # The first round also has the good calls from before the onset.
+        later = self._sum(key, level.since_ms + COMPLETE_MS)
+        counts = later if later.calls else self._sum(key, level.since_ms)
+        return level.since_ms * is_known, counts
+
+    def _sum(self, key: DependencyKey, since_ms: int) -> CallCounts:
+        """Add up a dependency's recent rounds after a time; of latencies, the slow."""
+        total, slow = CallCounts(key), 0.0
+        for at_ms, counts in self._found(key[0], [key]):
+            if at_ms > since_ms:
+                _add_counts(total, counts)
+                slow += _slow_in(counts)
+        total.latencies[_SLOW_BUCKET] = slow
+        return total
+
+    def _found(
+        self, service: str, keys: Iterable[DependencyKey] | None
+    ) -> list[Counted]:
+        callers, recent = self._heard.get(service, {}), recent_ms(self._clock.wall_ms())
+        return [
+            one
+            for key in (callers if keys is None else keys)
+            for one in callers.get(key, ())
+            if one.at_ms in recent
+        ]
+
+    def of(
+        self, service: str, keys: Iterable[DependencyKey] | None = None
+    ) -> Traffic | None:
+        """Return the traffic of a service, or of some of its callers; None: unknown."""
+        return summed(self._found(service, keys), self._clock.wall_ms())
+
+
+def _slow_in(counts: CallCounts) -> float:
+    if max(counts.latencies, default=0) < _SLOW_BUCKET:
+        return 0.0
+    return sum([n for bucket, n in counts.latencies.items() if bucket >= _SLOW_BUCKET])
+
+
+def recent_ms(now_ms: int) -> range:
+    """Return the times at which a round may have ended if it is to count."""
+    return range(now_ms - COMPLETE_MS - WINDOW_MS + 1, now_ms + WINDOW_MS)
+
+
+def summed(found: list[Counted], now_ms: int) -> Traffic | None:
+    """Return the traffic of these rounds; None if there are none."""
+    if not found:
+        return None
+    total = CallCounts(("", "", ""))
+    for one in found:
+        _add_to(total, one.counts)
+    return traffic_of(per_second(found, now_ms), total)
+
+
+def traffic_of(rate: float, total: CallCounts) -> Traffic:
+    """Return these figures rounded, with the percentiles of the latencies."""
+    p50, p95, p99 = (percentile_ms(total.latencies, p) for p in (0.5, 0.95, 0.99))
+    errors, given_up = total.errors / total.calls, total.given_up / total.calls
+    return Traffic(short(rate), short(errors), p50, p95, p99, short(given_up))
+
+
+def _add_to(total: CallCounts, counts: CallCounts) -> None:
+    _add_counts(total, counts)
+    add_latencies(total.latencies, counts.latencies)
+
+
+def _add_counts(total: CallCounts, counts: CallCounts) -> None:
+    total.calls += counts.calls
+    total.errors += counts.errors
+    total.server_errors += counts.server_errors
+    total.given_up += counts.given_up
+    total.hung += counts.hung
+    total.timeouts += counts.timeouts
+
+
+def per_second(found: list[Counted], now_ms: int, window_ms: int = WINDOW_MS) -> float:
+    """Return the rate in the last window for which all rounds have arrived."""
+    weights = weights_of(found, now_ms, window_ms)
+    return sum([one.counts.calls * w for one, w in zip(found, weights, strict=True)])
+
+
+def weights_of(
+    found: list[Counted], now_ms: int, window_ms: int = WINDOW_MS
+) -> list[float]:
+    """Return what one call of each round adds to ``per_second``.
+
+    The rounds of replicas overlap, so each counts by its part of the window.
+    """
+    end_ms = max(now_ms - COMPLETE_MS, min(at_ms for at_ms, _ in found))
+    begin_ms = max(end_ms - window_ms, min(at_ms - c.span_ms for at_ms, c in found))
+    weights = []
+    for at_ms, counts in found:
+        inside_ms = min(at_ms, end_ms) - max(at_ms - counts.span_ms, begin_ms)
+        weights.append(1000 * max(0, inside_ms) / counts.span_ms / (end_ms - begin_ms))
+    return weights

@@ -1,0 +1,14 @@
+"""A key gets the same instance on every replica. O(log n), without state. Pure."""
+
+from typing import ClassVar
+
+from registry.selection.balancing.policy import BalancingPolicy, Load, Pool
+
+
+class ConsistentHash(BalancingPolicy):
+    """Picks the owner of the key on the pool's ring (``ring``)."""
+
+    needs_key: ClassVar[bool] = True
+
+    def pick(self, pool: Pool, *, key: str, load: Load) -> int:
+        return pool.places[pool.ring.owner(key)]

@@ -1,0 +1,96 @@
+"""Picks the instance with the fewest calls in flight for its weight. Pure."""
+
+from heapq import heapify, heappop, heappush, heapreplace
+
+from registry.selection.balancing.policy import BalancingPolicy, Load, Pool, Random
+
+# Entries for each candidate that may be in the heap before stale ones are removed.
+SLACK = 4
+
+# Load / weight, number of its last pick, rank.
+Entry = tuple[float, int, int]
+
+
+class LeastConnections(BalancingPolicy):
+    """Exact, in amortised O(log n). Among equals, the one picked longest ago is next.
+
+    The policy does not hear when a load goes up, as the call begins after the pick. So
+    the load in an entry is the true one or too low, and the top entry is checked before
+    it is picked. ``released`` says when a load goes down.
+
+    Invariant: ``_entries`` has the valid entry of each rank. The heap has all of them,
+    and stale ones, in all at most ``SLACK`` for each rank.
+    """
+
+    def __init__(self, random: Random) -> None:
+        super().__init__(random)
+        self._pool: Pool | None = None
+        self._picks = 0
+        self._entries: list[Entry] = []
+        self._heap: list[Entry] = []
+        self._lowered: set[int] = set()
+
+    def pick(self, pool: Pool, *, key: str, load: Load) -> int:
+        if pool is not self._pool:
+            self._adopt(pool, load)
+        elif self._lowered:
+            self._look_again(pool, load)
+        heap, ids, weights = self._heap, pool.ids, pool.weights
+        while True:
+            entry = heap[0]
+            least, turn, rank = entry
+            if entry is not self._entries[rank]:
+                heappop(heap)
+                continue
+            true = load(ids[rank]) / weights[rank]
+            if true <= least:
+                break
+            self._entries[rank] = entry = (true, turn, rank)
+            heapreplace(heap, entry)
+        self._picks += 1
+        self._entries[rank] = entry = (true, self._picks, rank)
+        heapreplace(heap, entry)
+        return pool.places[rank]
+
+    def released(self, id: str) -> None:
+        rank = None if self._pool is None else self._pool.ranks.get(id)
+        if rank is not None:
+            self._lowered.add(rank)
+
+    def _look_again(self, pool: Pool, load: Load) -> None:
+        for rank in sorted(self._lowered):
+            self._entries[rank] = entry = self._entry(pool, load, rank)
+            heappush(self._heap, entry)
+        self._lowered.clear()
+        if len(self._heap) > SLACK * len(self._entries):
+            self._clean()
+
+    def _entry(self, pool: Pool, load: Load, rank: int) -> Entry:
+        turn = self._entries[rank][1]
+        return load(pool.ids[rank]) / pool.weights[rank], turn, rank
+
+    def _clean(self) -> None:
+        self._heap = list(self._entries)
+        heapify(self._heap)
+
+    def _adopt(self, pool: Pool, load: Load) -> None:
+        """Change to another pool. New candidates queue behind those that wait."""
+        count = len(pool.places)
+        if self._pool is None:
+            first = self._any_rank(pool)
+            turns = [(rank - first) % count - count for rank in range(count)]
+        else:
+            picked = {
+                id: entry[1]
+                for id, entry in zip(self._pool.ids, self._entries, strict=True)
+            }
+            turns = [picked.get(id, self._picks) for id in pool.ids]
+        self._entries = [
+            (load(id) / weight, turn, rank)
+            for rank, (id, weight, turn) in enumerate(
+                zip(pool.ids, pool.weights, turns, strict=True)
+            )
+        ]
+        self._lowered.clear()
+        self._clean()
+        self._pool = pool

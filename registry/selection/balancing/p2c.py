@@ -1,0 +1,40 @@
+"""Picks the less loaded of two random instances. O(log n), without state. Pure.
+
+Mitzenmacher, "The power of two choices in randomized load balancing", 2001: the load is
+nearly as even as with the least loaded of all. And replicas that know only their own
+calls do not all choose the same instance.
+"""
+
+from bisect import bisect_right
+
+from registry.selection.balancing.policy import BalancingPolicy, Load, Pool
+
+
+class PowerOfTwoChoices(BalancingPolicy):
+    """Draws two by weight, and picks the one with the smaller (load + 1) / weight.
+
+    If neither has a call in flight, as is always so without leases, it picks the one
+    that was drawn first. So the picks follow the weights; the rule alone would never
+    pick the lighter one.
+    """
+
+    def pick(self, pool: Pool, *, key: str, load: Load) -> int:
+        count, sums = len(pool.places), pool.sums
+        if count == 1:
+            return pool.places[0]
+        total, last = sums[-1], count - 1
+        first = min(bisect_right(sums, self._random() * total), last)
+        # The second is drawn from the others.
+        before = sums[first - 1] if first else 0.0
+        weights = pool.weights
+        drawn = self._random() * (total - weights[first])
+        if drawn >= before:
+            drawn += weights[first]
+        second = min(bisect_right(sums, drawn), last)
+        if second == first:  # A rounding error, with very different weights.
+            second = first + 1 if first < last else first - 1
+        one, other = load(pool.ids[first]), load(pool.ids[second])
+        if not one and not other:
+            return pool.places[first]
+        is_less = (other + 1) * weights[first] < (one + 1) * weights[second]
+        return pool.places[second if is_less else first]

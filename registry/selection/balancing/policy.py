@@ -1,0 +1,126 @@
+"""What all balancing policies share: candidates, pools and the base class. Pure.
+
+A policy object picks from the pools of one service, or one subset of it, as they
+change. Unrelated pools need objects of their own, as each change costs O(n log n) and
+the order of turns carries over. An object is used by one thread.
+
+All policies keep these rules (`tests/unit/registry/selection/balancing/contract.py`
+tests them):
+
+- A candidate without a positive, finite weight is never picked, unless all are like
+  that. Then all count the same.
+- A pick takes O(1) or O(log n), except for the first one from a pool.
+- After a change of the pool, each candidate keeps its turn, by its id. So none is
+  picked twice in a round, and a new one is not flooded with calls.
+- Memory is bounded by the pool.
+- The same pools, loads, keys and random numbers give the same picks.
+"""
+
+import math
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass
+from functools import cached_property
+from itertools import accumulate
+from typing import ClassVar
+
+from registry.selection.balancing.ring import Ring
+
+# The number of calls in flight to the candidate with this id.
+Load = Callable[[str], int]
+# Uniform in [0, 1).
+Random = Callable[[], float]
+
+
+@dataclass(frozen=True, slots=True)
+class Candidate:
+    """An instance that may be picked."""
+
+    # Unique in its pool: ``host:port``.
+    id: str
+    # Relative to the others, and already reduced by slow start.
+    weight: float
+
+
+class Pool:
+    """The candidates at one time. Immutable: a changed set is another object.
+
+    Derived data is computed at its first use, and all policies share it. A place is an
+    index into ``candidates``; a rank counts only the candidates that can be picked.
+    """
+
+    def __init__(self, candidates: Iterable[Candidate]) -> None:
+        """Raises ValueError if it would be empty, or have the same id twice."""
+        self.candidates = tuple(candidates)
+        if not self.candidates:
+            raise ValueError("a pool is never empty")
+        if len({one.id for one in self.candidates}) != len(self.candidates):
+            raise ValueError("the ids of a pool's candidates are not unique")
+
+    @cached_property
+    def places(self) -> tuple[int, ...]:
+        """The place of each rank."""
+        weighty = tuple(
+            place
+            for place, one in enumerate(self.candidates)
+            if 0.0 < one.weight < math.inf
+        )
+        return weighty or tuple(range(len(self.candidates)))
+
+    @cached_property
+    def ids(self) -> tuple[str, ...]:
+        """The id of each rank."""
+        return tuple([self.candidates[place].id for place in self.places])
+
+    @cached_property
+    def weights(self) -> tuple[float, ...]:
+        """The weight of each rank, > 0."""
+        weights = tuple([self.candidates[place].weight for place in self.places])
+        if 0.0 < weights[0] < math.inf:
+            return weights
+        return (1.0,) * len(weights)  # None has a valid weight.
+
+    @cached_property
+    def ranks(self) -> dict[str, int]:
+        """The rank of each id."""
+        return {id: rank for rank, id in enumerate(self.ids)}
+
+    @cached_property
+    def sums(self) -> tuple[float, ...]:
+        """The sum of the weights up to each rank, which is included."""
+        return tuple(accumulate(self.weights))
+
+    @cached_property
+    def ring(self) -> Ring:
+        """The ring for consistent hashing."""
+        return Ring(self.ids, self.weights)
+
+
+class BalancingPolicy(ABC):
+    """Owned by one thread."""
+
+    # Whether each pick must have a key.
+    needs_key: ClassVar[bool] = False
+
+    def __init__(self, random: Random) -> None:
+        """``random`` is the only source of chance."""
+        self._random = random
+
+    @abstractmethod
+    def pick(self, pool: Pool, *, key: str, load: Load) -> int:
+        """Return the place of the candidate for the next call.
+
+        ``load`` must not change during this method.
+        """
+
+    def released(self, id: str) -> None:  # noqa: B027  # Most policies need not know.
+        """Take note that a call to a candidate has ended."""
+
+    def measured(  # noqa: B027  # Most policies need not know.
+        self, id: str, took_s: float, now_s: float, *, is_good: bool | None
+    ) -> None:
+        """Take the result of a call. ``is_good`` is None if the caller gave up."""
+
+    def _any_rank(self, pool: Pool) -> int:
+        """Return a random rank to start with, so that replicas start differently."""
+        return int(self._random() * len(pool.places))

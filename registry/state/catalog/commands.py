@@ -1,0 +1,1013 @@
+"""The commands that change the catalog, as they stand in the log.
+
+Each command is a msgpack map with its ``type`` and the ``schema`` that it needs. An
+older version would not see a new field, so a command that uses one must need a newer
+schema: see ``SchemaOf`` and ``needing``. The exception is a field that the handler
+ignores until its schema is agreed. Wall times are for people. They only decide
+how many instances count as lost; see ``setbacks``.
+"""
+
+from collections.abc import Callable, Collection, Sequence
+from enum import StrEnum
+from functools import reduce
+from operator import or_
+from typing import Any, get_args
+
+import msgspec
+
+from registry.model import (
+    BreakerState,
+    CheckFinding,
+    InstanceDescription,
+    ServiceId,
+    ServiceName,
+    Status,
+)
+from registry.state.catalog.policies.policy import Policy, Route, newer_fields
+from registry.state.catalog.policies.policy_history import Release
+from registry.state.catalog.rules import BRINGS, SchemaOf
+from registry.state.catalog.tokens.entries import StoredToken
+from registry.support.names.remote_names import is_remote
+
+# The newest schema that this version writes and understands.
+SCHEMA = max(BRINGS)
+
+# A value of ``Register.expected`` since schema 9: the command succeeds only if neither
+# a registration nor a tombstone has the id.
+UNUSED_ID = -2
+# An alias for speed: looking up an enum member is slow.
+_HEALTHY = Status.HEALTHY
+
+# An address of a service: name, host, port.
+Key = tuple[ServiceName, str, int]
+# Some registrations are marked ``is_separate``: each is an instance of its own, even if
+# other registrations have the same address. This is the key of such an instance:
+# service name, host, port and registration id.
+SeparateKey = tuple[ServiceName, str, int, ServiceId]
+# The key of any instance. Ordinary registrations at one address share one instance,
+# whose key is that address (``Key``). For both kinds, ``key[:3]`` is the address.
+InstanceKey = Key | SeparateKey
+# A sync's fencing token. The first number is the sync's term, which changes when
+# another process takes over the sync. The second numbers the requests of that process.
+Fence = tuple[int, int]
+# Identifies one caller of one service: the called service, how the caller is identified
+# (such as "token" or "address"), and the caller's name; see ``callers``.
+DependencyKey = tuple[str, str, str]
+
+
+class Command(msgspec.Struct, frozen=True, gc=False, tag_field="type", kw_only=True):
+    """The base of all commands except ``Register``, which has its own ``schema``."""
+
+    schema: int = 1
+
+
+class Register(
+    InstanceDescription,
+    frozen=True,
+    gc=False,
+    kw_only=True,
+    omit_defaults=True,
+    tag_field="type",
+    tag="register",
+):
+    """Create or replace the registration ``service_id``.
+
+    The proposer chooses the id, because applying the log must be deterministic. If the
+    id is already registered, that registration is replaced and gets a new generation.
+    The command is refused if the id belongs to another service.
+    """
+
+    schema: int = 1
+    service_id: ServiceId
+    at_ms: int
+    ttl_seconds: float
+    # Stored since schema 2: the status with which the registration starts, also when a
+    # heartbeat brings it back after it has expired.
+    initial_status: Status = Status.HEALTHY
+    # Schema 2: if True, the command ends the registrations of other services at this
+    # host and port, up to ``limits.cleared`` of them. Since schema 9, a heartbeat can
+    # revive a registration that ended this way.
+    exclusive: bool = False
+    # Schema 7, for compare-and-set: the generation (log position of the Register) of
+    # the registration that this command must replace. 0 means that the id must be free,
+    # and -1 accepts any generation. A proposer sets it when it has read the
+    # registration and changes only a part of it.
+    expected: int = -1
+    # Schema 10, for a sync's copy: the fencing token, by which the catalog refuses late
+    # commands and those of a process that no longer holds the sync.
+    fence: Fence = (0, 0)
+    # The other services that the client's token may register, as names or as prefixes
+    # with `*`. None means all services. The list has only those services whose names
+    # could clash with this registration's (see ``name_claims``). Ignored before schema
+    # 12.
+    rights: tuple[str, ...] | None = None
+    # True if the command changes only a part of an existing registration. If that
+    # registration is blocked from a name, it then stays blocked, even if this command's
+    # token has more permissions. Blocks exist since schema 12.
+    keeps_bars: bool = False
+    # Each limit that all clients share has a small reserve on top, for clients that use
+    # little of the limit. If True, this command may use that reserve. Ignored before
+    # schema 14.
+    uses_reserve: bool = False
+
+
+class Deregister(Command, frozen=True, gc=False, tag="deregister", kw_only=True):
+    """End one registration."""
+
+    service_id: ServiceId
+    at_ms: int
+    # Schema 5: the registration must still belong to this service, for which the
+    # permission was checked. Empty means any service.
+    name: ServiceName = ServiceName("")
+    # Ignored before schema 11: how the program crashed. Empty for an orderly shutdown.
+    crashed: str = ""
+
+
+class Renew(Command, frozen=True, gc=False, tag="renew", kw_only=True):
+    """Proof of life for several registrations at once; each has its own outcome."""
+
+    service_ids: tuple[ServiceId, ...]
+    at_ms: int
+    # Schema 2: the proof of life is a passing check. Such a renewal does not revive an
+    # expired registration; the check's SetStatus does that.
+    by_check: bool = False
+
+
+class SetStatus(Command, frozen=True, gc=False, tag="set_status", kw_only=True):
+    """Change the status of a registration's instance, or only its cause."""
+
+    service_id: ServiceId
+    generation: int
+    status: Status
+    cause: str
+    at_ms: int
+    # Schema 2: the status comes from the leader's health monitor, which checks only the
+    # instance's newest registration. ``healthy`` is then a proof of life, and revives
+    # an expired lease.
+    by_check: bool = False
+    # Schema 2: the service itself reports the status. Its cause replaces the cause from
+    # a check, even if the status stays the same.
+    by_service: bool = False
+    # Schema 7, only with ``by_check``: the probe results of the registration's named
+    # checks.
+    findings: tuple[CheckFinding, ...] = ()
+    # Ignored before schema 9. With ``by_check``: the id of each failing check, and the
+    # start of its response body. These replace the stored bodies.
+    bodies: tuple[tuple[str, str], ...] = ()
+
+
+class ReportCheck(Command, frozen=True, gc=False, tag="report_check", kw_only=True):
+    """The service reports the result of a named check. That is a proof of life, too."""
+
+    schema: int = SchemaOf.named_checks
+    service_id: ServiceId
+    # The registration must still belong to this service, for which the permission was
+    # checked. Empty means any service.
+    name: ServiceName = ServiceName("")
+    finding: CheckFinding
+    at_ms: int
+
+
+class CheckExpiry(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """A result of a named check that the leader has found to be overdue."""
+
+    service_id: ServiceId
+    check_id: str
+    # The log position of the overdue result. The expiry is refused if the stored result
+    # has another position. Registering again gives each result a new position, so this
+    # also detects a replaced registration.
+    position: int
+
+
+class ExpireChecks(Command, frozen=True, gc=False, tag="expire_checks", kw_only=True):
+    """Apply the timeouts of named checks.
+
+    A report that is too old becomes a failure, and a check that has failed for too long
+    ends its registration. An item is refused if its check has a newer result.
+    """
+
+    schema: int = SchemaOf.named_checks
+    items: tuple[CheckExpiry, ...]
+    at_ms: int
+
+
+class SetMaintenance(
+    Command, frozen=True, gc=False, tag="set_maintenance", kw_only=True
+):
+    """Begin or end the maintenance of one registration.
+
+    A maintenance works like a drain, but it ends when the registration ends.
+    """
+
+    schema: int = SchemaOf.named_checks
+    service_id: ServiceId
+    # The service that the registration must belong to, as in ``ReportCheck``.
+    name: ServiceName = ServiceName("")
+    is_on: bool
+    reason: str = ""
+    at_ms: int
+
+
+class Expiry(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """One lease that ran out, as the leader saw it."""
+
+    service_id: ServiceId
+    generation: int
+    # The log position at which the lease last changed, as far as the leader knew when
+    # it found the lease expired. If the lease has changed since, as by a heartbeat, the
+    # expiry is refused.
+    renewed_at: int
+    # How many seconds passed without a heartbeat or a passing check. The stored cause
+    # quotes this number.
+    after_s: float = 0.0
+
+
+class Expire(Command, frozen=True, gc=False, tag="expire", kw_only=True):
+    """Expire the leases that the leader saw run out, unless they were renewed since."""
+
+    schema: int = SchemaOf.own_checks
+    items: tuple[Expiry, ...]
+    at_ms: int
+
+
+class Suspicion(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """A check of an instance's newest registration that fails on the leader."""
+
+    service_id: ServiceId
+    generation: int
+    # None asks about all checks of the instance together. Version 0.2.0 supports only
+    # that form.
+    check_id: str | None = None
+
+
+class Suspect(Command, frozen=True, gc=False, tag="suspect", kw_only=True):
+    """The leader asks the other replicas to probe checks that fail on the leader.
+
+    The command does not change the catalog.
+    """
+
+    schema: int = SchemaOf.own_checks
+    items: tuple[Suspicion, ...]
+    # The replica that asks.
+    replica: str
+    at_ms: int
+
+
+class ProbeOpinion(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """The result of one replica's probe of a suspected instance."""
+
+    service_id: ServiceId
+    generation: int
+    passed: bool
+    cause: str
+    # The probed check; None means all checks together, as in ``Suspicion``.
+    check_id: str | None = None
+
+
+class Opinion(Command, frozen=True, gc=False, tag="opinion", kw_only=True):
+    """A replica's answer to a Suspect. Changes nothing."""
+
+    schema: int = SchemaOf.own_checks
+    items: tuple[ProbeOpinion, ...]
+    # The replica that answers.
+    replica: str
+    # The log position of the Suspect command that this command answers.
+    suspect: int
+    at_ms: int
+    # How many suspected checks this replica can probe at once. This field was added
+    # without a new schema. That is safe, because an older leader ignores the field and
+    # asks only for as many probes as every version can run.
+    max_open: int | msgspec.UnsetType = msgspec.UNSET
+
+
+class Drain(Command, frozen=True, gc=False, tag="drain", kw_only=True):
+    """Stop listing instances, but keep them registered. Each key gets an outcome."""
+
+    schema: int = SchemaOf.own_checks
+    keys: tuple[Key, ...]
+    reason: str
+    at_ms: int
+    # The drain's time limit. With 0, the drain lasts until it is undrained.
+    limit_seconds: float = 0.0
+    # If True, the command may use the reserve above the limit on drains. That reserve
+    # is for clients that have few drains.
+    uses_reserve: bool = False
+
+
+class Undrain(Command, frozen=True, gc=False, tag="undrain", kw_only=True):
+    """End the drains of these addresses. Each key gets its own outcome."""
+
+    schema: int = SchemaOf.own_checks
+    keys: tuple[Key, ...]
+    cause: str
+    at_ms: int
+    # If a drain's time limit has run out: the log position of that Drain command, so
+    # that a newer drain is not ended. 0 ends any drain.
+    drained_at: int = 0
+    # Undrain also ends the maintenance of all instances at the address. If this id is
+    # set, it ends only the maintenance of the instance with this registration. Ignored
+    # before schema 9, when an address has only one instance.
+    service_id: ServiceId = ServiceId("")
+
+
+class Forget(Command, frozen=True, gc=False, tag="forget", kw_only=True):
+    """Remove a limited number of records that are older than position ``before``.
+
+    This covers ended registrations, and drains whose address has no instance. Since
+    schema 11 it also covers the records of callers and outages.
+    """
+
+    schema: int = SchemaOf.own_checks
+    before: int
+    at_ms: int
+
+
+class Past(StrEnum):
+    """The kinds of historical records. ``Trim`` stores these values in the log."""
+
+    GONE = "gone"
+    ENDED = "ended"
+    HISTORY = "history"
+    CLAIMS = "claims"
+    VACATED = "vacated"
+    OUTAGES = "outages"
+    SETBACKS = "setbacks"
+    CALLERS = "callers"
+    POLICIES = "policies"
+
+
+class Trim(Command, frozen=True, gc=False, tag="trim", kw_only=True):
+    """Remove some of the oldest records of one kind, as memory is short."""
+
+    schema: int = SchemaOf.trimming
+    records: Past
+    # The number of records that stay in any case. This makes a repeated command
+    # harmless.
+    keep: int
+    at_ms: int
+
+
+class Counts(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """The outcomes of one reporter's calls to an instance since its last report."""
+
+    ok: int = 0
+    # Failed calls, including timeouts, but not failures to connect.
+    errors: int = 0
+    connect_errors: int = 0
+    # The calls among ``ok`` that were slower than the policy's ``slow_ms``.
+    slow: int = 0
+    # Picks that were not reported in time. They say nothing about the instance.
+    expired: int = 0
+    # Failures of any kind since the last success.
+    trailing: int = 0
+    # Failures to connect since the last call that connected.
+    trailing_connect: int = 0
+
+
+class Heard(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """One reporter's counts for one instance."""
+
+    key: Key
+    # The version (epoch) that the instance's breaker had when the calls were picked:
+    # the log position of its last transition, or 0 if it had none.
+    epoch: int
+    reporter: str
+    counts: Counts
+
+
+class PickReport(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """The outcome of a call, forwarded to the replica that made the pick."""
+
+    pick: str
+    outcome: str
+    latency_ms: float = 0.0
+    status: int = 0
+
+
+class Outcomes(Command, frozen=True, gc=False, tag="outcomes", kw_only=True):
+    """The call outcomes that one replica saw. Input for breakers; changes nothing."""
+
+    schema: int = SchemaOf.breakers_and_policies
+    replica: str
+    items: tuple[Heard, ...] = ()
+    picks: tuple[PickReport, ...] = ()
+    at_ms: int
+
+
+class SetBreaker(Command, frozen=True, gc=False, tag="set_breaker", kw_only=True):
+    """A transition of an instance's breaker.
+
+    ``generation`` is the log position of the instance's newest registration, and
+    ``epoch`` that of the breaker's last transition (0 if none). The command is refused
+    as stale if either has changed. Opening is refused if the policy's
+    ``max_ejection_pct`` or ``min_healthy`` would be broken.
+    """
+
+    schema: int = SchemaOf.breakers_and_policies
+    key: Key
+    generation: int
+    epoch: int
+    state: BreakerState
+    cause: str
+    ejections: int = 0
+    open_ms: int = 0
+    permits: tuple[tuple[str, int], ...] = ()
+    limit_ms: int = 0
+    at_ms: int
+
+
+class SetPolicy(Command, frozen=True, gc=False, tag="set_policy", kw_only=True):
+    """Give a service a policy, or take it away. The service need not exist."""
+
+    schema: int = SchemaOf.breakers_and_policies
+    name: ServiceName
+    # None: back to the defaults.
+    policy: Policy | None
+    # The position of the policy that this command must replace. 0 means that there must
+    # be no policy, and -1 accepts any.
+    expected: int = -1
+    at_ms: int
+    # The next four fields go into the policy's history. ``by`` is the author.
+    # ``is_automatic`` is True if the leader made the change by itself. ``release`` is
+    # the canary release that the change belongs to. For an undo, ``restores``
+    # identifies the earlier change that it restores. All are ignored before schema 12.
+    by: str = ""
+    is_automatic: bool = False
+    release: Release | None = None
+    restores: int | None = None
+    # If True, the command may use the reserve above the limit on policies. That reserve
+    # is for clients that have few policies.
+    uses_reserve: bool = False
+
+
+class NoteApplied(Command, frozen=True, gc=False, tag="note_applied", kw_only=True):
+    """Record the default route of a file that `registry apply` has accepted.
+
+    The routing of calls does not change.
+    """
+
+    schema: int = SchemaOf.applied_routes
+    name: ServiceName
+    # The file's default route, which takes all calls that no other route matches. None
+    # if the file has no such route.
+    route: Route | None
+    # The log position of the policy with which the file was compared; the command is
+    # refused if the policy has changed since. 0 means no policy, and -1 accepts any.
+    expected: int = -1
+    at_ms: int
+
+
+class Shipped(Command, frozen=True, gc=False, tag="shipped", kw_only=True):
+    """The leader has stored all events up to a position in a durable log.
+
+    The first one, with 0, begins log shipping: from then on the catalog keeps events.
+    """
+
+    schema: int = SchemaOf.shipped_events
+    upto: int
+    at_ms: int
+
+
+class Respell(Command, frozen=True, gc=False, tag="respell", kw_only=True):
+    """Move instances and drains to the canonical spelling of their hosts.
+
+    For example, ``[FD00::A]`` becomes ``fd00::a``. Instances of a service that then
+    have the same address are merged. Each key gets its own outcome.
+    """
+
+    schema: int = SchemaOf.addresses_by_value
+    keys: tuple[Key, ...]
+    at_ms: int
+
+
+class Separation(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """A registration from before schema 9 whose client identifies instances by id."""
+
+    service_id: ServiceId
+    generation: int
+    # The name and addresses of the machine on which the instance runs.
+    machine: tuple[str, ...] = ()
+
+
+class Separate(Command, frozen=True, gc=False, tag="separate", kw_only=True):
+    """Turn each registration into an instance of its own. Each item gets an outcome.
+
+    If several registrations share an instance, the newest must be the last item. Only
+    its checks have run, so only it inherits the instance's status.
+    """
+
+    schema: int = SchemaOf.separate_instances
+    items: tuple[Separation, ...]
+    at_ms: int
+
+
+# For ``ReportSync.expected``, since schema 12: replace any report of the same client.
+SAME_CLIENT = -1
+
+
+class Unrenewed(
+    msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
+):
+    """Services that a sync's token may no longer register, so their copies expire."""
+
+    services: tuple[ServiceName, ...]
+    # The log position, wall time and TTL of the last report that renewed the copies of
+    # these services.
+    position: int
+    at_ms: int
+    ttl_seconds: float
+
+
+class SyncReport(msgspec.Struct, frozen=True, gc=False, kw_only=True):
+    """The report of a sync's process about itself and its source."""
+
+    # The kind of source. An empty kind marks a placeholder: an administrator has
+    # removed ``client`` from this sync, and that client may not use the sync's name for
+    # a while.
+    kind: str
+    # The name of the process.
+    holder: str
+    # How long the copies outlive this report. With 0, they never expire.
+    ttl_seconds: float
+    # The name of the process's token.
+    client: str = ""
+    # Identifies the source, to tell different sources apart. Empty if unknown.
+    identity: str = ""
+    # Why the source cannot be read, and for how long that has been so.
+    source_error: str = ""
+    source_age_s: float = 0.0
+    # The first few problems, and the total number of problems.
+    problems: tuple[str, ...] = ()
+    problem_count: int = 0
+    is_stopping: bool = False
+    # Schema 12: the services that the sync's token may no longer register. The replica
+    # that receives the report sets this field, not the sync.
+    unrenewed: tuple[Unrenewed, ...] = ()
+    # Schema 12: ``source_error`` concerns only a part of the source, and the process
+    # still syncs the rest.
+    is_partial: bool = False
+    # Schema 12, also set by the replica: the services that the sync's token may
+    # register. Empty if unknown.
+    rights: tuple[str, ...] = ()
+    # Schema 12. The catalog sets this when the sync expires, if the sync had no copies
+    # left, or only drained ones.
+    ended_empty: bool = False
+    # With ``is_partial``: the part that cannot be read has no copies.
+    is_part_empty: bool = False
+    # With ``ended_empty``: the address and the machine of one of those copies, if any.
+    ended_drained: tuple[tuple[Key, tuple[str, ...]], ...] = ()
+    # The fields below are used only by links. ``failover`` lists the services that may
+    # fail over to the link's datacenter, as names or as prefixes with `*`. If several
+    # links qualify, the one with the lowest ``order`` is preferred.
+    failover: tuple[str, ...] = ()
+    order: int = 0
+    # The name that the source has for its own datacenter; empty: not known.
+    source_name: str = ""
+
+
+class ReportSync(Command, frozen=True, gc=False, tag="report_sync", kw_only=True):
+    """Store a sync's report. A report from another process begins a new term."""
+
+    schema: int = SchemaOf.syncs
+    name: str
+    report: SyncReport
+    # The position of the report that this command must replace; 0 if there is none.
+    expected: int
+    at_ms: int
+    # If True, the command may use the reserve above the limit on syncs. That reserve is
+    # for clients that have few syncs.
+    uses_reserve: bool = False
+
+
+class EndCopies(Command, frozen=True, gc=False, tag="end_copies", kw_only=True):
+    """End copies that the source of their sync no longer has."""
+
+    schema: int = SchemaOf.syncs
+    name: str
+    fence: Fence
+    service_ids: tuple[ServiceId, ...]
+    at_ms: int
+    # Ignored before schema 11: how their programs crashed. Empty for an orderly
+    # shutdown.
+    crashed: str = ""
+
+
+class EndSync(Command, frozen=True, gc=False, tag="end_sync", kw_only=True):
+    """End a sync and some of its copies; the proposer repeats it for the others."""
+
+    schema: int = SchemaOf.syncs
+    name: str
+    # The position of the sync's last report. A newer report voids the command.
+    expected: int
+    # False if the sync's lease ran out. Its record then stays, to show the expiry.
+    removes_record: bool
+    at_ms: int
+    # Schema 12: if True, the sync itself does not end. The command ends only copies of
+    # services that the sync's token may no longer register, and of those only the ones
+    # that were last renewed by the report at log position ``expected``.
+    only_unrenewed: bool = False
+
+
+class ReserveNames(Command, frozen=True, gc=False, tag="reserve_names", kw_only=True):
+    """Reserve service names for parts of a sync's source, such as namespaces.
+
+    A name that is already reserved keeps its owner.
+    """
+
+    schema: int = SchemaOf.sync_parts
+    name: str
+    fence: Fence
+    # Each service with its owner, such as a namespace.
+    owners: tuple[tuple[ServiceName, str], ...]
+    at_ms: int
+
+
+class ReleaseName(Command, frozen=True, gc=False, tag="release_name", kw_only=True):
+    """End a reservation of a sync, or give the name to another owner."""
+
+    schema: int = SchemaOf.sync_parts
+    name: str
+    # Empty: end all reservations of the sync.
+    service: ServiceName
+    to: str = ""
+    at_ms: int
+
+
+class Dependency(
+    msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
+):
+    """One caller of one service."""
+
+    key: DependencyKey
+    # One of the addresses from which the caller has made lookups; may be empty.
+    address: str
+    ways: tuple[str, ...]
+    seen_ms: int
+    # The replica that has marked this caller as continuously active ("steady"), or "".
+    # That replica confirms all its steady callers with one timestamp.
+    steady_at: str = ""
+    # True if no service had the requested name when this record was written.
+    is_unknown: bool = False
+    # The log position of this record. The catalog sets it, not the proposer.
+    position: int = 0
+
+
+class NoteCallers(Command, frozen=True, gc=False, tag="note_callers", kw_only=True):
+    """The lookups that one replica has answered; see ``callers``."""
+
+    schema: int = SchemaOf.outages
+    replica: str
+    # For compare-and-set: the log position of this replica's previous NoteCallers. It
+    # is 0 if the catalog stores no continuously active callers for this replica. The
+    # command is refused as stale if the value does not match.
+    expected: int
+    # One timestamp for all callers that this replica has marked as continuously active
+    # ("steady"): each of them has made a lookup at or after this time. 0 means unknown.
+    steady_ms: int
+    dependencies: tuple[Dependency, ...] = ()
+    # Dependencies to remove, to make room for new ones.
+    dropped: tuple[DependencyKey, ...] = ()
+    # The services for which callers kept getting no instance, each with the log index
+    # at the time of the lookup.
+    missed: tuple[tuple[ServiceName, int], ...] = ()
+    at_ms: int
+
+
+class Dismiss(Command, frozen=True, gc=False, tag="dismiss", kw_only=True):
+    """An operator acknowledges an outage or lost instances, so they are not shown."""
+
+    schema: int = SchemaOf.outages
+    name: ServiceName
+    # Identifies what the operator dismisses. For an outage, this is the log position at
+    # which the outage began. For a name that no service has, it is 0. Since schema 12,
+    # a service without an outage can be dismissed too. Then this is the position of the
+    # service's last failure, or 0 to end an election that has no leader.
+    expected: int
+    at_ms: int
+
+
+class NoteLooks(Command, frozen=True, gc=False, tag="note_looks", kw_only=True):
+    """Record occasional lookups that found no instance.
+
+    One such lookup does not make a service count as down, but several do.
+    """
+
+    schema: int = SchemaOf.service_states
+    # Each service with the log index at the time of the lookup.
+    looks: tuple[tuple[ServiceName, int], ...]
+    at_ms: int
+
+
+class Expect(Command, frozen=True, gc=False, tag="expect", kw_only=True):
+    """An operator says how many instances a service should list."""
+
+    schema: int = SchemaOf.service_states
+    name: ServiceName
+    # 0 allows the service to be empty. None removes the declaration.
+    instances: int | None
+    at_ms: int
+    # Schema 13: the declared number that this command must replace. None means that
+    # there must be no declaration.
+    was: int | msgspec.UnsetType | None = msgspec.UNSET
+    # If True, the command may use the reserve above the limit on expectations. That
+    # reserve is for clients that have few expectations.
+    uses_reserve: bool = False
+
+
+class Lapse(Command, frozen=True, gc=False, tag="lapse", kw_only=True):
+    """Expire the records whose retention period of ``term_seconds`` has run out.
+
+    Those are the records with that retention that were written before log position
+    ``before``. See ``expiring``.
+    """
+
+    schema: int = SchemaOf.service_states
+    term_seconds: int
+    before: int
+    at_ms: int
+
+
+class CallCounts(msgspec.Struct, gc=False, array_like=True):
+    """The reported calls of one dependency, within ``span_ms``."""
+
+    key: DependencyKey
+    span_ms: int = 0
+    calls: int = 0
+    errors: int = 0
+    # How many calls fell into each bucket of latency.
+    latencies: dict[int, float] = {}
+    # The errors that were 5xx responses. Version 0.4.0 neither writes nor reads this
+    # field.
+    server_errors: int = 0
+    # The next three counts are 0 before schema 14. Calls that the caller gave up on do
+    # not count as errors.
+    given_up: int = 0
+    # How many of the ``given_up`` calls seem to have hung, for example because they
+    # waited far longer than successful calls take; see ``selection.hung_calls``.
+    hung: int = 0
+    # The errors that were timeouts, and suggest that the service hangs.
+    timeouts: int = 0
+
+
+class NoteTraffic(Command, frozen=True, gc=False, tag="note_traffic", kw_only=True):
+    """Traffic metrics from one replica, for display. The catalog does not change."""
+
+    schema: int = SchemaOf.outages
+    items: tuple[CallCounts, ...]
+    at_ms: int
+
+
+class VersionCounts(msgspec.Struct, gc=False, array_like=True):
+    """The reported calls of one version."""
+
+    version: str
+    calls: int = 0
+    errors: int = 0
+    # A latency histogram, as in ``CallCounts``. A sampled latency has the weight of
+    # several calls. The log stores whole numbers, which take less space.
+    latencies: dict[int, int | float] = {}
+    # The sum of the squared weights of the latency samples. It is needed to calculate
+    # the effective sample size.
+    squares: int | float = 0
+    # Calls that the caller gave up on; they are not included in ``calls``. Always 0
+    # before schema 14.
+    given_up: int = 0
+
+
+class TryCounts(msgspec.Struct, gc=False, array_like=True):
+    """Counts of the first tries of calls; see ``routing.traffic.first_tries``."""
+
+    calls: int = 0
+    errors: int = 0
+    given_up: int = 0
+    client_errors: int = 0
+    # A latency histogram, as in ``VersionCounts``. The log stores it only in
+    # ``VersionTries.by_key``.
+    latencies: dict[int, int | float] = {}
+
+
+class VersionTries(msgspec.Struct, gc=False, array_like=True):
+    """The first tries of one version."""
+
+    version: str
+    total: TryCounts
+    # ``without_status`` counts the first tries that succeeded but were reported without
+    # a status code. ``cold`` counts those that went to an instance that was still
+    # warming up.
+    without_status: int = 0
+    cold: int = 0
+    # Routing keys and instances are each hashed into a few groups. These are the counts
+    # for each group.
+    by_key: dict[int, TryCounts] = {}
+    by_instance: dict[int, TryCounts] = {}
+
+
+class ServiceCounts(msgspec.Struct, gc=False, array_like=True):
+    """The reported calls of one service within ``span_ms``, by version."""
+
+    service: ServiceName
+    span_ms: int
+    # When the current step of the service's canary release began, as of the first of
+    # these calls. 0 if there was no release.
+    step_ms: int
+    versions: tuple[VersionCounts, ...]
+    # How long these counts have waited for room in the log.
+    late_ms: int = 0
+    # The counts of the calls' first tries, by version. Empty if there are no versions
+    # to compare. Version 0.4.0 neither writes nor reads this field.
+    first_tries: tuple[VersionTries, ...] = ()
+
+
+class InstanceCounts(msgspec.Struct, gc=False, array_like=True):
+    """The reported calls of one service within ``span_ms``, by instance.
+
+    Few of these counts are ever read, so ``rows`` stays encoded.
+    """
+
+    service: ServiceName
+    span_ms: int
+    # The encoded counts of each instance; ``registry.routing.traffic.instance_rows``
+    # has the format.
+    rows: bytes
+    late_ms: int = 0
+
+
+class NoteVersions(Command, frozen=True, gc=False, tag="note_versions", kw_only=True):
+    """Traffic metrics from one replica, by version. The catalog does not change."""
+
+    schema: int = SchemaOf.releases
+    versions: tuple[ServiceCounts, ...]
+    instances: tuple[InstanceCounts, ...]
+    at_ms: int
+
+
+class SetToken(Command, frozen=True, gc=False, tag="set_token", kw_only=True):
+    """Replace all stored tokens of a name. An empty ``tokens`` removes the name."""
+
+    schema: int = SchemaOf.tokens
+    name: str
+    # The position at which the name's tokens were last set; 0 if it has none.
+    expected: int
+    tokens: tuple[StoredToken, ...]
+    at_ms: int
+
+
+class NoteTokenUse(Command, frozen=True, gc=False, tag="note_token_use", kw_only=True):
+    """A replica has accepted these tokens, from the cluster or from its own file."""
+
+    schema: int = SchemaOf.tokens
+    ids: tuple[str, ...]
+    at_ms: int
+
+
+class MarkTokens(Command, frozen=True, gc=False, tag="mark_tokens", kw_only=True):
+    """Set or clear a flag of the token store, such as "restored from a backup".
+
+    ``tokens.store`` lists the flags.
+    """
+
+    schema: int = SchemaOf.tokens
+    mark: str
+    is_set: bool = True
+    at_ms: int
+
+
+AnyCommand = (
+    Register
+    | Deregister
+    | Renew
+    | SetStatus
+    | Expire
+    | Suspect
+    | Opinion
+    | Drain
+    | Undrain
+    | Forget
+    | Outcomes
+    | SetBreaker
+    | SetPolicy
+    | Shipped
+    | Respell
+    | ReportCheck
+    | ExpireChecks
+    | SetMaintenance
+    | Separate
+    | ReportSync
+    | EndCopies
+    | EndSync
+    | ReserveNames
+    | ReleaseName
+    | NoteCallers
+    | Dismiss
+    | NoteTraffic
+    | NoteLooks
+    | Expect
+    | Lapse
+    | NoteVersions
+    | SetToken
+    | NoteTokenUse
+    | MarkTokens
+    | NoteApplied
+    | Trim
+)
+
+
+class UnknownCommandError(Exception):
+    """The log holds a command that this version does not know.
+
+    The replica must stop. If it skipped the command, its state would differ from that
+    of the other replicas (I1).
+    """
+
+
+class _Header(msgspec.Struct, frozen=True, gc=False):
+    """What every command has, whatever its version."""
+
+    type: str
+    schema: int
+
+
+_header_decoder = msgspec.msgpack.Decoder(_Header)
+
+
+def decoder_of(types: Sequence[Any]) -> Callable[[bytes], Any]:
+    """Return a function that decodes commands of these types.
+
+    It raises UnknownCommandError, or ValidationError of msgspec.
+    """
+    decode_known = msgspec.msgpack.Decoder(reduce(or_, types)).decode
+    known = frozenset(each.__struct_config__.tag for each in types)
+
+    def decode(command: bytes) -> Any:
+        try:
+            decoded = decode_known(command)
+        except msgspec.ValidationError as error:
+            _demand_known(command, known, error)
+            raise
+        if decoded.schema > SCHEMA:
+            raise UnknownCommandError(
+                f"a command needs schema {decoded.schema}; this version knows {SCHEMA}"
+            )
+        return decoded
+
+    return decode
+
+
+decode: Callable[[bytes], AnyCommand] = decoder_of(get_args(AnyCommand))
+
+
+def _demand_known(
+    command: bytes, known: Collection[str], error: msgspec.ValidationError
+) -> None:
+    """Raise UnknownCommandError if an undecodable command is from a newer version.
+
+    Such a command stops this replica. A malformed command is only refused, by every
+    version that knows its schema. Stopping for it would let one bad proposal stop the
+    cluster for good.
+    """
+    try:
+        header = _header_decoder.decode(command)
+    except msgspec.DecodeError:
+        return
+    if header.schema > SCHEMA or header.type not in known:
+        raise UnknownCommandError(
+            f"a command {header.type!r} of schema {header.schema} is not known here"
+        ) from error
+
+
+def needing(command: Register | Command) -> int:
+    """Return the schema that a command needs, by the fields that it uses."""
+    if type(command) is Register:
+        if command.copy is not None:
+            return SchemaOf.links if command.datacenter else SchemaOf.syncs
+        if command.is_machine:
+            return SchemaOf.separate_instances
+        if command.check is not None and command.check.is_lenient:
+            return SchemaOf.lenient_checks
+        if command.checks or command.annotations or command.expected != -1:
+            return SchemaOf.named_checks
+        is_plain = command.initial_status is _HEALTHY and command.check is None
+        return 1 if is_plain and not command.exclusive else SchemaOf.own_checks
+    if type(command) is Renew:
+        return SchemaOf.own_checks if command.by_check else 1
+    if type(command) is SetStatus:
+        if command.findings:
+            return SchemaOf.named_checks
+        return SchemaOf.own_checks if command.by_check or command.by_service else 1
+    if type(command) is Deregister:
+        return SchemaOf.limited_deregister if command.name else 1
+    if type(command) is ReportSync:
+        report = command.report
+        if is_remote(command.name):
+            return SchemaOf.links
+        if report.unrenewed or report.rights or command.expected == SAME_CLIENT:
+            return SchemaOf.sync_rights
+        if command.report.is_partial:
+            return SchemaOf.sync_parts
+    elif type(command) is EndSync and command.only_unrenewed:
+        return SchemaOf.sync_rights
+    elif type(command) is Expect and command.was is not msgspec.UNSET:
+        return SchemaOf.guarded_expectations
+    elif type(command) is SetPolicy and command.policy and newer_fields(command.policy):
+        return SchemaOf.newer_policy_fields
+    return command.schema

@@ -1,0 +1,118 @@
+"""The addresses at which a service was lost, or has left during a drain. Pure.
+
+Another datacenter may use the same private address, but a call to it would arrive here.
+So no failover uses a vacated address. Tombstones cannot replace this store: they are
+keyed by id, and end after a day even if the outage goes on.
+
+1. The last instance that has ended at an address decides. A record stays while a new
+   instance is there, so registrations do no work for this store.
+2. The end of a drain frees its address, unless the instance was also lost.
+3. A record ends after a day, but gets another day while a failover depends on it.
+4. A full store drops its oldest record.
+"""
+
+from collections import OrderedDict
+from collections.abc import Callable, Iterator
+
+from registry.model import ServiceName
+from registry.state.catalog.commands import Key
+from registry.state.catalog.groups import Groups
+from registry.state.catalog.interning import intern
+from registry.state.catalog.rules import SchemaOf
+from registry.state.catalog.store import Section, Store, free
+
+Address = tuple[str, int]
+# A record has two fields: the log position at which it was added or last renewed (it
+# expires a day later), and whether the instance ended without deregistering.
+_Record = tuple[int, bool]
+_NONE = frozenset[Address]()
+
+
+class VacatedAddresses(Store):
+    """The addresses at which an instance was lost, or ended while drained.
+
+    Snapshots store only ``entries``, in log order. The indexes are rebuilt (I8).
+    """
+
+    def __init__(self, max_count: int) -> None:
+        self._max_count = max_count
+        self.entries: OrderedDict[Key, _Record] = OrderedDict()
+        # The keys that the current log entry has added to ``entries`` or removed from
+        # it.
+        self.changed: list[Key] = []
+        self._by_service: Groups[str, Address] = Groups()
+        # The services that have vacated each address.
+        self.services_at: Groups[Address, ServiceName] = Groups()
+        self._frozen: dict[str, frozenset[Address]] = {}
+
+    def of(self, name: str) -> frozenset[Address]:
+        """Return the addresses of a service: the same object until they change."""
+        if name in self._by_service and name not in self._frozen:
+            self._frozen[name] = frozenset(self._by_service[name])
+        return self._frozen.get(name, _NONE)
+
+    def add(self, key: Key, position: int, *, is_lost: bool) -> None:
+        """Add or renew a record."""
+        if key not in self.entries:
+            self._note_change(key)
+        self._load(key, (position, is_lost))
+        self.entries.move_to_end(key)
+        if len(self.entries) > self._max_count:
+            self.drop_oldest()
+
+    def drop_oldest(self) -> None:
+        """Remove the oldest record. The store must not be empty."""
+        self.drop(next(iter(self.entries)))
+
+    def drop(self, key: Key) -> None:
+        """Remove a record, if there is one."""
+        if self.entries.pop(key, None) is not None:
+            self._note_change(key)
+            self._by_service.remove(key[0], key[1:])
+            self.services_at.remove(key[1:], key[0])
+
+    def follow_undrain(self, key: Key) -> None:
+        """Free an address whose drain has ended, unless its instance was lost."""
+        _, is_lost = self.entries.get(key, (0, False))
+        if not is_lost:
+            self.drop(key)
+
+    def oldest(self) -> int:
+        """Return the position of the oldest record, or 0 if the store is empty."""
+        return next((position for position, _ in self.entries.values()), 0)
+
+    def forget_before(
+        self, before: int, count: int, position: int, is_needed: Callable[[Key], bool]
+    ) -> None:
+        """Remove up to ``count`` records from before the log position ``before``.
+
+        A record for which ``is_needed`` is true is renewed at ``position`` instead.
+        """
+        for _ in range(count):
+            if not 0 < self.oldest() < min(before, position):
+                return
+            key, (_, is_lost) = next(iter(self.entries.items()))
+            if is_needed(key):
+                self.add(key, position, is_lost=is_lost)
+            else:
+                self.drop(key)
+
+    def _note_change(self, key: Key) -> None:
+        self.changed.append(key)
+        self._frozen.pop(key[0], None)
+
+    def _load(self, key: Key, record: _Record) -> None:
+        if key not in self.entries:
+            name, address = ServiceName(intern(key[0])), key[1:]
+            key = key if name is key[0] else (name, *address)
+            self._by_service.add(name, address)
+            self.services_at.add(address, name)
+        self.entries[key] = record
+
+    def sections(self) -> Iterator[Section]:
+        item, items = tuple[Key, _Record], self.entries.items
+        yield Section("vacated", item, SchemaOf.vacated_addresses, items, self._load)
+
+    def discard(self, count: int) -> bool:
+        derived = self._by_service, self.services_at, self._frozen
+        return free(count, self.entries, *derived)

@@ -1,0 +1,34 @@
+"""What operators and services have taken off the lists on purpose. Pure."""
+
+from collections import OrderedDict
+from collections.abc import Iterator
+
+from registry.model import Drain, ServiceId
+from registry.state.catalog.commands import Key
+from registry.state.catalog.rules import SchemaOf
+from registry.state.catalog.store import Section, Store, free, of_map
+
+
+class Drains(Store):
+    """The drains by address, and the maintenance mode of single registrations."""
+
+    def __init__(self) -> None:
+        # Oldest first. A drain remains even while its address has no instance.
+        self.entries: OrderedDict[Key, Drain] = OrderedDict()
+        self.get = self.entries.get
+        # The registrations in maintenance mode. An entry ends with its registration.
+        self.maintenance: dict[ServiceId, Drain] = {}
+        self.concerns_while = self.entries
+
+    def concerns(self, key: Key, service_id: ServiceId, is_separate: bool) -> bool:
+        return key in self.entries
+
+    def all(self) -> list[tuple[Key, Drain]]:
+        """Return all drains, oldest first; a copy."""
+        return list(self.entries.items())
+
+    def sections(self) -> Iterator[Section]:
+        yield of_map("drains", tuple[Key, Drain], SchemaOf.own_checks, self.entries)
+
+    def discard(self, count: int) -> bool:
+        return free(count, self.entries, self.maintenance)

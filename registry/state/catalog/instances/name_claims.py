@@ -1,0 +1,502 @@
+"""Which service had a name first, where one name can reach several. Pure; schema 12.
+
+Our own API tells all services apart, but other protocols do not:
+
+    spellings   DNS, Consul, Eureka and xDS ignore letter case: `Shop` is `shop`
+    DNS names   `primary.db` is a service of that name, or the tag `primary` of `db`
+    ports       to xDS, `shop:80` is a service of that name, or `shop`
+
+1. A registration claims the spelling of its service, and a DNS name for each tag. A
+   name with a dot is also claimed in DNS, and one that ends like a port in xDS. An
+   instance of Eureka also claims the spellings of its application and VIP addresses.
+2. Claims of different services on one name are rivals. The earlier claim is senior.
+   Claims from before schema 12 are all equally old.
+3. A registration whose token may not register a senior rival is *blocked* from the
+   name. It does not get the claim, and readers of that name leave the registration out.
+   The block (a ``Bar``) is part of the registration, so it lasts until the client
+   registers again.
+4. A claim outlives its last registration until ``Forget``. Otherwise a restart, or a
+   tag that moves to another instance, would hand the name to the next service.
+5. The copies of another datacenter claim nothing. In a failover, they are blocked from
+   each name that only a rival has here, as their token is not known. These blocks are
+   derived, so they begin and end with the claims.
+"""
+
+import re
+from collections import Counter, OrderedDict
+from collections.abc import Iterable, Iterator, Sequence
+from functools import lru_cache
+from math import inf
+from typing import TypeVar
+
+import msgspec
+
+from registry.model import (
+    NO_SERVICE,
+    Bar,
+    InstanceDescription,
+    Registration,
+    ServiceName,
+)
+from registry.state.catalog.groups import Groups
+from registry.state.catalog.interning import intern
+from registry.state.catalog.limits import Limits
+from registry.state.catalog.rules import SchemaOf
+from registry.state.catalog.store import Section, Store, free
+from registry.support.names.prefix_patterns import matches, prefix_of
+from registry.support.names.remote_names import is_remote, plain_name
+
+K = TypeVar("K")
+# A claim records that a service uses a name that other services could also be found
+# under. It consists of the service's name, and either a tag in lower case (for the DNS
+# name TAG.SERVICE) or one of the markers SPELLING, WHOLE and WITH_PORT. SPELLING stands
+# for the service's name in any letter case.
+Claim = tuple[ServiceName, str]
+SPELLING = ""
+# WHOLE marks the claim on a service name with a dot, such as `primary.db`, as a DNS
+# name. WITH_PORT marks the claim on a service name such as `shop:80`, which xDS could
+# read as `shop`. The markers cannot collide with tags, which are lower case in a claim.
+WHOLE, WITH_PORT = "DNS", "PORT"
+PORT = re.compile(r":[0-9]{1,5}\Z")
+
+# The tags that could be part of a service's name. Only these can make a DNS name that
+# collides with another service.
+_PLAIN_TAG = re.compile(r"[A-Za-z0-9._:~-]{1,253}")
+# `_NAME._TAG`, as in RFC 2782.
+_SRV_NAME = re.compile(r"_(.+)\._([^.]+)")
+_ANY_TAG = ("tcp", "udp")
+_CACHED = 1_024
+# The key of the annotation that holds a Eureka client's registration, as JSON.
+EUREKA = "eureka"
+
+
+class _EurekaNames(msgspec.Struct):
+    """The names in the Eureka annotation. Commas separate several names."""
+
+    app: str = ""
+    vip_address: str = ""
+    secure_vip_address: str = ""
+
+
+_decode_eureka = msgspec.json.Decoder(_EurekaNames).decode
+
+
+class NameClaims(Store):
+    """Records which service first used each name that can refer to several services.
+
+    A service's use of such a name is a *claim*; see ``Claim``.
+
+    Methods take the command's log position. With 0, as before schema 12, a claim is
+    only counted: its age is not recorded, and it ends with its last registration.
+
+    Invariant: ``counts`` has each claim with its number of registrations. That number
+    is 0 exactly if the claim is in ``left``. ``since`` has only claims that are in
+    ``counts``. An election counts like a registration in ``counts``, but not in
+    ``barred``.
+    """
+
+    def __init__(self, limits: Limits) -> None:
+        self._limits = limits
+        self.counts: dict[str, dict[str, int]] = {}
+        # The log position at which each claim began. Only claims that came after
+        # another service's claim on the same name have an entry; all others count as
+        # the oldest.
+        self.since: dict[Claim, int] = {}
+        # The claims that no registration uses any more, each with the log position at
+        # which its last registration left, oldest first. Beyond the limits, the oldest
+        # claims end early.
+        self.left: OrderedDict[Claim, int] = OrderedDict()
+        # The tags of the unused claims in ``left``, by service and oldest first. Each
+        # service has a limit, so that a service that keeps changing its tags cannot
+        # evict the claims of others.
+        self._left_tags: dict[str, dict[str, None]] = {}
+        # For each claim in ``since``, counts the claims that would compete with it,
+        # whether they exist or not. A new claim looks here to learn that it is not the
+        # first, because ``_rivals`` does not find every competitor. For example, it
+        # finds `shop` from `shop:80`, but not `shop:80` from `shop`.
+        self._contested: Counter[tuple[str, str]] = Counter()
+        # The names in ``counts`` that have a capital letter, by their lower case.
+        self._capitalized: Groups[str, ServiceName] = Groups()
+        # For each service with blocked registrations, how many it has.
+        self.barred: Counter[str] = Counter()
+        # Copies from other datacenters can have further names: a Eureka name, or `shop`
+        # if their service is named `shop:80`. For each such name, this counts the
+        # copies that have it, by service.
+        self.of_copies: dict[str, Counter[ServiceName]] = {}
+        # The names, in lower case, for which the current log entry may have blocked or
+        # unblocked stand-ins.
+        self.changed: set[str] = set()
+
+    def is_registered(self, name: str, tag: str) -> bool:
+        """True if a present registration has this claim."""
+        return bool(self.counts.get(name, {}).get(tag))
+
+    def seniors_of(self, name: str, tag: str = SPELLING) -> list[ServiceName]:
+        """Return the other services that have claimed the same name, earliest first.
+
+        The list is empty if the service ``name`` already holds this claim itself.
+        """
+        if tag in self.counts.get(name, ()):
+            return []
+        rivals = self._rivals(ServiceName(name), tag)
+        return [claim[0] for claim in sorted(rivals, key=self._seniority)]
+
+    def is_free_for(self, name: str, tag: str) -> bool:
+        """True if a failed-over service's stand-ins may be served under a name.
+
+        That needs two things. No registration of another service uses the name now. And
+        if another service still has an unused claim on the name, the service ``name``
+        has a claim on it too.
+        """
+        rivals = self._rivals(ServiceName(name), tag)
+        is_used = any(self.is_registered(*rival) for rival in rivals)
+        return not (is_used or self.seniors_of(name, tag))
+
+    def spellings_of(self, name: str) -> list[ServiceName]:
+        """Return the registered services that have this name, ignoring letter case."""
+        claims = self._claims(name.lower(), SPELLING)
+        return [claim[0] for claim in claims if self.is_registered(*claim)]
+
+    def bars(self, new: Registration, rights: tuple[str, ...]) -> tuple[Bar, ...]:
+        """Return the names from which a new registration is blocked.
+
+        It is blocked from a name if another service had that name first, and ``rights``
+        (the token's permissions) do not allow registering that other service.
+        """
+        found = []
+        for name, tag in _wanted_by(new):
+            is_new = tag not in self.counts.get(name, ())
+            since = inf if is_new else self.since.get((name, tag), 0)
+            if not since:
+                continue
+            seniors = [
+                rival
+                for rival in self._rivals(name, tag)
+                if self.since.get(rival, 0) < since and not matches(rights, rival[0])
+            ]
+            if seniors:
+                found.append(Bar(name, tag, min(seniors, key=self._seniority)[0]))
+        return tuple(found)
+
+    def stand_in_bars(
+        self, name: ServiceName, copy: Registration | None = None
+    ) -> tuple[Bar, ...]:
+        """Return the names from which one stand-in, or all of them, are blocked.
+
+        DNS names with a dot have a stricter rule: ``is_free_for``.
+        """
+        words = _eureka_names(copy) if copy and copy.annotations else ""
+        return tuple(
+            Bar(*claim, seniors[0])
+            for claim in _wanted(name, (), words)
+            if claim[1] != WHOLE
+            and (seniors := self.seniors_of(*claim))
+            and name not in seniors
+        )
+
+    def would_compete(self, registration: Registration) -> bool:
+        """True if a registration would newly claim a name that another service has."""
+        return any(self.seniors_of(*claim) for claim in claims_of(registration))
+
+    def add(self, registration: Registration, position: int) -> None:
+        """Count the claims of a registration."""
+        if registration.bars:
+            self.barred[registration.name] += 1
+        if claims := claims_of(registration):
+            self.add_claims(claims, position)
+            return
+        for other in _other_names(registration):
+            services = self.of_copies.setdefault(other, Counter())
+            services[plain_name(registration.name)] += 1
+
+    def add_claims(self, claims: Iterable[Claim], position: int) -> None:
+        """Count claims, which need not be those of a registration."""
+        for name, tag in claims:
+            counts = self.counts.get(name) or self._open(name)
+            count = counts.get(tag)
+            if count is None:
+                is_contested = (name.lower(), tag) in self._contested
+                if position and (is_contested or self._rivals(name, tag)):
+                    self._note_later((name, tag), position)
+                if position and tag in (SPELLING, WITH_PORT):
+                    self.changed.add(name.lower())
+                count = 0
+            elif not count:
+                self._drop_left((name, tag))
+            counts[tag] = count + 1
+
+    def join(self, name: ServiceName, tags: tuple[str, ...]) -> bool:
+        """A fast path of ``add`` for a registration without annotations.
+
+        It works only if current registrations already hold every claim that the new one
+        needs, and no other service had those names earlier. Then the token's
+        permissions do not matter. Otherwise it returns False and changes nothing.
+        """
+        counts, wanted = self.counts.get(name), _wanted(name, tags, "")
+        if counts is None:
+            return False
+        for claim in wanted:
+            if not counts.get(claim[1]) or (self.since and claim in self.since):
+                return False
+        for _, tag in wanted:
+            counts[tag] += 1
+        return True
+
+    def remove(self, registration: Registration, position: int) -> None:
+        """Take back the claims of a registration that was added."""
+        if registration.bars:
+            _count_down(self.barred, registration.name)
+        if claims := claims_of(registration):
+            self.remove_claims(claims, position)
+            return
+        for other in _other_names(registration):
+            _count_down(self.of_copies[other], plain_name(registration.name))
+            if not self.of_copies[other]:
+                del self.of_copies[other]
+
+    def remove_claims(self, claims: Iterable[Claim], position: int) -> None:
+        """Take back claims that were added."""
+        for claim in claims:
+            name, tag = claim
+            counts = self.counts[name]
+            counts[tag] -= 1
+            if counts[tag]:
+                continue
+            if not position:
+                self._end(claim)
+                continue
+            self._note_left(claim, position)
+            left_tags = self._left_tags.get(name, {})
+            if len(left_tags) > self._limits.left_tags_of_service:
+                self._end((name, next(iter(left_tags))))
+            if len(self.left) > self._limits.left_claims:
+                self.drop_oldest()
+
+    def drop_oldest(self) -> None:
+        """End the oldest claim in ``left``, which must not be empty."""
+        self._end(next(iter(self.left)))
+
+    def oldest(self) -> int:
+        """Return the position of the oldest claim without a registration; 0: none."""
+        return next(iter(self.left.values()), 0)
+
+    def forget_before(self, position: int, count: int) -> None:
+        """End up to ``count`` claims that are unused since before ``position``."""
+        for _ in range(count):
+            if not 0 < self.oldest() < position:
+                return
+            self.drop_oldest()
+
+    def _load_left(self, claim: Claim, position: int) -> None:
+        """Add a snapshot's entry of ``left``, after all leases. Raises ValueError."""
+        name, tag = claim = ServiceName(intern(claim[0])), intern(claim[1])
+        counts = self.counts.get(name) or self._open(name)
+        if tag in counts:
+            raise ValueError(f"a snapshot holds a claim on the name {name} twice")
+        counts[tag] = 0
+        self._note_left(claim, position)
+
+    def _note_later(self, claim: Claim, position: int) -> None:
+        """Record that a claim began after another service's claim on the same name."""
+        self.since[claim] = position
+        self._contested.update(_readings(*claim))
+
+    def sections(self) -> Iterator[Section]:
+        item, schema = tuple[Claim, int], SchemaOf.guarded_names
+        yield Section("left_claims", item, schema, self.left.items, self._load_left)
+        yield Section("later_claims", item, schema, self.since.items, self._note_later)
+
+    def discard(self, count: int) -> bool:
+        derived = (self._left_tags, self._contested, self._capitalized, self.barred)
+        return free(count, self.counts, self.since, self.left, self.of_copies, *derived)
+
+    def _open(self, name: ServiceName) -> dict[str, int]:
+        if (lower := name.lower()) != name:
+            self._capitalized.add(lower, name)
+        counts = self.counts[name] = {}
+        return counts
+
+    def _note_left(self, claim: Claim, position: int) -> None:
+        name, tag = claim
+        self.left[claim] = position
+        if tag not in (SPELLING, WHOLE, WITH_PORT):
+            self._left_tags.setdefault(name, {})[tag] = None
+
+    def _drop_left(self, claim: Claim) -> None:
+        name, tag = claim
+        self.left.pop(claim, None)
+        if tag in (tags := self._left_tags.get(name, {})):
+            del tags[tag]
+            if not tags:
+                del self._left_tags[name]
+
+    def _end(self, claim: Claim) -> None:
+        name, tag = claim
+        self._drop_left(claim)
+        if tag in (SPELLING, WITH_PORT):
+            self.changed.add(name.lower())
+        if self.since.pop(claim, 0):
+            for reading in _readings(name, tag):
+                _count_down(self._contested, reading)
+        del self.counts[name][tag]
+        if not self.counts[name]:
+            del self.counts[name]
+            if (lower := name.lower()) != name:
+                self._capitalized.remove(lower, name)
+
+    def _seniority(self, claim: Claim) -> tuple[int, Claim]:
+        return self.since.get(claim, 0), claim
+
+    def _claims(self, lower: str, tag: str) -> list[Claim]:
+        names = (ServiceName(lower), *self._capitalized.get(lower, ()))
+        return [(name, tag) for name in names if tag in self.counts.get(name, ())]
+
+    def _rivals(self, name: ServiceName, tag: str) -> list[Claim]:
+        """Return the claims of other services on the same name, in no certain order."""
+        found = (self._claims(*reading) for reading in _readings(name, tag))
+        return [claim for claims in found for claim in claims if claim[0] != name]
+
+
+def _count_down(counter: Counter[K], key: K) -> None:
+    counter[key] -= 1
+    if not counter[key]:
+        del counter[key]
+
+
+def dns_name(name: str, tag: str) -> str:
+    """Return the DNS name of a claim: the part in front of ``.service``."""
+    return name.lower() if tag == WHOLE else f"{tag}.{name.lower()}"
+
+
+def possible_rivals(name: str, tag: str) -> list[str]:
+    """Return the service names, in lower case, that could compete for this name.
+
+    For example, the tag ``primary`` of ``db`` competes with a service ``primary.db``.
+    """
+    return [reading[0] for reading in _readings(name, tag)]
+
+
+def _readings(name: str, tag: str) -> list[tuple[str, str]]:
+    """Return every (service, tag) that could refer to the same name as this one.
+
+    For example, the DNS name ``primary.db`` can mean a service of that name, or the tag
+    ``primary`` of ``db``. The service names are in lower case.
+    """
+    lower = name.lower()
+    if tag == SPELLING:
+        return [(lower, SPELLING)]
+    if tag == WITH_PORT:
+        return [(PORT.sub("", lower), SPELLING)] if PORT.search(lower) else []
+    dotted = dns_name(name, tag)
+    found, cut = [(dotted, WHOLE)], 0
+    while (cut := dotted.find(".", cut + 1)) > 0:
+        found.append((dotted[cut + 1 :], dotted[:cut]))
+    if srv := _SRV_NAME.fullmatch(dotted):
+        found.append((srv[1], SPELLING if srv[2] in _ANY_TAG else srv[2]))
+    # Leave out services whose names differ only in letter case. The claim on the
+    # spelling settles their conflict.
+    return [reading for reading in found if reading[0] != lower]
+
+
+def _wanted_by(described: InstanceDescription) -> tuple[Claim, ...]:
+    words = _eureka_names(described) if described.annotations else ""
+    return _wanted(described.name, described.tags, words)
+
+
+def _other_names(copy: Registration) -> set[str]:
+    """Return a remote copy's Eureka names, and its service's name without a port.
+
+    A local service that has one of these names can block the copy from that name.
+    """
+    if not is_remote(copy.name):
+        return set()
+    name = plain_name(copy.name).lower()
+    words = _eureka_names(copy).split(",") if copy.annotations else ()
+    found = {word.strip().lower() for word in words if word.isascii()}
+    return {PORT.sub("", name), *found} - {name, ""}
+
+
+def _eureka_names(described: InstanceDescription) -> str:
+    """Return the application and VIP names by which Eureka finds an instance."""
+    words = ""
+    for key, value in described.annotations:
+        if key == EUREKA:
+            try:
+                said = _decode_eureka(value)
+            except msgspec.DecodeError:
+                continue
+            words = f"{said.app},{said.vip_address},{said.secure_vip_address}"
+    return words
+
+
+@lru_cache(_CACHED)
+def _wanted(name: ServiceName, tags: tuple[str, ...], words: str) -> tuple[Claim, ...]:
+    if name == NO_SERVICE or is_remote(name):
+        return ()
+    own = [SPELLING, WHOLE] if "." in name else [SPELLING]
+    own += [WITH_PORT] if PORT.search(name) else []
+    own += [tag.lower() for tag in tags if _PLAIN_TAG.fullmatch(tag)]
+    # Only ASCII names can collide with a service's name. Their lower case is also the
+    # same in every Python version, so all replicas get the same result (I1).
+    others = (word.strip().lower() for word in words.split(",") if word.isascii())
+    claims = [(name, tag) for tag in own]
+    claims += [(ServiceName(other), SPELLING) for other in others if other]
+    return tuple(dict.fromkeys(claims))
+
+
+def is_claimed(name: str, tag: str) -> bool:
+    """True if other services could compete for the DNS name of this tag.
+
+    ``tag`` is in lower case, or WHOLE for the service's name without a tag.
+    """
+    return "." in name if tag == WHOLE else bool(_PLAIN_TAG.fullmatch(tag))
+
+
+def claims_of(registration: Registration) -> Sequence[Claim]:
+    """Return the claims on names that a registration makes, except blocked ones."""
+    wanted = _wanted_by(registration)
+    if not registration.bars:
+        return wanted
+    barred = {(bar.name, bar.tag) for bar in registration.bars}
+    return [c for c in wanted if c not in barred and (c[0], SPELLING) not in barred]
+
+
+def barred_by(registration: Registration, tag: str = SPELLING) -> str:
+    """Return the service that had a name first and so blocks this registration, or ''.
+
+    The name is the registration's service name, or the DNS name of ``tag``. A
+    registration that is blocked from its service name is also blocked from all tags.
+    """
+    for bar in registration.bars:
+        if bar.name == registration.name and bar.tag in (SPELLING, tag):
+            return bar.senior
+    return ""
+
+
+def rights_that_matter(
+    rights: tuple[str, ...], described: InstanceDescription
+) -> tuple[str, ...]:
+    """Return the permissions for services that could compete for the same names.
+
+    The other permissions are left out to keep the command small.
+    """
+    words = _eureka_names(described) if described.annotations else ""
+    return _that_matter(rights, described.name, described.tags, words)
+
+
+@lru_cache(_CACHED)
+def _that_matter(
+    rights: tuple[str, ...], name: ServiceName, tags: tuple[str, ...], words: str
+) -> tuple[str, ...]:
+    claims = _wanted(name, tags, words)
+    rivals = {other for claim in claims for other, _ in _readings(*claim)}
+    return tuple(
+        right
+        for right in rights
+        if right != name
+        and (
+            any(one.startswith(prefix.lower()) for one in rivals)
+            if (prefix := prefix_of(right)) is not None
+            else right.lower() in rivals
+        )
+    )

@@ -1,0 +1,196 @@
+"""Interning: equal values of different registrations are one object in memory. Pure.
+
+A decoder makes new objects for each occurrence. With 100,000 registrations of a few
+hundred services, sharing them saves two thirds of the catalog's memory, and lookups are
+faster when equal strings are the same object.
+
+Names and tags nearly always repeat, so all of them are interned. Hosts and metadata may
+be different for each registration. They are compared with a bounded number of recent
+ones: the instances of a service tend to register together, and a table of all values
+would cost more than it saves where nothing repeats. A shared value is equal to the last
+bit, including types and the order of keys, so no replica can behave differently (I1).
+"""
+
+import sys
+from collections.abc import Callable
+from functools import lru_cache
+from typing import Any
+
+import msgspec
+from msgspec.structs import fields, force_setattr, replace
+
+from registry.model import (
+    Check,
+    InstanceDescription,
+    MetadataValue,
+    Registration,
+    Transition,
+    description_of,
+)
+from registry.state.catalog.commands import Dependency
+from registry.state.catalog.records import Lease
+
+Metadata = dict[str, MetadataValue]
+
+# How many recent values of each kind are kept: at most about ten megabytes of each.
+REMEMBERED = 4_096
+# Larger metadata, tags and checks are not shared, as they repeat less.
+MAX_SHARED_BYTES = 512
+
+# These Python versions never free an interned string, so every name that a client ever
+# sent would stay in memory.
+_INTERNS_FOR_EVER = (3, 12) <= sys.version_info < (3, 12, 7)
+intern: Callable[[str], str] = (
+    lru_cache(4 * REMEMBERED)(str) if _INTERNS_FOR_EVER else sys.intern
+)
+
+_encode = msgspec.msgpack.Encoder().encode
+_decode = msgspec.msgpack.Decoder(dict[str, MetadataValue]).decode
+_decode_check = msgspec.msgpack.Decoder(Check).decode
+
+
+@lru_cache(REMEMBERED)
+def shared_host(host: str) -> str:
+    """Return an equal string, which is shared."""
+    return host
+
+
+@lru_cache(REMEMBERED)
+def shared_seconds(seconds: float) -> float:
+    """Return a shared float object with this value.
+
+    Do not pass zero: the cache treats 0.0 and -0.0 as equal, and could swap them.
+    """
+    return seconds
+
+
+def shared_tags(tags: tuple[str, ...]) -> tuple[str, ...]:
+    """Return equal tags, which are shared."""
+    if len(_encode(tags)) <= MAX_SHARED_BYTES:
+        return _tags(tags)
+    return tuple(map(intern, tags))
+
+
+@lru_cache(REMEMBERED)
+def _tags(tags: tuple[str, ...]) -> tuple[str, ...]:
+    return tuple(map(intern, tags))
+
+
+def shared_check(check: Check) -> Check:
+    """Return a shared check object that is equal to this check.
+
+    The cache compares the encoded bytes, not the checks. Two checks can be equal but
+    encode differently, because a default value is kept if the client sent it.
+    """
+    encoded = _encode(check)
+    return _check(encoded) if len(encoded) <= MAX_SHARED_BYTES else check
+
+
+@lru_cache(REMEMBERED)
+def _check(encoded: bytes) -> Check:
+    return _decode_check(encoded)
+
+
+def shared_metadata(metadata: Metadata) -> Metadata:
+    """Return equal metadata, which is shared: it must not be changed."""
+    encoded = _encode(metadata)
+    return _metadata(encoded) if len(encoded) <= MAX_SHARED_BYTES else metadata
+
+
+def decoded_metadata(encoded: bytes) -> Metadata:
+    """Decode metadata and share it, like ``shared_metadata``. May raise DecodeError."""
+    return _metadata(encoded) if len(encoded) <= MAX_SHARED_BYTES else _decode(encoded)
+
+
+@lru_cache(REMEMBERED)
+def _metadata(encoded: bytes) -> Metadata:
+    return _decode(encoded)
+
+
+# How the fields of an InstanceDescription are shared. Other texts are interned, and
+# numbers are not shared.
+_SHARED_BY: dict[str, Callable[[Any], Any]] = {
+    "name": intern,
+    "host": shared_host,
+    "origin": shared_host,
+    "machine": lambda names: tuple(map(shared_host, names)),
+    "metadata": shared_metadata,
+    "tags": shared_tags,
+    "check": shared_check,
+}
+_SHARED_FIELDS = tuple(
+    (place, field.name, _SHARED_BY.get(field.name, intern))
+    for place, field in enumerate(fields(InstanceDescription))
+    if field.name in _SHARED_BY or field.type is str
+)
+
+
+def shared_description(instance: InstanceDescription) -> list[Any]:
+    """Return the field values of an instance's description, interned."""
+    values = list(description_of(instance))
+    for place, _, shared in _SHARED_FIELDS:
+        value = values[place]
+        if value or shared is shared_metadata:  # An empty dict takes memory, too.
+            values[place] = shared(value)
+    return values
+
+
+def share(registration: Registration) -> Registration:
+    """Replace the values of a registration by shared ones; return the registration.
+
+    It is changed in place, so it must be new and not in use yet.
+    """
+    for _, name, shared in _SHARED_FIELDS:
+        value = getattr(registration, name)
+        if value or shared is shared_metadata:
+            force_setattr(registration, name, shared(value))
+    if registration.ttl_seconds:
+        ttl_s = shared_seconds(registration.ttl_seconds)
+        force_setattr(registration, "ttl_seconds", ttl_s)
+    return registration
+
+
+def share_lease(lease: Lease) -> Lease:
+    """Replace the values of a new lease by shared ones; return the lease."""
+    registration = share(lease.registration)
+    if lease.renewed_at == registration.generation:
+        force_setattr(lease, "renewed_at", registration.generation)
+    if lease.heartbeat_ms == registration.registered_at_ms:
+        force_setattr(lease, "heartbeat_ms", registration.registered_at_ms)
+    return lease
+
+
+def share_transition(transition: Transition, lease: Lease | None) -> Transition:
+    """Return an equal transition that shares values with its registration."""
+    position, at_ms = transition.position, transition.at_ms
+    service_id, host = transition.service_id, transition.host
+    if lease is not None:
+        registration = lease.registration
+        service_id = registration.service_id
+        if position == registration.generation:
+            position = registration.generation
+        if at_ms == registration.registered_at_ms:
+            at_ms = registration.registered_at_ms
+        if host == registration.host:
+            host = registration.host
+    return Transition(
+        position,
+        at_ms,
+        service_id,
+        host,
+        transition.port,
+        intern(transition.before),
+        intern(transition.after),
+        intern(transition.cause),
+    )
+
+
+def shared_dependency(dependency: Dependency) -> Dependency:
+    """Return an equal dependency whose texts are shared."""
+    service, named_by, caller = map(intern, dependency.key)
+    return replace(
+        dependency,
+        key=(service, named_by, caller),
+        address=shared_host(dependency.address),
+        ways=_tags(dependency.ways),
+    )

@@ -1,0 +1,120 @@
+"""Updates outages and setbacks after a change of an instance. Pure."""
+
+from itertools import islice
+
+from msgspec.structs import replace
+
+from registry.model import MARK, Instance, ServiceName, Status, Transition
+from registry.state.catalog.causes.cause_kinds import CauseKind, is_unlisted, kind_of
+from registry.state.catalog.records import Lease, StoredService, When
+from registry.state.catalog.stores import Stores
+
+# When a registration expires, ``was_restarted`` examines the other registrations at its
+# address, to tell a restarted program from programs that share the address. It examines
+# at most this many, oldest first.
+SHARERS_LOOKED_AT = 16
+
+
+def follow_outage(
+    state: Stores,
+    service: StoredService,
+    line: Transition,
+    before: Instance | None = None,
+    alive_ms: int = 0,
+) -> None:
+    """Update a service's outage and its recent failures after a transition.
+
+    ``before`` is the instance as it was, if its status has changed or it has ended.
+    """
+    if MARK in service.name:  # A remote service is judged by its own datacenter.
+        return
+    if not state.rules.service_states:
+        if state.rules.outages:
+            state.outages.follow(service, line)
+        return
+    name, outages, setbacks = service.name, state.outages, state.setbacks
+    if before is not None:
+        # An instance that a rollback has unlisted looks drained, but can still count as
+        # lost. So treat it as healthy.
+        if is_unlisted(before):
+            before = replace(before, status=Status.HEALTHY)
+        is_job = state.may_be_empty(name)
+        setbacks.follow_instance(
+            service, line, before, alive_ms, state.rules, is_job=is_job
+        )
+    setbacks.follow_size(service, line.position)
+    # Instances that a rollback has hidden count as listed here. If the service has no
+    # other instance, they are listed again at the end of this command.
+    unlistings = state.unlistings.entries
+    if service.lists_any or (name in unlistings and unlistings[name].hidden):
+        setbacks.follow_listed(name, outages.down.get(name), line.position)
+        outages.drop(name)
+        return
+    is_drained = line.after == Status.DRAINING
+    if before is not None and before.status is Status.DRAINING and not line.after:
+        line, is_drained = replace(line, cause=before.cause), True
+    if state.may_be_empty(name):
+        outages.follow_excused(service, line)
+    elif is_drained:
+        outages.follow_drained(service, line)
+    elif not line.after:
+        outages.follow_end(service, line)
+    else:
+        outages.follow(service, line)
+
+
+def is_settled(state: Stores, service: StoredService) -> bool:
+    """True if draining or relisting an instance changes no outage or failure record.
+
+    The result is valid only while the service lists another instance.
+    """
+    name, setbacks = service.name, state.setbacks
+    if MARK in name or not state.rules.service_states:
+        return False
+    losses, relapses = setbacks.losses.get(name), setbacks.relapses.get(name)
+    return not (
+        state.outages.has(name)
+        or setbacks.looks.get(name) is not None
+        or (losses is not None and losses.count and len(service.shown) > losses.level)
+        or (relapses is not None and relapses.is_held)
+    )
+
+
+def was_restarted(state: Stores, ended: Lease, cause: str) -> bool:
+    """True if a program was killed and registered again before its lease expired.
+
+    A registration that never sent a heartbeat does not count, as its client may just
+    register again and again.
+    """
+    r, leases = ended.registration, state.instances.leases
+    service, key = state.instances.services.get(r.name), (r.name, r.host, r.port)
+    if service is None or key not in service.shown:
+        return False
+    if service.shown[key].status is not Status.HEALTHY or key in state.syncs.at:
+        return False
+    is_expiry = kind_of(cause) is CauseKind.LEASE_EXPIRED
+    if not is_expiry or ended.renewed_at == r.generation:
+        return False
+    crowd = service.crowds.get(key)
+    slots = (
+        (s for s, _ in crowd.members.values())
+        if crowd
+        else (state.instances.slots[key],)
+    )
+    oldest = islice((one for slot in slots for one in slot.ids), SHARERS_LOOKED_AT)
+    restart = min(leases[one].registration.generation for one in oldest)
+    if restart < ended.renewed_at or state.may_be_empty(r.name):
+        return False
+    return not state.setbacks.was_off(key, restart)
+
+
+def suspend_election(state: Stores, name: ServiceName, when: When) -> None:
+    """Remove the election of a service that has neither instances nor a leader.
+
+    If the service is down, the election is kept with its outage record, and resumes
+    when the service has an instance again.
+    """
+    if state.elections.is_vacant(name):
+        if name in state.outages.down:
+            state.outages.elections[name] = state.elections.entries[name]
+        state.elections.drop(name, when.position)

@@ -1,0 +1,307 @@
+"""The services that list no instance, and which of them are down. Pure; schema 11.
+
+    up --its last listed instance goes--> idle --a failure, a miss--> down
+                                            ^---a day without a miss---/ \\--> dismissed
+
+1. A name is in one of the three maps at most, and in none while it lists an instance.
+2. A failure is an unhealthy instance, or one that ends without deregistering. A miss is
+   a caller that keeps getting nothing. A copy that is only starting or ending has not
+   failed. Since schema 12 neither has a drained instance, however it ends, and a
+   service that may be empty is never down.
+3. Programs often turn unhealthy while they shut down. So if the last instance then
+   deregisters, and no caller has missed it, the service is idle again. Since schema
+   12 drained instances may remain.
+4. A full map drops its oldest record. Each has its own limit, so that finished jobs
+   cannot push out an outage or a dismissal.
+"""
+
+from collections import OrderedDict
+from collections.abc import Callable, Iterator
+
+import msgspec
+from msgspec.structs import replace
+
+from registry.model import Instance, ServiceName, Status, Transition
+from registry.state.catalog.causes.cause_kinds import (
+    BY_SOURCE,
+    IN_TRANSITION,
+    LOSSES,
+    CauseKind,
+    kind_of,
+)
+from registry.state.catalog.groups import Groups
+from registry.state.catalog.instances.elections import Election
+from registry.state.catalog.outages.declarations import NO_CONTACT, Contact
+from registry.state.catalog.outages.outage_kinds import Reason, ServiceState
+from registry.state.catalog.records import StoredService, When
+from registry.state.catalog.rules import SchemaOf
+from registry.state.catalog.store import Section, Store, free, of_map
+from registry.support.names.addresses import host_port
+
+
+class Outage(
+    msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
+):
+    """A time in which a service lists no instance."""
+
+    state: ServiceState
+    # The log position at which the outage began. It also serves as the outage's id: a
+    # command that names another position has no effect. It is 0 if an operator has
+    # dismissed a name that no service has; that record ends when the name is
+    # registered.
+    position: int
+    since_ms: int
+    # The cause of the status change or the end of the instance at ``address``.
+    cause: str
+    address: str
+    reason: Reason = Reason.MISSED
+    # The log position of the latest empty lookup or failure that renewed the outage.
+    renewed_at: int = 0
+    was_missed: bool = False
+
+
+def idle_since(line: Transition) -> Outage:
+    """Return the record of a service that has listed nothing since this transition."""
+    address = host_port(line.host, line.port)
+    return Outage(ServiceState.IDLE, line.position, line.at_ms, line.cause, address)
+
+
+class Outages(Store):
+    """The record of each service that lists no instance, by service name.
+
+    The records in ``down`` are ordered by ``renewed_at``.
+    """
+
+    def __init__(self, max_each: int) -> None:
+        self._max_each = max_each
+        self.down: OrderedDict[ServiceName, Outage] = OrderedDict()
+        self._by_state = {
+            ServiceState.DOWN: self.down,
+            ServiceState.DISMISSED: OrderedDict(),
+            ServiceState.IDLE: OrderedDict(),
+        }
+        self._all: dict[str, Outage] = {}
+        self.get = self._all.get
+        # The names in ``_all`` that have a capital letter, by their lower case.
+        self._by_lower: Groups[str, ServiceName] = Groups()
+        # Schema 12: the owner and runbook from each service's last instance. A contact
+        # ends with the service's record.
+        self.contacts: dict[ServiceName, Contact] = {}
+        # Schema 12: the elections of services that are down and have no instance. Each
+        # resumes with the next instance, or ends when its service is no longer down.
+        self.elections: dict[ServiceName, Election] = {}
+
+    def items(self) -> Iterator[tuple[ServiceName, Outage]]:
+        """Yield all records, in the order in which ``put`` restores them."""
+        for records in self._by_state.values():
+            yield from records.items()
+
+    def spelled(self, name: str) -> tuple[ServiceName, ...]:
+        """Return the names of the records that have this name in any letter case."""
+        lower = ServiceName(name.lower())
+        plain = [lower] if lower in self._all else []
+        return tuple(sorted([*plain, *self._by_lower.get(lower, ())]))
+
+    def put(self, name: ServiceName, outage: Outage) -> None:
+        """Store a record as the newest of its state."""
+        if (former := self._all.get(name)) is not None:
+            del self._by_state[former.state][name]
+        if outage.state is not ServiceState.DOWN:
+            self.elections.pop(name, None)
+        records = self._by_state[outage.state]
+        records[name] = self._all[name] = outage
+        if (lower := name.lower()) != name:
+            self._by_lower.add(lower, name)
+        if len(records) > self._max_each:
+            self.drop(next(iter(records)))
+
+    def has(self, name: ServiceName) -> bool:
+        """True if there is a record of any state."""
+        return name in self._all
+
+    def drop(self, name: ServiceName) -> None:
+        """Remove a record, if there is one."""
+        if (former := self._all.pop(name, None)) is not None:
+            del self._by_state[former.state][name]
+            self.contacts.pop(name, None)
+            self.elections.pop(name, None)
+            if (lower := name.lower()) != name:
+                self._by_lower.remove(lower, name)
+
+    def drop_oldest(self) -> None:
+        """Remove the oldest record of the state that has the most records."""
+        records = max(self._by_state.values(), key=len)
+        self.drop(next(iter(records)))
+
+    def follow(self, service: StoredService, line: Transition) -> None:
+        """Update the record of a service after a transition of one of its instances."""
+        former = self._all.get(service.name)
+        if service.lists_any:
+            self.drop(service.name)
+        elif outage := _after(line, former, service, is_last=not service.shown):
+            self.put(service.name, outage)
+
+    def follow_end(self, service: StoredService, line: Transition) -> None:
+        """Like ``follow``, for the end of an instance that was not drained.
+
+        If the last unhealthy instance ends without deregistering, the service stays
+        down until it lists an instance again. That holds even if starting or drained
+        instances remain.
+        """
+        former, is_last = self._all.get(service.name), False
+        if former is not None and former.reason is Reason.FAILING:
+            is_lost = kind_of(line.cause) in LOSSES
+            is_last = not _has(service, _is_ill if is_lost else _is_undrained)
+        if outage := _after(line, former, service, is_last=is_last):
+            self.put(service.name, outage)
+
+    def follow_drained(self, service: StoredService, line: Transition) -> None:
+        """Like ``follow``, for an instance that is drained, or ended while drained.
+
+        The cause of ``line`` must be that of the drain.
+        """
+        former = self.down.get(service.name)
+        if not former or former.reason is not Reason.FAILING or _has(service, _is_ill):
+            self.follow(service, line)
+        elif former.was_missed:
+            said = idle_since(line)
+            missed = replace(former, reason=Reason.MISSED, renewed_at=line.position)
+            self.put(
+                service.name, replace(missed, cause=said.cause, address=said.address)
+            )
+        else:
+            self.put(service.name, replace(idle_since(line), position=former.position))
+
+    def excuse(self, name: ServiceName) -> None:
+        """Make a service idle if it is down."""
+        if (o := self.down.get(name)) is not None:
+            idle = Outage(ServiceState.IDLE, o.position, o.since_ms, o.cause, o.address)
+            self.put(name, idle)
+
+    def follow_excused(self, service: StoredService, line: Transition) -> None:
+        """Like ``follow``, for a service that may be empty, and lists nothing."""
+        former, idle = self._all.get(service.name), idle_since(line)
+        if former is None or not former.position:
+            self.put(service.name, idle)
+        elif former.state is not ServiceState.DISMISSED:
+            self.put(service.name, replace(idle, position=former.position))
+
+    def reconsider(self, service: StoredService, when: When) -> None:
+        """Begin the outage of an idle service that has an unhealthy instance."""
+        former, ill = self._all.get(service.name), _first_ill(service)
+        if former is not None and former.state is ServiceState.IDLE and ill is not None:
+            address = host_port(ill.registration.host, ill.registration.port)
+            began = (former.position, when.at_ms, ill.cause, address)
+            down = Outage(ServiceState.DOWN, *began, Reason.FAILING, when.position)
+            self.put(service.name, down)
+
+    def keep_contact(self, name: ServiceName, contact: Contact) -> None:
+        """Store the contact from a service's last instance beside its outage record."""
+        self.contacts.pop(name, None)
+        if contact != NO_CONTACT and name in self._all:
+            self.contacts[name] = contact
+
+    def oldest(self) -> int:
+        """Return the oldest ``renewed_at`` of the services that are down, or 0."""
+        return next(iter(self.down.values())).renewed_at if self.down else 0
+
+    def lapse_before(self, position: int, count: int) -> None:
+        """Change up to ``count`` services from down to idle, if their outage is old.
+
+        An outage is old if its last failure or empty lookup predates the log position.
+        """
+        for _ in range(count):
+            if not 0 < self.oldest() < position:
+                return
+            self.excuse(next(iter(self.down)))
+
+    def popitem(self) -> None:
+        """Remove one record, for ``free``."""
+        self.drop(ServiceName(next(reversed(self._all))))
+
+    def sections(self) -> Iterator[Section]:
+        item, contact = tuple[ServiceName, Outage], tuple[ServiceName, Contact]
+        yield Section(
+            "outages", item, SchemaOf.outages, lambda: [*self.items()], self.put
+        )
+        yield of_map("contacts", contact, SchemaOf.service_states, self.contacts)
+
+    def discard(self, count: int) -> bool:
+        return free(count, self)
+
+    def __len__(self) -> int:
+        return len(self._all)
+
+
+def fails(status: str, cause: str) -> bool:
+    """True for an unhealthy instance that is not just starting or ending."""
+    return status == Status.UNHEALTHY and kind_of(cause) not in IN_TRANSITION
+
+
+def _first_ill(service: StoredService) -> Instance | None:
+    return next(filter(_is_ill, service.shown.values()), None)
+
+
+def _is_ill(instance: Instance) -> bool:
+    return fails(instance.status, instance.cause)
+
+
+def _is_undrained(instance: Instance) -> bool:
+    return instance.status is not Status.DRAINING
+
+
+def _has(service: StoredService, test: Callable[[Instance], bool]) -> bool:
+    """True if any instance passes ``test``.
+
+    Instances often change one after the other, oldest first or newest first. Searching
+    from both ends at once finds a match quickly in either case.
+    """
+    instances = service.shown.values()
+    pairs = zip(instances, reversed(instances), strict=True)
+    return any(test(older) or test(newer) for older, newer in pairs)
+
+
+def _after(
+    line: Transition, former: Outage | None, service: StoredService, *, is_last: bool
+) -> Outage | None:
+    """Return the new record of a service that lists nothing, or None if it stays.
+
+    ``is_last`` matters only if the service is down with the reason FAILING. That record
+    stays as it is until the last instance that keeps it failing is gone; ``is_last``
+    says that this has happened.
+    """
+    new, reason, kind = idle_since(line), None, kind_of(line.cause)
+    # When a sync's copy fails to start, its status stays unhealthy and only its cause
+    # changes. That counts as a change, too.
+    is_change = line.after != line.before or kind in BY_SOURCE
+    if not line.after and kind in LOSSES:
+        reason = Reason.ENDED
+    elif is_change and fails(line.after, line.cause):
+        reason = Reason.FAILING
+    if former is None or not former.position:
+        if reason is None and (other := _first_ill(service)):
+            reason, r = Reason.FAILING, other.registration
+            new = replace(new, cause=other.cause, address=host_port(r.host, r.port))
+    elif former.state is ServiceState.IDLE:
+        new = replace(new, position=former.position)
+    elif former.state is ServiceState.DISMISSED or former.reason is Reason.ENDED:
+        return None
+    elif former.reason is Reason.MISSED:
+        if reason is None:
+            return None
+        new = replace(former, cause=new.cause, address=new.address)
+    elif not is_last:
+        return None
+    elif kind is CauseKind.CRASHED:
+        new = replace(former, cause=new.cause, address=new.address)
+    elif reason is Reason.ENDED or former.was_missed:
+        # Keep the cause of the original failure. It tells the operator more than the
+        # cause of the removal, such as "unhealthy for too long".
+        new, reason = former, reason or Reason.MISSED
+    else:
+        new = replace(new, position=former.position)
+    if reason is None:
+        return new
+    return replace(
+        new, state=ServiceState.DOWN, reason=reason, renewed_at=line.position
+    )

@@ -1,0 +1,52 @@
+"""The records of the past, and how ``Trim`` ends them early. Pure; schema 14.
+
+Each kind drops the same record that it would drop at its limit. ``Forget`` cannot serve
+here: it ends all kinds by one age, so one client's churn would end the drains, outages
+and claims of all other clients.
+"""
+
+from collections.abc import Callable, Sized
+
+from registry.state.catalog.commands import Past, Trim
+from registry.state.catalog.outcomes import Code, Outcome
+from registry.state.catalog.state import State
+from registry.state.catalog.stores import Stores
+
+# One Trim takes some milliseconds.
+TRIMMED_AT_ONCE = 500
+
+
+def count_of(stores: Stores, kind: Past) -> int:
+    """Return the number of records of a kind, in constant time."""
+    return len(_records(stores, kind)[0])
+
+
+def trim(state: State, _position: int, command: Trim) -> Outcome:
+    """Drop the oldest records of one kind, a bounded number at a time.
+
+    The outcome has no count, as replicas may remember different ended registrations.
+    """
+    records, drop_oldest = _records(state, command.records)
+    for _ in range(min(TRIMMED_AT_ONCE, len(records) - max(0, command.keep))):
+        drop_oldest()
+    return Outcome(Code.OK)
+
+
+def _records(stores: Stores, kind: Past) -> tuple[Sized, Callable[[], None]]:
+    gone, ended = stores.tombstones.gone, stores.tombstones.ended
+    vacated, policies = stores.vacated_addresses, stores.policies.history
+    kinds: dict[Past, tuple[Sized, Callable[[], None]]] = {
+        Past.GONE: (gone, gone.drop_oldest),
+        Past.ENDED: (ended, ended.drop_oldest),
+        Past.HISTORY: (stores.history.own, stores.history.own.drop_oldest),
+        Past.CLAIMS: (stores.claims.left, stores.claims.drop_oldest),
+        Past.VACATED: (vacated.entries, vacated.drop_oldest),
+        Past.OUTAGES: (stores.outages, stores.outages.drop_oldest),
+        Past.SETBACKS: (stores.setbacks, stores.setbacks.drop_oldest),
+        Past.CALLERS: (stores.callers, stores.callers.popitem),
+        Past.POLICIES: (policies.past_bytes, policies.drop_oldest),
+    }
+    return kinds[kind]
+
+
+HANDLERS = {Trim: trim}

@@ -1,0 +1,183 @@
+"""The last policies of each service, who set them, and their releases. Pure.
+
+A release says what the split of a policy is for. It is kept beside the policy, so the
+policy has only fields that every client knows.
+"""
+
+from collections import OrderedDict
+from enum import StrEnum, auto
+from typing import Any
+
+import msgspec
+from msgspec.structs import replace
+
+from registry.model import ServiceName
+from registry.state.catalog.policies.policy import Policy, Route, Subset
+
+# How many changes by people can be undone. The leader's automatic changes do not count.
+MAX_UNDONE = 10
+# The estimated size in bytes of a change, and of each route or subset in it, not
+# counting their strings.
+CHANGE_BYTES, PART_BYTES = 1_024, 128
+
+
+class ReleasePhase(StrEnum):
+    """How far the release of a version has come."""
+
+    RUNNING = auto()
+    PROMOTED = auto()
+    ROLLED_BACK = auto()
+
+
+class Release(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
+    """A canary release: one version that gets a share of the calls through a split."""
+
+    version: str
+    phase: ReleasePhase
+    # Wall times at which the release and its current step began. These times also
+    # identify the release and the step, so they are always set later than those of the
+    # service's previous release, even if the clock went back.
+    began_ms: int
+    step_ms: int
+    # The shares of the other versions were set by hand, and keep their proportions.
+    keeps_proportions: bool = False
+    # After a promotion: the versions that received calls before it. "" stands for the
+    # share of the split that names no version.
+    former: tuple[str, ...] = ()
+    # While the release runs: how many listed instances took the calls when it began.
+    old_instances: int = 0
+    # Schema 13: the rolled-back versions whose instances lookups no longer return; see
+    # ``unlistings``.
+    unlisted: tuple[str, ...] = ()
+
+
+class PolicyChange(msgspec.Struct, frozen=True, gc=False, omit_defaults=True):
+    """One SetPolicy that took effect."""
+
+    position: int
+    at_ms: int
+    # None: the defaults.
+    policy: Policy | None = None
+    by: str = ""
+    # The leader has adapted the split of a release to the instances.
+    is_automatic: bool = False
+    release: Release | None = None
+    # For an undo: the position of the change whose policy it has brought back.
+    restores: int | None = None
+
+
+# What a service has before its first policy.
+NEVER_SET = PolicyChange(0, 0)
+
+
+def default_route(policy: Policy | None) -> Route | None:
+    """Return the route that takes all remaining calls, if the policy has one."""
+    if policy is None or not policy.routes or policy.routes[-1].match:
+        return None
+    return policy.routes[-1]
+
+
+def size_of(change: PolicyChange) -> int:
+    """Estimate a change's size without encoding it, as encodings vary by version."""
+    routes = change.policy.routes if change.policy else ()
+    return CHANGE_BYTES + sum([route_size(one, PART_BYTES, 0) for one in routes])
+
+
+def route_size(route: Route, part_bytes: int, text_bytes: int) -> int:
+    """Return the size of a route's texts, plus an overhead per part and per text."""
+    texts = [*route.match, *route.match.values()]
+    subsets = [one.subset for one in route.split] or [route.subset or Subset()]
+    for subset in subsets:
+        texts += [subset.version, subset.zone, *subset.tags, *subset.metadata]
+        texts += map(str, subset.metadata.values())
+    own_bytes = sum([text_bytes + len(text.encode()) for text in texts if text])
+    return part_bytes * (1 + len(subsets)) + own_bytes
+
+
+class PolicyHistory:
+    """The recent changes of each service's policy, and the policy before them.
+
+    1. A service's last change holds its current policy, and ``releases`` holds the
+       release of that change. The last change is kept as long as the policy exists.
+    2. All other changes are called *past*. The past changes of all services together
+       take at most ``max_bytes``. Beyond that, the past changes of the service that has
+       been unchanged for the longest time are dropped.
+    3. All maps but ``releases`` are in the order of the services' last changes.
+    """
+
+    def __init__(self, max_bytes: int) -> None:
+        self.max_bytes = max_bytes
+        self.bytes = 0
+        # The changes of one service are oldest first.
+        self.entries: dict[ServiceName, tuple[PolicyChange, ...]] = {}
+        self.releases: dict[ServiceName, Release] = {}
+        self.past_bytes: OrderedDict[ServiceName, int] = OrderedDict()
+        # The position at which a service's policy was removed.
+        self.removed: OrderedDict[ServiceName, int] = OrderedDict()
+
+    def add(self, name: ServiceName, change: PolicyChange, first: PolicyChange) -> None:
+        """Add the newest change.
+
+        A change that names no release inherits the previous change's release, if it
+        leaves the default route unchanged. ``first`` is the state that the change
+        replaces. It is used only if the service has no history yet.
+        """
+        kept = self.entries.get(name, (first,))
+        last, route = kept[-1], default_route(change.policy)
+        if change.release is None and route and route == default_route(last.policy):
+            change = replace(change, release=last.release)
+        # Merge a repeated policy, or consecutive automatic changes, into one entry.
+        # Otherwise a pipeline or a roll-out would evict people's changes from the
+        # history.
+        if (change.policy, change.release) == (last.policy, last.release):
+            change = replace(last, position=change.position, policy=change.policy)
+            kept = kept[:-1]
+        elif change.is_automatic and last.is_automatic:
+            kept = kept[:-1]
+        kept = (*kept, change)
+        by_people = [place for place, one in enumerate(kept) if not one.is_automatic]
+        if len(by_people) > MAX_UNDONE:
+            kept = kept[by_people[-MAX_UNDONE] - 1 :]
+        self.put(name, kept)
+        while self.bytes > self.max_bytes:
+            self.drop_oldest()
+
+    def drop_oldest(self) -> None:
+        """Drop the earlier changes of the service that changed least recently."""
+        self._drop_past(next(iter(self.past_bytes)))
+
+    def put(self, name: ServiceName, changes: tuple[PolicyChange, ...]) -> None:
+        """Store a service's changes, and make it the most recently changed service."""
+        self.bytes -= self.past_bytes.get(name, 0)
+        for entries in self.maps():
+            entries.pop(name, None)
+        self.entries[name], last = changes, changes[-1]
+        if last.release is not None:
+            self.releases[name] = last.release
+        if last.policy is None:
+            self.removed[name] = last.position
+        if past := (changes if last.policy is None else changes[:-1]):
+            self.past_bytes[name] = size = sum(map(size_of, past))
+            self.bytes += size
+
+    def oldest(self) -> int:
+        """Return the position of the oldest removal of a policy, or 0 if none."""
+        return next(iter(self.removed.values()), 0)
+
+    def forget_before(self, position: int, count: int) -> None:
+        """End up to ``count`` histories whose policy was removed before a position."""
+        while count and 0 < self.oldest() < position:
+            self._drop_past(next(iter(self.removed)))
+            count -= 1
+
+    def _drop_past(self, name: ServiceName) -> None:
+        self.bytes -= self.past_bytes.pop(name)
+        if self.removed.pop(name, None) is None:
+            self.entries[name] = self.entries[name][-1:]
+        else:
+            del self.entries[name]
+            self.releases.pop(name, None)
+
+    def maps(self) -> tuple[dict[ServiceName, Any], ...]:
+        """Return all maps that are keyed by service name."""
+        return self.entries, self.releases, self.past_bytes, self.removed

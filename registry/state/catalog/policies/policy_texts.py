@@ -1,0 +1,136 @@
+"""The parts of a policy as short texts, and what differs between two policies. Pure.
+
+The history stores these texts in its causes, so they never change (I1). Sentences for
+people are made from them in ``routing/policies/wording``.
+"""
+
+from collections.abc import Iterator
+from typing import NamedTuple
+
+import msgspec
+
+from registry.state.catalog.policies.policy import (
+    DEFAULT,
+    Policy,
+    Route,
+    Subset,
+    attribute_name,
+)
+from registry.state.catalog.policies.policy_history import PolicyChange, ReleasePhase
+
+ALL_INSTANCES = "all instances"
+# The value of a field that a setting of the registry decides.
+SETTING = "the registry's setting"
+# Takes the calls that no route of a policy matches.
+TO_ALL = Route(subset=Subset())
+_ENDS = {ReleasePhase.PROMOTED: "promoted", ReleasePhase.ROLLED_BACK: "rolled back"}
+
+Conditions = frozenset[tuple[str, str]]
+
+
+class ChangedField(NamedTuple):
+    """A changed field of a policy, other than ``routes`` and ``failover``."""
+
+    path: str
+    before: str
+    after: str
+
+
+def summary(before: Policy | None, change: PolicyChange) -> str:
+    """Say in few words what a change does. It names no other service."""
+    before, after, release = before or DEFAULT, change.policy or DEFAULT, change.release
+    parts = []
+    if change.restores is not None:
+        parts.append("undo")
+    elif release and release.phase in _ENDS and not change.is_automatic:
+        parts.append(f"{release.version} {_ENDS[release.phase]}")
+    for was, now in changed_routes(before, after):
+        if now is not None:
+            parts.append(f"{calls_text(now)} go {target_text(now)}")
+        elif was is not None:
+            parts.append(f"no route for {calls_text(was)}")
+    if is_reordered(before, after):
+        parts.append("routes reordered")
+    if before.failover != after.failover:
+        parts.append("failover changed" if after.failover else "no failover")
+    fields = changed_fields(before, after)
+    parts += (f"{one.path} from {one.before} to {one.after}" for one in fields)
+    return "; ".join(parts) or "no difference"
+
+
+def conditions_of(route: Route) -> Conditions:
+    """Return a route's match conditions, which are unique within its policy."""
+    return frozenset((attribute_name(name), v) for name, v in route.match.items())
+
+
+def routes_of(policy: Policy) -> dict[Conditions, Route]:
+    """Return the routes in their order. The last one takes all remaining calls."""
+    routes = {conditions_of(route): route for route in policy.routes}
+    routes.setdefault(frozenset(), TO_ALL)
+    return routes
+
+
+def changed_routes(
+    before: Policy, after: Policy
+) -> Iterator[tuple[Route | None, Route | None]]:
+    """Yield each route that differs, as it was and as it is."""
+    old, new = routes_of(before), routes_of(after)
+    for conditions in new | old:
+        was, now = old.get(conditions), new.get(conditions)
+        if not (was and now) or (was.subset, was.split) != (now.subset, now.split):
+            yield was, now
+
+
+def is_reordered(before: Policy, after: Policy) -> bool:
+    """True if the routes that both policies have stand in another order."""
+    old, new = routes_of(before), routes_of(after)
+    return [one for one in old if one in new] != [one for one in new if one in old]
+
+
+def changed_fields(before: Policy, after: Policy) -> Iterator[ChangedField]:
+    """Yield the differences outside the routes and the failover."""
+    for name in ("balancing", "breaker", "retry", "timeout_ms", "explicit"):
+        yield from _changed(name, getattr(before, name), getattr(after, name))
+
+
+def calls_text(route: Route) -> str:
+    """Name the calls that a route takes."""
+    wanted = " and ".join(f"{name}={value}" for name, value in route.match.items())
+    return f"calls with {wanted}" if wanted else "calls"
+
+
+def target_text(route: Route) -> str:
+    """Say where a route sends its calls, without the shares of 0 %."""
+    used = [share for share in route.split if share.pct]
+    if len(used) < 2:
+        return f"to {subset_text(used[0].subset if used else route.subset or Subset())}"
+    return ", ".join(f"{one.pct:g} % to {subset_text(one.subset)}" for one in used)
+
+
+def subset_text(subset: Subset) -> str:
+    """Name the instances of a subset."""
+    parts = [f"version {subset.version}"] if subset.version else []
+    parts += [f"zone {subset.zone}"] if subset.zone else []
+    parts += [f"tag {tag}" for tag in subset.tags]
+    parts += [f"{key}={_value_text(value)}" for key, value in subset.metadata.items()]
+    return " and ".join(parts) or ALL_INSTANCES
+
+
+def _changed(path: str, before: object, after: object) -> Iterator[ChangedField]:
+    if before == after:
+        return
+    if not isinstance(after, msgspec.Struct):
+        was, now = (SETTING if v in (None, "") else v for v in (before, after))
+        yield ChangedField(path, _value_text(was), _value_text(now))
+        return
+    for name in after.__struct_fields__:
+        values = getattr(before, name), getattr(after, name)
+        yield from _changed(f"{path}.{name}", *values)
+
+
+def _value_text(value: object) -> str:
+    if isinstance(value, tuple):
+        return ", ".join(value) or "empty"
+    if isinstance(value, float):
+        return f"{value:.15g}"
+    return str(value).lower() if isinstance(value, bool) else str(value)

@@ -1,0 +1,213 @@
+"""Keeps rolled-back versions off the lists. Pure; schema 13.
+
+Only ``Release.unlisted`` is stored. Everything here is rebuilt from it after a restore
+(I8).
+
+1. Readers see a healthy instance of such a version as draining, in every protocol.
+2. An instance has *roles*: its service, each of its tags, and each route that leads to
+   it. A role needs such a version unless another version has a healthy instance in it
+   that is not ejected.
+3. The service and its default route then *spare* (keep listed) all their instances, as
+   a single instance might not bear the load. A tag or another route spares only one.
+   Otherwise the tag ``canary``, or a route for testers, would keep the whole version
+   listed.
+4. An elected instance is always spared.
+5. The choice changes only after a command, because handlers leave instances half
+   changed meanwhile. ``State.relist`` then updates the instances.
+"""
+
+from bisect import bisect_left, insort
+from collections.abc import Callable, Hashable, Iterable
+
+from msgspec.structs import replace
+
+from registry.model import Instance, Registration, ServiceId, ServiceName, Status
+from registry.state.catalog.causes.cause_kinds import is_unlisted, status_if_listed
+from registry.state.catalog.causes.cause_texts import UNLISTED
+from registry.state.catalog.commands import InstanceKey, Key
+from registry.state.catalog.policies.policy import Policy, ZoneUse
+from registry.state.catalog.policies.policy_history import default_route
+from registry.state.catalog.policies.policy_texts import calls_text
+from registry.state.catalog.policies.subsets import is_in, labels_for, subsets_of
+from registry.state.catalog.records import instance_key, is_forced_open
+from registry.state.catalog.store import Store, free
+
+# The size limit of the cache that maps an instance's labels (such as its version and
+# tags) to the routes that match it.
+MAX_CACHED = 1_000
+# The names of two roles. A role is a way in which calls reach an instance: through its
+# service, one of its tags, or a route. These names are shown to people.
+SERVICE, DEFAULT_ROUTE = "the service", "the default route"
+
+# The sort key that orders usable instances, best first: whether the instance's version
+# is rolled back, whether it is ejected, whether it is not the elected leader, and its
+# key.
+Rank = tuple[bool, bool, bool, InstanceKey]
+
+
+class Unlisting:
+    """Decides which instances of one service's rolled-back versions are not listed.
+
+    An object is valid for one policy.
+    """
+
+    def __init__(
+        self, versions: tuple[str, ...], policy: Policy, shown: Iterable[Instance]
+    ) -> None:
+        self.versions = versions
+        self._routes = {
+            f"the route for {calls_text(r)}": subsets_of(r)
+            for r in policy.routes
+            if r.match
+        }
+        if route := default_route(policy):
+            # Leave out the split's last share. It names no version, so it would match
+            # the rolled-back versions too. But their calls are decided by their own
+            # shares, which come earlier in the split.
+            self._routes[DEFAULT_ROUTE] = subsets_of(route)[:-1]
+        self._requires_zone = policy.balancing.zone is ZoneUse.REQUIRE
+        self._labels_of = labels_for(policy.routes)
+        self._cached: dict[Hashable, list[str]] = {}
+        # A cache of the roles (service, tags and routes) of the last added instance.
+        # The next instance usually has the same roles.
+        self._last: tuple[Hashable, tuple[str, ...]] = None, ()
+        # For each role (the service, a tag or a route), its usable instances, best
+        # first. ``_places`` has the rank and the roles of each instance.
+        self._members: dict[str, list[Rank]] = {}
+        self._places: dict[InstanceKey, tuple[Rank, tuple[str, ...]]] = {}
+        self._changed: set[str] = set()
+        # For each role (the service, a tag or a route), the one rolled-back instance
+        # that stays listed for it, or None. A role without an entry keeps all its
+        # instances listed.
+        self._spared: dict[str, InstanceKey | None] = {}
+        # The version of each instance that is off the lists.
+        self.hidden: dict[InstanceKey, str] = {}
+        for one in shown:
+            self._add(key := instance_key(one.registration), one, list.append)
+            if is_unlisted(one):
+                self.hidden[key] = one.registration.version
+        for members in self._members.values():
+            members.sort()
+
+    def put(self, key: InstanceKey, instance: Instance) -> Instance:
+        """Add or replace an instance; return what readers see of it."""
+        self.drop(key)
+        self._add(key, instance, insort)
+        if not self._hides(key):
+            return instance
+        self.hidden[key] = instance.registration.version
+        return replace(instance, status=Status.DRAINING, cause=UNLISTED)
+
+    def drop(self, key: InstanceKey) -> None:
+        """Remove an instance, if it is there."""
+        self.hidden.pop(key, None)
+        if key in self._places:
+            rank, roles = self._places.pop(key)
+            self._changed.update(roles)
+            for role in roles:
+                del self._members[role][bisect_left(self._members[role], rank)]
+
+    def _hides(self, key: InstanceKey) -> bool:
+        if key not in self._places:
+            return False
+        (is_rolled_back, _, is_not_elected, _), roles = self._places[key]
+        for role in roles:
+            if self._spared.get(role, key) == key:
+                return False
+        return is_rolled_back and is_not_elected
+
+    def sparing_roles(self) -> list[str]:
+        """Return the service, tags or routes that keep rolled-back instances listed."""
+        return [role for role in self._members if self._spared.get(role, True)]
+
+    def settle(self, due: dict[InstanceKey, None]) -> list[InstanceKey]:
+        """Decide again which rolled-back instances stay listed.
+
+        Only the roles (service, tags, routes) whose instances have changed are
+        examined, and the instances in ``due``. Returns the instances to hide or to list
+        again.
+        """
+        # A dict, unlike a set, keeps the members' order, which makes the later sort
+        # cheap.
+        keys: dict[InstanceKey | None, None] = {}
+        for role in self._changed:
+            members, had_choice = self._members[role], role in self._spared
+            keys[self._spared.pop(role, None)] = None
+            if not members:
+                del self._members[role]
+                continue
+            is_rolled_back, *_, first = members[0]
+            if not is_rolled_back:
+                self._spared[role] = None
+            elif not role.startswith((SERVICE, DEFAULT_ROUTE)):
+                self._spared[role] = first
+                keys[first] = None
+            if had_choice != (role in self._spared):
+                keys |= {rank[-1]: None for rank in members}
+        self._changed.clear()
+        keys.update(due.items())
+        return [key for key in keys if key and self._hides(key) != (key in self.hidden)]
+
+    def _add(
+        self,
+        key: InstanceKey,
+        one: Instance,
+        insert: Callable[[list[Rank], Rank], None],
+    ) -> None:
+        is_rolled_back = one.registration.version in self.versions
+        is_cut_off = one.breaker is not None and one.is_cut_off
+        is_off = is_forced_open(one) if is_rolled_back else is_cut_off
+        if is_off or status_if_listed(one) is not Status.HEALTHY:
+            return
+        rank = is_rolled_back, is_cut_off, not one.is_elected, key
+        own = one.registration
+        if (case := (self._labels_of(own), own.tags)) != self._last[0]:
+            self._last = case, self._roles(own)
+        roles = self._last[1]
+        self._places[key] = rank, roles
+        self._changed.update(roles)
+        for role in roles:
+            insert(self._members.setdefault(role, []), rank)
+
+    def _roles(self, one: Registration) -> tuple[str, ...]:
+        if (labels := self._labels_of(one)) not in self._cached:
+            if len(self._cached) >= MAX_CACHED:
+                self._cached.clear()
+            self._cached[labels] = [
+                role
+                for role, subsets in self._routes.items()
+                if any(is_in(one, subset) for subset in subsets)
+            ]
+        roles = [SERVICE, *self._cached[labels], *(f"the tag {t}" for t in one.tags)]
+        if self._requires_zone and one.zone:
+            roles += [f"{role} in the zone {one.zone}" for role in roles]
+        return tuple(set(roles))
+
+
+class Unlistings(Store):
+    """The services whose releases have unlisted versions."""
+
+    def __init__(self) -> None:
+        self.entries: dict[ServiceName, Unlisting] = {}
+        # The services that this command changed, each with the instances that its
+        # former policy hid.
+        self.due: dict[ServiceName, dict[InstanceKey, None]] = {}
+        self.concerns_while = self.entries
+
+    def concerns(self, key: Key, service_id: ServiceId, is_separate: bool) -> bool:
+        return key[0] in self.entries
+
+    def changing(self, name: ServiceName) -> Unlisting:
+        """Return a service's entry, and mark it for re-evaluation after the command."""
+        self.due.setdefault(name, {})
+        return self.entries[name]
+
+    def settle(self) -> list[InstanceKey]:
+        """Re-evaluate the changed services; return the instances to hide or relist."""
+        keys: list[InstanceKey] = []
+        for name, due in self.due.items():
+            keys += self.entries[name].settle(due) if name in self.entries else due
+        return sorted(keys)
+
+    def discard(self, count: int) -> bool:
+        return free(count, self.entries)

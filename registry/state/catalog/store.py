@@ -1,0 +1,89 @@
+"""The interface that each store of the catalog implements. Pure."""
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable, Collection, Iterator, Mapping, Sized
+from typing import Any, ClassVar, Protocol, TypeVar
+
+from msgspec import Struct
+
+from registry.model import ServiceId
+from registry.state.catalog.commands import Key
+
+V = TypeVar("V")
+
+
+class Section(Struct, frozen=True):
+    """One list of items in a snapshot. The tag and the type are a stored format.
+
+    An empty section is not written, so a new one changes no existing snapshot.
+    """
+
+    tag: str
+    # The type of one item. It must be immutable, as another thread encodes it.
+    item: Any
+    # The schema that a snapshot with such items needs.
+    schema: int
+    # Returns the items. Their order must be the same on every replica, also after
+    # ``load``. A map's order meets that if only commands change the map.
+    items: Callable[[], Collection[object]]
+    # Adds one item, and may raise ValueError. A tuple is passed as several arguments.
+    load: Callable[..., object]
+    # True if the order of the items may differ between replicas, so that they must be
+    # sorted for writing.
+    is_sorted: bool = False
+    # Returns the schema that one item needs. This is set only if the item type gained
+    # fields before schema 12, so that its items may need different schemas.
+    schema_of: Callable[[Any], int] | None = None
+
+
+def of_map(tag: str, item: Any, schema: int, entries: dict[Any, Any]) -> Section:
+    """Return a snapshot section that saves and loads a plain dict.
+
+    Loading only sets the dict's items, so use this only if no index depends on them.
+    """
+    return Section(tag, item, schema, entries.items, entries.__setitem__)
+
+
+class Store(ABC):
+    """One kind of state, with its changes and its reads. ``Stores`` lists all."""
+
+    # The methods that apply commands, by the type of the command. Each takes the
+    # position and the command, and returns an ``Outcome``.
+    HANDLERS: ClassVar[dict[type, Callable[..., Any]]] = {}
+    # A map of this store. ``concerns`` is called only while the map has entries.
+    concerns_while: Sized | None = None
+
+    def concerns(self, key: Key, service_id: ServiceId, is_separate: bool) -> bool:
+        """True if this store affects a new instance, which rules out the fast path."""
+        return False
+
+    def sections(self) -> Iterator[Section]:
+        """Yield the snapshot sections of this store.
+
+        Everything else in the store must be rebuilt from stored data on a restore (I8).
+        """
+        return iter(())
+
+    @abstractmethod
+    def discard(self, count: int) -> bool:
+        """Free up to ``count`` entries of each large map; return True when done.
+
+        Called repeatedly after a restore has replaced this store. See ``free``.
+        """
+
+
+class _Freeable(Sized, Protocol):
+    def popitem(self) -> object: ...
+
+
+def free(count: int, *maps: _Freeable) -> bool:
+    """Remove up to ``count`` entries of each map; return True if all are empty."""
+    for entries in maps:
+        for _ in range(min(count, len(entries))):
+            entries.popitem()
+    return not any(maps)
+
+
+def getter(entries: Mapping[Any, V]) -> Callable[[str], V | None]:
+    """Return ``entries.get``, typed so that it accepts any ``str`` as the key."""
+    return entries.get

@@ -1,0 +1,139 @@
+"""The names that syncs have reserved for parts of their sources. Pure. Schema 12.
+
+The owner of a name is a part of the source, such as a namespace of Kubernetes. The
+catalog only stores it; the sync lists no other part under that name.
+
+1. A sync can reserve a name, but only an operator changes or ends a reservation.
+2. A reservation outlives the copies, the lease and the record of its sync.
+3. A reservation counts towards the client that made it. At the limit, new ones replace
+   those of the client that has the most. So no client loses a name to one that has
+   more, and none can keep the others from reserving.
+"""
+
+from collections.abc import Iterator, Mapping
+from itertools import islice
+from typing import ClassVar
+
+from registry.model import ServiceName
+from registry.state.catalog.commands import ReleaseName, ReserveNames
+from registry.state.catalog.outcomes import Code, Outcome
+from registry.state.catalog.rules import SchemaOf
+from registry.state.catalog.store import Section, Store, free
+from registry.state.catalog.syncs.syncs import Syncs, checksum_of
+
+
+class Reservations(Store):
+    """Which part of a sync's source, such as a namespace, owns each service name.
+
+    Snapshots store ``items``. The indexes are rebuilt from them (I8).
+    """
+
+    def __init__(self, syncs: Syncs, max_names: int) -> None:
+        self._syncs, self.max_names = syncs, max_names
+        # The owner of each name, by sync and then by service. No inner map is empty,
+        # and the order is undefined.
+        self.owners: dict[str, dict[ServiceName, str]] = {}
+        self.checksums: dict[str, int] = {}
+        self._clients: dict[tuple[str, ServiceName], str] = {}
+        # The reserved names, by client and then by sync. Only the innermost maps are
+        # ordered: oldest first.
+        self._shares: dict[str, dict[str, dict[ServiceName, None]]] = {}
+
+    def __len__(self) -> int:
+        return len(self._clients)
+
+    def of(self, sync: str) -> Mapping[ServiceName, str]:
+        """Return the owners of a sync's names; valid until a change."""
+        return self.owners.get(sync, {})
+
+    def items(self) -> list[tuple[str, ServiceName, str, str]]:
+        """Return the sync, service, owner and client of each name, oldest first."""
+        return [
+            (sync, service, self.owners[sync][service], client)
+            for (sync, service), client in self._clients.items()
+        ]
+
+    def put(self, sync: str, service: ServiceName, owner: str, client: str) -> None:
+        """Reserve a free name."""
+        self.owners.setdefault(sync, {})[service] = owner
+        self.checksums[sync] = self.checksums.get(sync, 0) + checksum_of(service, owner)
+        self._clients[sync, service] = client
+        self._shares.setdefault(client, {}).setdefault(sync, {})[service] = None
+
+    def end(self, sync: str, service: ServiceName) -> str:
+        """End a reservation, and return its client."""
+        self.checksums[sync] -= checksum_of(service, self.owners[sync].pop(service))
+        if not self.owners[sync]:
+            del self.owners[sync], self.checksums[sync]
+        client = self._clients.pop((sync, service))
+        share = self._shares[client]
+        del share[sync][service]
+        if not share[sync]:
+            del share[sync]
+        if not share:
+            del self._shares[client]
+        return client
+
+    def _replaceable(
+        self, client: str, count: int
+    ) -> Iterator[tuple[str, ServiceName]]:
+        """Yield the reservations to evict for a client's ``count`` new names, in order.
+
+        They are taken from the client with the most reservations. If that client would
+        end up with fewer than ``client``, they are taken from ``client`` itself.
+
+        Names without copies come first. Names with copies follow, but only if they
+        belong to another client. Within each group, syncs that no longer have a record
+        come first, and then those with the most names.
+        """
+        totals = {c: sum(map(len, share.values())) for c, share in self._shares.items()}
+        most, loser = max(((n, c) for c, n in totals.items()), default=(0, client))
+        if most - count < totals.get(client, 0) + count:
+            loser = client
+        share, syncs = self._shares.get(loser, {}), self._syncs
+        order = sorted(share, key=lambda s: (s in syncs.records, -len(share[s]), s))
+        for has_copies in (False,) if loser == client else (False, True):
+            for sync in order:
+                for service in share[sync]:
+                    if syncs.has_service(sync, service) == has_copies:
+                        yield sync, service
+
+    def reserve(self, _position: int, command: ReserveNames) -> Outcome:
+        """Reserve those of the names that are free."""
+        name = command.name
+        if not self._syncs.is_by_holder(name, command.fence):
+            return Outcome(Code.NOT_THE_HOLDER)
+        self._syncs.advance(name, command.fence)
+        client, most = self._syncs.records[name].report.client, self.max_names
+        new = {s: o for s, o in command.owners if o and s not in self.of(name)}
+        if (excess := len(self) + len(new) - most) > 0:
+            replaceable = self._replaceable(client, len(new))
+            for key in list(islice(replaceable, excess)):
+                self.end(*key)
+        taken = list(new.items())[: max(0, most - len(self))]
+        for service, owner in taken:
+            self.put(name, service, owner, client)
+        return Outcome(Code.OK, len(new) - len(taken))
+
+    def release(self, _position: int, command: ReleaseName) -> Outcome:
+        """End one reservation, give it to another owner, or end all those of a sync."""
+        name = command.name
+        if command.service in self.of(name):
+            client = self.end(name, command.service)
+            if command.to:
+                self.put(name, command.service, command.to, client)
+        elif self.of(name) and not command.service:
+            for service in list(self.of(name)):
+                self.end(name, service)
+        else:
+            return Outcome(Code.UNCHANGED)
+        return Outcome(Code.OK)
+
+    HANDLERS: ClassVar = {ReserveNames: reserve, ReleaseName: release}
+
+    def sections(self) -> Iterator[Section]:
+        item = tuple[str, ServiceName, str, str]
+        yield Section("reservations", item, SchemaOf.sync_parts, self.items, self.put)
+
+    def discard(self, count: int) -> bool:
+        return free(count, self._clients, self.owners, self._shares)

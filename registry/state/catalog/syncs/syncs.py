@@ -1,0 +1,214 @@
+"""Syncs, and the copies that they keep of pods, containers and files. Pure. Schema 10.
+
+A copy is a separate registration with the field ``copy``. It has no lease of its own:
+all copies of a sync end with the lease of its record, which each report renews.
+
+1. Each copy has a record, and a sync changes and ends only its own copies.
+2. A service shows no copy at an address where it has another registration. Before
+   schema 12 such a copy is refused, and ends in the command that brings the other one.
+3. One process writes: the ``holder``. Its commands carry a fence, which is the term in
+   which it holds the sync and the number of its request. So a command is void if it
+   comes from a former holder, or after a later request has taken effect.
+4. Since schema 12 a report names the services that its token may no longer register.
+   Their copies keep the lease of the last report that renewed them, and end with it.
+5. Since schema 12 a copy *waits* while another registration of its service has its
+   address or its id. It keeps its id, its claims on names and its room in the catalog,
+   and its sync changes and ends it like any copy. The command that ends the last such
+   registration shows the copy again, or ends it unless its sync ``vouches`` for it.
+   ``Deregister`` ends a waiting copy, unless another registration has its id.
+"""
+
+import zlib
+from collections.abc import Collection, Iterable, Iterator
+
+import msgspec
+from msgspec.structs import replace
+
+from registry.model import Registration, ServiceId, ServiceName
+from registry.state.catalog.commands import Fence, Key, SyncReport
+from registry.state.catalog.records import key_of
+from registry.state.catalog.rules import SchemaOf
+from registry.state.catalog.store import Section, Store, free, of_map
+
+REPORT_EACH_S = 5.0
+# A standby takes over after the holder has been silent, or unable to read its source,
+# for this long.
+TAKE_OVER_S = 3 * REPORT_EACH_S
+# A sync counts as gone after this long, by which time a standby would have taken over.
+GONE_S = TAKE_OVER_S + REPORT_EACH_S
+# A new pod or container may take this long to start before that counts as a failure.
+START_S = 300.0
+
+
+class SyncRecord(
+    msgspec.Struct, frozen=True, gc=False, array_like=True, forbid_unknown_fields=True
+):
+    """A sync, as its last report describes it."""
+
+    report: SyncReport
+    # Position and wall time of that report.
+    position: int
+    at_ms: int
+    # The position at which the current holder took over; 0 if the sync has ended.
+    term: int
+    # The sequence number of the current holder's newest request that took effect.
+    # Commands with a lower number are refused.
+    step: int = 0
+
+    @property
+    def is_removed(self) -> bool:
+        """True if the sync was removed, and this record is only a placeholder.
+
+        The placeholder keeps ``report.client`` from starting a sync with this name
+        again.
+        """
+        return not self.report.kind
+
+    @property
+    def is_applied(self) -> bool:
+        """True after `--once`: no process follows the source, and none is expected."""
+        return self.report.is_stopping and not self.report.ttl_seconds
+
+    def is_held_by(self, report: SyncReport) -> bool:
+        """True if a report continues the term: it has the same holder and token.
+
+        The holder's name alone is not enough, as it is no secret.
+        """
+        last = self.report
+        is_same = (last.holder, last.client) == (report.holder, report.client)
+        return is_same and self.term > 0
+
+    def admits(self, fence: Fence) -> bool:
+        """True if a command's fencing token has the current term, and is not outdated.
+
+        It is outdated if a later request of the same process has already taken effect.
+        """
+        return 0 < self.term == fence[0] and self.step <= fence[1]
+
+    def vouches(self, service: ServiceName, alive_ms: int, now_ms: int) -> bool:
+        """True if this sync's hidden copy may be shown after a registration has ended.
+
+        ``alive_ms`` is when the ended registration was last known to be alive. The sync
+        may have died on the same machine, and its copy would then list a dead instance.
+        So a sync that runs continuously must have read its source and reported
+        recently, and well after ``alive_ms``. If a wrong clock makes this test fail,
+        the copy is only delayed until the sync's next report.
+        """
+        report = self.report
+        if not self.term or any(service in one.services for one in report.unrenewed):
+            return False
+        if self.is_applied:
+            return True
+        after_ms = now_ms - TAKE_OVER_S * 1000
+        if alive_ms < now_ms:
+            after_ms = max(after_ms, (alive_ms + now_ms) / 2)
+        return self.at_ms > after_ms and not (report.is_stopping or report.source_error)
+
+
+def checksum_of(service_id: str, digest: str) -> int:
+    """Return what one copy adds to the checksum of its sync."""
+    return zlib.crc32(f"{service_id} {digest}".encode())
+
+
+class CopyIndex:
+    """Finds copies by sync, address and service; rebuilt after a restore (I8)."""
+
+    def __init__(self) -> None:
+        # The copies by sync and by address. No entry is empty, and none has an order.
+        self.ids: dict[str, set[ServiceId]] = {}
+        self.at: dict[Key, set[ServiceId]] = {}
+        self.checksums: dict[str, int] = {}
+        # The copies by sync, and then by service.
+        self.services: dict[str, dict[ServiceName, set[ServiceId]]] = {}
+
+    def copies_of(self, name: str) -> Collection[ServiceId]:
+        """Return the copies of a sync, in no certain order; valid until a change."""
+        return self.ids.get(name, ())
+
+    def copies_in(
+        self, name: str, services: Iterable[ServiceName]
+    ) -> Iterator[ServiceId]:
+        """Yield a sync's copies of these services, in no certain order."""
+        by_service = self.services.get(name, {})
+        for service in services:
+            yield from by_service.get(service, ())
+
+    def add(self, registration: Registration) -> None:
+        """Add a registration, if it is a copy."""
+        if (copy := registration.copy) is not None:
+            service_id, checksum = (
+                registration.service_id,
+                self.checksums.get(copy.sync, 0),
+            )
+            self.ids.setdefault(copy.sync, set()).add(service_id)
+            self.at.setdefault(key_of(registration), set()).add(service_id)
+            by_service = self.services.setdefault(copy.sync, {})
+            by_service.setdefault(registration.name, set()).add(service_id)
+            self.checksums[copy.sync] = checksum + checksum_of(service_id, copy.digest)
+
+    def remove(self, registration: Registration) -> None:
+        """Remove a registration that was added."""
+        if (copy := registration.copy) is not None:
+            service_id, key = registration.service_id, key_of(registration)
+            self.ids[copy.sync].remove(service_id)
+            self.at[key].remove(service_id)
+            self.checksums[copy.sync] -= checksum_of(service_id, copy.digest)
+            by_service = self.services[copy.sync]
+            by_service[registration.name].remove(service_id)
+            if not by_service[registration.name]:
+                del by_service[registration.name]
+            if not self.ids[copy.sync]:
+                del self.ids[copy.sync], self.checksums[copy.sync]
+                del self.services[copy.sync]
+            if not self.at[key]:
+                del self.at[key]
+
+
+class Syncs(CopyIndex, Store):
+    """All syncs, and the index of their copies, except the hidden (waiting) ones."""
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.records: dict[str, SyncRecord] = {}
+        # The index of the waiting copies: those that are hidden while a self-registered
+        # instance has their address or id. ``Copies`` has their leases.
+        self.waiting = CopyIndex()
+
+    def names(self) -> list[str]:
+        """Return the names of all syncs."""
+        return [name for name, one in self.records.items() if not one.is_removed]
+
+    def all_of(self, name: str) -> Collection[ServiceId]:
+        """Like ``copies_of``, but including the hidden (waiting) copies."""
+        ids, waiting = self.copies_of(name), self.waiting.copies_of(name)
+        return {*ids, *waiting} if waiting else ids
+
+    def all_in(self, name: str, services: Collection[ServiceName]) -> list[ServiceId]:
+        """Like ``copies_in``, but including the hidden (waiting) copies."""
+        indexes = (self, self.waiting)
+        return [one for index in indexes for one in index.copies_in(name, services)]
+
+    def has(self, name: str, service_id: ServiceId) -> bool:
+        """True if this id is a copy of the sync, whether shown or hidden (waiting)."""
+        waiting = self.waiting.copies_of(name)
+        return service_id in self.copies_of(name) or service_id in waiting
+
+    def has_service(self, name: str, service: ServiceName) -> bool:
+        """True if the sync has a copy of this service, shown or hidden (waiting)."""
+        waiting = self.waiting.services.get(name, ())
+        return service in self.services.get(name, ()) or service in waiting
+
+    def is_by_holder(self, name: str, fence: Fence) -> bool:
+        """True if a command with this fence may change the sync's copies."""
+        record = self.records.get(name)
+        return record is not None and record.admits(fence)
+
+    def advance(self, name: str, fence: Fence) -> None:
+        """Record a request's number, so that earlier requests are refused."""
+        self.records[name] = replace(self.records[name], step=fence[1])
+
+    def sections(self) -> Iterator[Section]:
+        yield of_map("syncs", tuple[str, SyncRecord], SchemaOf.syncs, self.records)
+
+    def discard(self, count: int) -> bool:
+        return free(count, self.at, self.records, self.waiting.at)

@@ -1,0 +1,131 @@
+"""The commands that change keys and sessions, as they stand in the log.
+
+They have the form of the catalog's commands, and their types begin with ``keys.``.
+"""
+
+from collections.abc import Callable
+from enum import IntEnum
+from typing import get_args
+
+import msgspec
+
+from registry.state.catalog.commands import Command, decoder_of
+from registry.state.catalog.rules import SchemaOf
+from registry.state.keys.records import Terms
+
+# A command begins with the header of its map, the text "type", and the header of that
+# field's value. Its type stands behind these seven bytes.
+TYPE_OFFSET, TYPE_PREFIX = 7, b"keys."
+
+
+class Verb(IntEnum):
+    """What an operation does. The numbers are a stored format."""
+
+    SET = 1
+    # Sets the key if it was last modified at ``position``; with 0, if it is absent.
+    SET_IF = 2
+    LOCK = 3
+    UNLOCK = 4
+    DELETE = 5
+    DELETE_IF = 6
+    DELETE_TREE = 7
+    # Deletes as many keys of a tree as one command may touch.
+    DELETE_SOME = 8
+    GET = 9
+    GET_OR_EMPTY = 10
+    GET_TREE = 11
+    CHECK_POSITION = 12
+    CHECK_SESSION = 13
+    CHECK_ABSENT = 14
+
+
+STORING = frozenset((Verb.SET, Verb.SET_IF, Verb.LOCK, Verb.UNLOCK))
+WRITING = STORING | {Verb.DELETE, Verb.DELETE_IF, Verb.DELETE_TREE, Verb.DELETE_SOME}
+# For these verbs, ``key`` is a prefix.
+ON_TREES = frozenset((Verb.DELETE_TREE, Verb.DELETE_SOME, Verb.GET_TREE))
+
+
+class Operation(msgspec.Struct, frozen=True, gc=False, array_like=True):
+    """One step of a transaction."""
+
+    verb: Verb
+    key: str
+    value: bytes = b""
+    flags: int = 0
+    position: int = 0
+    session_id: str = ""
+
+    def __repr__(self) -> str:
+        """Leave out the value, which must never reach a log line or an error."""
+        return f"Operation({self.verb.name}, {self.key!r})"
+
+
+class KeyCommand(Command, frozen=True, gc=False, kw_only=True):
+    """The base of these commands."""
+
+    schema: int = SchemaOf.keys
+
+
+class Transact(KeyCommand, frozen=True, gc=False, tag="keys.transact", kw_only=True):
+    """Carry out all operations or none. Every write of a key is such a command."""
+
+    operations: tuple[Operation, ...]
+    # See ``Session.may_be_used_by``.
+    client: str = ""
+    # The proposer finds the transaction's report by this id; empty if it needs none.
+    ticket: bytes = b""
+    # See ``KeysMachine.room_pct``.
+    room_pct: int = 100
+
+
+class OpenSession(KeyCommand, frozen=True, gc=False, tag="keys.open", kw_only=True):
+    """Begin a session. The proposer chooses the id, since the log has no randomness."""
+
+    session_id: str
+    terms: Terms
+    at_ms: int
+    # True opens a ``NodeSession``. It is ignored before schema 13, and for locks.
+    ends_with_node: bool = False
+    # As in ``Register``.
+    uses_reserve: bool = False
+
+
+class RenewSession(KeyCommand, frozen=True, gc=False, tag="keys.renew", kw_only=True):
+    """Restart the TTL of a session. No reader sees a change."""
+
+    session_id: str
+    client: str = ""
+
+
+class DestroySession(
+    KeyCommand, frozen=True, gc=False, tag="keys.destroy", kw_only=True
+):
+    """End a session for a client.
+
+    The session of another client must hold keys, and ``writable`` must cover them all.
+    """
+
+    session_id: str
+    client: str = ""
+    # Keys, and prefixes that end in a star.
+    writable: tuple[str, ...] = ()
+
+
+class ExpireSessions(
+    KeyCommand, frozen=True, gc=False, tag="keys.expire", kw_only=True
+):
+    """The leader ends sessions, and lock-delays whose time is over."""
+
+    # Sessions whose TTL has passed: each id with the last renewal that the leader saw.
+    # A session that was renewed since does not end.
+    silent: tuple[tuple[str, int], ...] = ()
+    # Sessions whose check or registration has failed.
+    failed: tuple[str, ...] = ()
+    # The ids of ended sessions whose lock-delay is over.
+    delays: tuple[str, ...] = ()
+
+
+AnyKeyCommand = Transact | OpenSession | RenewSession | DestroySession | ExpireSessions
+
+# Raises like the catalog's ``decode``.
+decode: Callable[[bytes], AnyKeyCommand] = decoder_of(get_args(AnyKeyCommand))

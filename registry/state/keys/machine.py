@@ -1,0 +1,135 @@
+"""Keys and sessions as a state machine. Same log, same state (I1).
+
+bytes -> commands -> transactions, sessions -> store -> listeners, readers
+"""
+
+from abc import ABC, abstractmethod
+from collections.abc import Callable
+from copy import copy
+from typing import Any
+from weakref import finalize
+
+from registry.state.catalog import outcomes
+from registry.state.catalog.commands import SCHEMA
+from registry.state.catalog.outcomes import Code, Outcome
+from registry.state.catalog.rules import SchemaRules, rules_of
+from registry.state.keys import sessions
+from registry.state.keys.commands import (
+    DestroySession,
+    ExpireSessions,
+    OpenSession,
+    RenewSession,
+    Transact,
+    decode,
+)
+from registry.state.keys.limits import KEY_LIMITS, KeyLimits
+from registry.state.keys.records import Pair
+from registry.state.keys.store import Store
+from registry.state.keys.transactions import Report, transact
+
+_HANDLERS: dict[type, Callable[[Store, int, Any], Code]] = {
+    RenewSession: sessions.renew,
+    DestroySession: sessions.destroy,
+    ExpireSessions: sessions.expire,
+}
+_ENCODED = {code: outcomes.encode(Outcome(code)) for code in Code}
+# How many items of a replaced store are freed with each applied log entry.
+_FREED_AT_ONCE = 500
+
+
+class KeysListener(ABC):
+    """Follows keys and sessions, under the rules of the catalog's ``Listener``."""
+
+    @abstractmethod
+    def keys_restored(self) -> None:
+        """A snapshot has replaced the store. No other call says what differs now."""
+
+    def keys_changed(self, keys: list[str]) -> None:
+        """After an entry: these keys came, changed or went. Keys may repeat."""
+        return
+
+    def pairs_replaced(self, pairs: list[Pair]) -> None:
+        """After an entry: these pairs were replaced or deleted."""
+        return
+
+    def sessions_changed(self, session_ids: list[str]) -> None:
+        """After an entry: these sessions began or ended, or their lock-delay ended."""
+        return
+
+    def transacted(self, ticket: bytes, report: Report) -> None:
+        """Within an entry: a transaction with a ticket has succeeded or failed."""
+        return
+
+
+class KeysMachine:
+    """Applies commands to ``store``, which is another object after a snapshot."""
+
+    def __init__(
+        self,
+        limits: KeyLimits = KEY_LIMITS,
+        rules: Callable[[], SchemaRules] = lambda: rules_of(SCHEMA),
+    ) -> None:
+        self._rules = rules
+        self.store = Store(limits)
+        # The share of the limits that fits into this replica's memory. It decides only
+        # through the commands that this replica proposes, so all replicas apply alike.
+        self.room_pct = 100
+        self._listeners: list[KeysListener] = []
+        self._replaced: Store | None = None
+
+    def listen(self, listener: KeysListener) -> None:
+        """Tell a listener of all that happens from now on."""
+        self._listeners.append(listener)
+
+    def apply(self, position: int, encoded: bytes) -> bytes:
+        """Carry out one command. Returns and raises like ``CatalogMachine.apply``."""
+        command = decode(encoded)
+        if isinstance(command, OpenSession):
+            code = sessions.open_session(self.store, position, command, self._rules())
+            return _ENCODED[code]
+        if not isinstance(command, Transact):
+            return _ENCODED[_HANDLERS[type(command)](self.store, position, command)]
+        report = transact(
+            self.store, position, command.operations, command.client, command.room_pct
+        )
+        if command.ticket:
+            for listener in self._listeners:
+                listener.transacted(command.ticket, report)
+        return _ENCODED[report.code]
+
+    def applied(self) -> None:
+        """Announce the changes of an entry that is applied completely."""
+        store = self.store
+        if keys := store.changed_keys:
+            store.changed_keys = []
+            for listener in self._listeners:
+                listener.keys_changed(keys)
+        if pairs := store.replaced_pairs:
+            store.replaced_pairs = []
+            for listener in self._listeners:
+                listener.pairs_replaced(pairs)
+        if session_ids := store.changed_sessions:
+            store.changed_sessions = []
+            for listener in self._listeners:
+                listener.sessions_changed(session_ids)
+        if self._replaced is not None:
+            self.free_some()
+
+    def free_some(self) -> bool:
+        """Free a part of the replaced store. Return True if more is left."""
+        if self._replaced is not None and self._replaced.discard(_FREED_AT_ONCE):
+            self._replaced = None
+        return self._replaced is not None
+
+    def adopt(self, store: Store) -> None:
+        """Replace the store by that of a snapshot."""
+        # A reader that has paused may still use the old store. When the last one has
+        # let go, a shallow copy keeps the contents until they are freed in steps.
+        finalize(self.store, self._free_in_steps, copy(self.store))
+        self.store = store
+        for listener in self._listeners:
+            listener.keys_restored()
+
+    def _free_in_steps(self, replaced: Store) -> None:
+        # Any older copy is freed at once: a stall is better than running out of memory.
+        self._replaced = replaced

@@ -1,0 +1,62 @@
+"""The commands that change locks, as they stand in the log.
+
+Their types begin with ``locks.``. The id of a lock's session is the name of the lock.
+"""
+
+from collections.abc import Callable
+from typing import get_args
+
+from registry.state.catalog.commands import decoder_of
+from registry.state.keys.commands import (
+    ExpireSessions,
+    KeyCommand,
+    OpenSession,
+    RenewSession,
+)
+
+TYPE_PREFIX = b"locks."
+
+
+class TakeLock(OpenSession, frozen=True, gc=False, tag="locks.take", kw_only=True):
+    """Take a free lock for ``terms.owner``. If that owner holds it, renew it."""
+
+    # For an election: the services that the token may register, as in ``Register``.
+    rights: tuple[str, ...] | None = None
+
+
+class RenewLock(RenewSession, frozen=True, gc=False, tag="locks.renew", kw_only=True):
+    """Restart the TTL of a lock, if ``client`` is its owner."""
+
+
+class ReleaseLock(KeyCommand, frozen=True, gc=False, tag="locks.release", kw_only=True):
+    """The owner has stopped its work, so the lock may pass on at once."""
+
+    name: str
+    owner: str
+    at_ms: int
+
+
+class BreakLock(KeyCommand, frozen=True, gc=False, tag="locks.break", kw_only=True):
+    """An administrator ends the grant with this fence."""
+
+    name: str
+    fence: int
+    at_ms: int
+
+
+class ExpireLocks(
+    ExpireSessions, frozen=True, gc=False, tag="locks.expire", kw_only=True
+):
+    """The leader ends locks and their delays.
+
+    Names are used again, so this must not touch a grant after the index ``seen``.
+    """
+
+    seen: int
+    at_ms: int
+
+
+AnyLockCommand = TakeLock | RenewLock | ReleaseLock | BreakLock | ExpireLocks
+
+# Raises like the catalog's ``decode``.
+decode: Callable[[bytes], AnyLockCommand] = decoder_of(get_args(AnyLockCommand))

@@ -1,0 +1,211 @@
+"""What the commands on locks do. Same log, same state (I1).
+
+    free --take--> held --release, or no renewal for a TTL--> free
+                    |
+                    +--broken, or its instance is not listed--> delayed --> free
+
+A lock is a session whose id is the lock's name, and whose position is the fence. Its
+store is not that of the keys, so no path of Consul can reach it.
+
+K1  A lock passes on only after its holder has released it, or a full TTL after the
+    holder's last renewal. So a delay is the rest of the TTL.
+K2  Fences only grow, as positions do, also across a restore.
+"""
+
+from collections.abc import Callable
+
+from msgspec.structs import replace
+
+from registry.model import LockEnd
+from registry.state.catalog import outcomes
+from registry.state.catalog.instances import leads
+from registry.state.catalog.limits import with_reserve
+from registry.state.catalog.outcomes import Code, Outcome
+from registry.state.catalog.records import POSITION_BITS, When
+from registry.state.catalog.state import State
+from registry.state.catalog.views import Catalog
+from registry.state.keys import sessions
+from registry.state.keys.limits import KEY_LIMITS
+from registry.state.keys.machine import KeysMachine
+from registry.state.keys.records import LockDelay, Session
+from registry.state.keys.store import Store
+from registry.state.locks.commands import (
+    BreakLock,
+    ExpireLocks,
+    ReleaseLock,
+    RenewLock,
+    TakeLock,
+    decode,
+)
+from registry.state.locks.limits import (
+    ELECTION_PREFIX,
+    MAX_LOCKS,
+    MAX_TTL_S,
+    elected_service,
+)
+
+# The id of the delay that a restore puts on all locks. No lock has this name.
+EVERY_LOCK = "*"
+
+
+class LocksMachine(KeysMachine):
+    """Applies the commands of locks, and tells the catalog which instance leads."""
+
+    def __init__(self, catalog: Catalog, state: Callable[[], State]) -> None:
+        super().__init__(KEY_LIMITS)
+        self.max_locks = MAX_LOCKS
+        self.max_ttl_s = MAX_TTL_S
+        self._catalog = catalog
+        self._state = state
+        # Called while an entry is applied: with None for a grant, or with why it ends.
+        self.observe: Callable[[Session, LockEnd | None, When], None] = lambda *_: None
+
+    def delay_of(self, name: str) -> LockDelay | None:
+        """Return what keeps a lock without a holder from being granted."""
+        return self.store.delays.get(EVERY_LOCK) or self.store.delays.get(name)
+
+    def obstacle(self, command: TakeLock) -> Code | None:
+        """Return why a command would be refused now."""
+        store, name, terms = self.store, command.session_id, command.terms
+        if (held := store.sessions.get(name)) and held.terms.owner == terms.owner:
+            is_same = (held.terms.lasts_s, held.terms.ties) == (
+                terms.lasts_s,
+                terms.ties,
+            )
+            return None if is_same else Code.SESSION_ID_TAKEN
+        if not all(self._catalog.lists(t.listed_in, t.service_id) for t in terms.ties):
+            return Code.NOT_LISTED
+        if held is not None:
+            return Code.KEY_LOCKED
+        if self.delay_of(name) is not None:
+            return Code.LOCK_DELAYED
+        uses_reserve = command.uses_reserve and self._catalog.rules.reserves
+        most = with_reserve(self.max_locks, uses_reserve)
+        is_full = len(store.sessions) + len(store.delays) >= most
+        return Code.TOO_MANY_SESSIONS if is_full and not terms.ties else None
+
+    def apply(self, position: int, encoded: bytes) -> bytes:
+        match command := decode(encoded):
+            case RenewLock():
+                code = sessions.renew(self.store, position, command)
+            case TakeLock():
+                code = self.obstacle(command) or self._take(position, command)
+            case ReleaseLock():
+                code = self._release(When(position, command.at_ms), command)
+            case BreakLock():
+                code = self._break(When(position, command.at_ms), command)
+            case ExpireLocks():
+                code = self._expire(When(position, command.at_ms), command)
+        return outcomes.encode(Outcome(code))
+
+    def end_moved_leads(self) -> None:
+        """Call this after a command of the catalog that has moved a leader."""
+        moved = self._state().elections.moved
+        while moved:
+            service, when = moved.pop()
+            if held := self.store.sessions.get(ELECTION_PREFIX + service):
+                self._end(held, LockEnd.NOT_LISTED, when)
+
+    def begin_cluster_at(self, position: int) -> None:
+        """End all locks, and grant none until every former TTL has passed.
+
+        The former cluster may have granted any lock after the snapshot was taken. The
+        delay counts from position 0, which the leader dates to its own start. So a
+        cluster that was restored long ago does not wait again when it is upgraded.
+        """
+        self.store = store = Store(self.store.limits)
+        every = (EVERY_LOCK,)
+        store.load_delay(
+            LockDelay(EVERY_LOCK, 0, self.max_ttl_s, every, cause=LockEnd.RESTORED)
+        )
+        store.sessions_changed_at = position
+        store.changed_sessions.append(EVERY_LOCK)
+
+    def _take(self, position: int, command: TakeLock) -> Code:
+        store, name, terms = self.store, command.session_id, command.terms
+        if name in store.sessions:
+            renewal = RenewLock(session_id=name, client=terms.owner)
+            return sessions.renew(store, position, renewal)
+        when = When(position, command.at_ms)
+        store.open(Session(name, terms, position, position, command.at_ms))
+        self.observe(store.sessions[name], None, when)
+        for tie in terms.ties:
+            leads.elect(self._state(), tie.service_id, command.rights, when)
+        return Code.OK
+
+    def _release(self, when: When, command: ReleaseLock) -> Code:
+        """A holder that is no longer listed can shorten its delay, too."""
+        held = self.store.sessions.get(command.name)
+        if held is not None and held.terms.owner == command.owner:
+            self._end(held, LockEnd.RELEASED, when)
+            return Code.OK
+        delay = self.store.delays.get(command.name)
+        if delay is None or LockEnd(delay.cause) is not LockEnd.NOT_LISTED:
+            return Code.NOT_HELD
+        if delay.former is None or delay.former.terms.owner != command.owner:
+            return Code.NOT_HELD
+        self._end_delay(command.name, when)
+        return Code.OK
+
+    def _break(self, when: When, command: BreakLock) -> Code:
+        """After a break the whole TTL passes, even if the grant has ended already."""
+        store, name = self.store, command.name
+        held = store.sessions.get(name)
+        if held is not None and held.created_at == command.fence:
+            self._end(held, LockEnd.BROKEN, when)
+            return Code.OK
+        delay = store.delays.get(name)
+        if not (delay and delay.former and delay.former.created_at == command.fence):
+            return Code.NOT_HELD
+        if LockEnd(delay.cause) is LockEnd.BROKEN:
+            return Code.UNCHANGED
+        store.delays[name] = replace(delay, cause=LockEnd.BROKEN)
+        store.sessions_changed_at = when.position
+        store.changed_sessions.append(name)
+        return Code.OK
+
+    def _expire(self, when: When, command: ExpireLocks) -> Code:
+        store = self.store
+        for name, renewed_at in command.silent:
+            if (held := store.sessions.get(name)) and held.renewed_at == renewed_at:
+                self._end(held, LockEnd.NOT_RENEWED, when)
+        for name in command.failed:
+            held = store.sessions.get(name)
+            if held and held.created_at >> POSITION_BITS <= command.seen:
+                self._end(held, LockEnd.NOT_LISTED, when)
+        for name in command.delays:
+            delay = store.delays.get(name)
+            if delay and delay.ended_at >> POSITION_BITS <= command.seen:
+                self._end_delay(name, when)
+        return Code.OK
+
+    def _end(self, held: Session, end: LockEnd, when: When) -> None:
+        name = held.id
+        if end in (LockEnd.BROKEN, LockEnd.NOT_LISTED):
+            self.store.load_delay(
+                LockDelay(name, held.renewed_at, held.terms.lasts_s, (name,), held, end)
+            )
+        self.store.close(name, when.position)
+        self.observe(held, end, when)
+        if service := elected_service(name):
+            leads.end_lead(self._state(), service, end, when)
+
+    def _end_delay(self, name: str, when: When) -> None:
+        self.store.end_delay(name)
+        self.store.sessions_changed_at = when.position
+
+
+def check_elections(store: Store, state: State) -> None:
+    """Raise ValueError unless the catalog's leaders are the holders of the locks."""
+    leaders = {
+        ELECTION_PREFIX + name: election.service_id
+        for name, election in state.elections.entries.items()
+        if election.end is None
+    }
+    holders = {
+        name: tie.service_id
+        for name, held in store.sessions.items()
+        for tie in held.terms.ties
+    }
+    if leaders != holders:
+        raise ValueError("the leaders in a snapshot are not the holders of its locks")

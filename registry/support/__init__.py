@@ -1,0 +1,1 @@
+"""Helpers that keep no state of the registry, for the library and the server alike."""

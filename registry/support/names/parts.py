@@ -1,0 +1,34 @@
+"""The part of all services that some patterns match, for filtering long lists. Pure."""
+
+from bisect import bisect_right
+from collections.abc import Iterable
+from dataclasses import dataclass
+
+from registry.support.names.prefix_patterns import prefix_of
+from registry.support.names.remote_names import remote_name
+
+
+@dataclass(frozen=True, slots=True)
+class Part:
+    """A part that has ``shop`` also has ``shop@west``, as rights do."""
+
+    # Sorted, and none begins with another. The name `shop` is the prefix `shop@`.
+    prefixes: tuple[str, ...]
+
+    @classmethod
+    def of(cls, patterns: Iterable[str]) -> "Part":
+        """Return the part that these patterns match."""
+        given = (
+            remote_name(p, "") if prefix_of(p) is None else p[:-1] for p in patterns
+        )
+        kept: list[str] = []
+        for prefix in sorted(given):
+            if not kept or not prefix.startswith(kept[-1]):
+                kept.append(prefix)
+        return cls(tuple(kept))
+
+    def has(self, name: str) -> bool:
+        """True if a pattern matches. Many patterns take hardly longer than one."""
+        name = remote_name(name, "")
+        place = bisect_right(self.prefixes, name)
+        return place > 0 and name.startswith(self.prefixes[place - 1])

@@ -1,0 +1,45 @@
+"""Says why OpenSSL cannot read a file with certificates or a key.
+
+Its own messages name neither the cause nor the remedy. And it skips a certificate
+behind a byte-order mark without a word, so that a bundle loses its first authority.
+"""
+
+import codecs
+import re
+from pathlib import Path
+
+from registry.support.parsing.streams import read_at_most
+
+MAX_FILE_BYTES = 16 * 1024 * 1024
+CERTIFICATE = "CERTIFICATE"
+KEY = "PRIVATE KEY"
+_HIDDEN = codecs.BOM_UTF8 + b"-----BEGIN"
+_BEGIN = re.compile(rb"-----BEGIN ([A-Z0-9 ]+)-----")
+# A SEQUENCE of ASN.1, with which each certificate, key and PKCS #12 file begins.
+_BINARY = b"\x30\x82"
+
+
+def require_pem(file: str | Path, kind: str, *, is_bundle: bool = False) -> None:
+    """Raise ValueError with the cause if a file does not hold this kind of PEM block.
+
+    With ``is_bundle``, one block that OpenSSL finds is enough: a replica that started
+    with such authorities must start again. Raises OSError if it cannot be read.
+    """
+    with Path(file).open("rb") as source:
+        content = read_at_most(source.read, MAX_FILE_BYTES)
+    if content.startswith(_BINARY):
+        raise ValueError("is binary: convert it to PEM, for example with `openssl`")
+    is_hidden = content.startswith(_HIDDEN)
+    if is_hidden and is_bundle:
+        is_hidden = len(_BEGIN.findall(content)) == 1
+    if is_hidden or b"\0" in content[:4]:
+        raise ValueError(
+            "is UTF-16 or has a byte-order mark, which OpenSSL cannot read: save it as"
+            " UTF-8 without one"
+        )
+    found = {each.decode() for each in _BEGIN.findall(content)}
+    if not any(each.endswith(kind) for each in found):
+        held = (
+            f"{', '.join(sorted(found)[:3])}, and no {kind}" if found else f"no {kind}"
+        )
+        raise ValueError(f"holds {held}")

@@ -1,0 +1,91 @@
+"""aiohttp's client side of a connection, as the proxy needs it.
+
+aiohttp and uvloop can lose the last bytes of a connection that closes, such as the
+refusal of an upload. The classes here keep them.
+"""
+
+import asyncio
+import ssl
+from collections.abc import Callable
+from typing import Any
+
+import aiohttp
+from aiohttp.client_proto import ResponseHandler
+
+from registry.support.private_apis.tls import tls_protocol
+
+
+class RepairedResponseHandler(ResponseHandler):
+    """aiohttp's protocol, except that each body ends as the server has ended it."""
+
+    below_tls: asyncio.Transport | None = None
+
+    def pause_reading(self) -> None:
+        # A paused parser would lose its unparsed bytes when TLS closes.
+        self._reading_paused = True
+        if self.below_tls is None:
+            self._pause_transport_reading()
+        elif not self.below_tls.is_closing():
+            # When the socket ends, paused TLS would drop what it has not decrypted.
+            self.below_tls.pause_reading()
+
+    def resume_reading(self, resume_parser: bool = True) -> None:
+        if self._reading_paused:
+            if self.below_tls is not None and not self.below_tls.is_closing():
+                self.below_tls.resume_reading()
+            super().resume_reading(resume_parser=False)
+
+    def close(self) -> None:
+        self.resume_reading()  # TLS waits for the other side's close.
+        super().close()
+
+    def connection_lost(self, exc: BaseException | None) -> None:
+        if exc is not None and not isinstance(exc, BrokenPipeError):
+            self._parser = None  # It would take a reset for the end of an unsized body.
+        body = self._payload
+        super().connection_lost(exc)
+        # After an invalid chunk, aiohttp would let the reader wait for ever.
+        if body is not None and not body.is_eof():
+            body.set_exception(aiohttp.ClientPayloadError())
+
+
+class Connector(aiohttp.TCPConnector):
+    """It only opens connections, as its own pool costs much more for each call."""
+
+    def __init__(
+        self,
+        new_protocol: Callable[[], RepairedResponseHandler],
+        context: Callable[[], ssl.SSLContext],
+        on_open: Callable[[asyncio.Transport], None],
+    ) -> None:
+        """``on_open`` gets each TCP transport, once that has its final protocol."""
+        super().__init__(limit=0, resolver=aiohttp.ThreadedResolver())
+        self._parts = new_protocol, context, on_open
+
+    async def _wrap_create_connection(self, *_: Any, **options: Any) -> Any:
+        loop, connect = asyncio.get_running_loop(), super()._wrap_create_connection
+        new_protocol, new_context, on_open = self._parts
+        protocol, name = new_protocol(), options.pop("server_hostname")
+        if options.pop("ssl") is None:
+            plain = (await connect(lambda: protocol, **options))[0]
+            on_open(plain)
+            return plain, protocol
+        context = new_context()
+        # As `start_tls` does it. A cancelled `connect` would not tell the protocol.
+        protocol.below_tls = plain = (await connect(asyncio.Protocol, **options))[0]
+        handshake = loop.create_future()
+        try:
+            if plain.is_closing():
+                raise ConnectionResetError
+            tls_class = tls_protocol(loop)
+            tls = tls_class(loop, protocol, context, handshake, server_hostname=name)
+            plain.pause_reading()
+            plain.set_protocol(tls)
+            on_open(plain)
+            plain.resume_reading()
+            tls.connection_made(plain)
+            await handshake
+        except BaseException:
+            plain.abort()
+            raise
+        return protocol.transport, protocol

@@ -1,0 +1,319 @@
+"""Keeps the list of another datacenter's instances.
+
+1. Pages count only once one is complete, so half a list removes nothing.
+2. A failure counts only after ``MAX_WAIT_S``, which outlasts an election at the source.
+3. The first report waits for the first list, or for its failure. Otherwise each restart
+   would look like a lost source, and move the failovers to another link.
+4. A source that was founded again or restored lacks instances that still run. So copies
+   from a former cluster stay for ``GRACE_S``. Each digest begins with a mark of its
+   cluster, by which a new process finds them, too; it begins the time again. These
+   copies may as well be dead, so meanwhile the link reports the last order.
+5. A copy loses the tag of an election unless the source has its leader at that address,
+   even if the copy stays. A tag that was set by hand gives way to an elected leader.
+6. If the token loses a service that has copies, they end. That is a problem until the
+   right returns or the process ends, since callers here may still need the service.
+"""
+
+import asyncio
+import time
+from collections.abc import Callable, Collection, Iterable, Sequence
+from typing import Any
+
+from registry.model import HELD_BACK_MARK
+from registry.state.catalog import limits
+from registry.support.names.leader_tag import without_leader_tag
+from registry.support.names.prefix_patterns import matches
+from registry.support.names.remote_names import (
+    LINK_KIND,
+    link_name,
+    plain_name,
+    remote_name,
+)
+from registry.support.wording.visible import visible
+from registry.sync.datacenter.replicas import Replicas, Unreadable
+from registry.sync.source import NOT_READ, Source
+from registry.sync.source_listing import (
+    SourceListing,
+    WantedInstance,
+    digest_of,
+    stored,
+)
+from registry.wire.syncs import Copy, Export, ExportedInstance
+
+# How long there may be no page, of which a replica holds each back for up to 5 s, and
+# how long none may be complete.
+MAX_WAIT_S, INCOMPLETE_S = 12.0, 60.0
+# How long all replicas may fail at the start.
+FIRST_MAX_WAIT_S = 5.0
+# The pauses after a complete page, and after all replicas have failed.
+GATHER_S, RETRY_S = 0.05, 0.5
+GRACE_S = 600.0
+MAX_LOGGED = 100
+_MARK_CHARS = 6
+# The digest of a copy ends with this if its tag ``leader`` was set by hand.
+_OWN_TAG = "-own"
+# Databases mark the instance that takes writes with these tags.
+_PRIMARY_TAGS = ("primary", "master")
+
+Key = tuple[str, str, int]
+
+
+class DatacenterSource(Source):
+    """Follows ``GET /export`` of another cluster."""
+
+    kind = LINK_KIND
+    max_logged = MAX_LOGGED
+
+    def __init__(
+        self,
+        datacenter: str,
+        replicas: Replicas,
+        *,
+        failover: Sequence[str] = (),
+        order: int = 0,
+        grace_s: float = GRACE_S,
+        now_s: Callable[[], float] = time.monotonic,
+    ) -> None:
+        super().__init__("")
+        self._datacenter = datacenter
+        self._replicas = replicas
+        self._failover, self._order = failover, order
+        self._grace_s = grace_s
+        self._now_s = now_s
+        self._cursor: str | None = None
+        # The addresses of the pages since the last complete one.
+        self._pending: dict[Key, list[ExportedInstance]] = {}
+        self._is_new_list = False
+        self._rewinds = 0
+        # The list: each copy with its address, and the ids at each address.
+        self._wanted: dict[str, tuple[Key, WantedInstance]] = {}
+        self._ids: dict[Key, list[str]] = {}
+        # The ids that have changed since the last listing; None: any may have.
+        self._touched: set[str] | None = None
+        self._mark = self._source_name = ""
+        # The patterns of --service that the token lacks, and the services of rule 6.
+        self._denied: list[str] = []
+        self._revoked: set[str] = set()
+        self._problems: list[str] = []
+        self._warnings: list[str] = []
+        # When the copies from a former cluster end; None: there are none.
+        self._grace_ends_s: float | None = None
+        # True if the last listing has kept some of them.
+        self._keeps = False
+        # The times of the last page, and of the last complete one.
+        self._page_at_s = self._complete_at_s = now_s()
+        # The age of the list when the source began to count as lost.
+        self._age_s = 0.0
+
+    async def follow(self) -> None:
+        try:
+            async with asyncio.TaskGroup() as group:
+                group.create_task(self._watch_the_time())
+                while True:
+                    await asyncio.sleep(await self.read())
+        finally:
+            await self._replicas.close()
+
+    async def _watch_the_time(self) -> None:
+        while True:
+            await asyncio.sleep(RETRY_S)
+            self.check_time()
+
+    def check_time(self) -> None:
+        """Fail if the list has not been current for too long."""
+        due_s = min(self._page_at_s + MAX_WAIT_S, self._complete_at_s + INCOMPLETE_S)
+        if self._now_s() >= due_s and self.error in ("", NOT_READ):
+            self._lose(self._replicas.why_unreadable())
+
+    async def read(self, *, waits: bool = True) -> float:
+        """Read one page, and return how long to pause."""
+        is_current = not (self.error or self._pending or self._is_new_list)
+        try:
+            page = await self._replicas.page(self._cursor, waits=waits and is_current)
+        except Unreadable as error:
+            timeout_s = FIRST_MAX_WAIT_S if self.error else MAX_WAIT_S
+            if error.is_final or self._now_s() >= self._page_at_s + timeout_s:
+                self._lose(str(error))
+            return RETRY_S
+        self._cursor, self._page_at_s = page.cursor, self._now_s()
+        self._rewinds += page.rewound
+        if page.first:
+            self._pending, self._is_new_list = {}, True
+        for one in page.addresses:
+            self._pending[one.name, one.host, one.port] = one.instances
+        if len(self._pending) > limits.MAX_REGISTRATIONS:
+            self._pending, self._cursor = {}, None
+            self._lose(f"it has over {limits.MAX_REGISTRATIONS} instances")
+            return RETRY_S
+        if not page.complete:
+            return 0.0
+        self._complete(page)
+        return GATHER_S
+
+    def _lose(self, why: str) -> None:
+        if not self.error:
+            self._age_s = self._now_s() - self._complete_at_s
+        self.name = link_name(self._datacenter)
+        if why != self.error:
+            self.failed(why)
+
+    def _complete(self, page: Export) -> None:
+        has_changed = bool(self._pending or self._is_new_list or self.error)
+        if self._is_new_list:
+            self._begin_list(page)
+        pending, self._pending, self._is_new_list = self._pending, {}, False
+        touched = set()
+        for key in pending:
+            for service_id in self._ids.pop(key, ()):
+                # It may have moved to an address that an earlier page has shown.
+                if self._wanted.get(service_id, (None,))[0] == key:
+                    del self._wanted[service_id]
+                    touched.add(service_id)
+        for key, instances in pending.items():
+            for wanted in map(self._copy_of, instances):
+                self._ids.setdefault(key, []).append(wanted.service_id)
+                self._wanted[wanted.service_id] = (key, wanted)
+                touched.add(wanted.service_id)
+                self._warn_of_primary(key[0], wanted.body.get("tags"))
+        if self._touched is not None:
+            self._touched |= touched
+            if len(self._touched) > len(self._wanted) + limits.MAX_COPIES_AT_ONCE:
+                self._touched = None  # A standby takes no listing.
+        self._complete_at_s = self._now_s()
+        self.name = link_name(self._datacenter)
+        if has_changed:
+            self.changed()
+
+    def _begin_list(self, page: Export) -> None:
+        self._note_revoked(name for name, _, _ in self._ids)
+        self._wanted, self._ids, self._touched = {}, {}, None
+        self.identity = visible(page.cluster_id)[: limits.MAX_LABEL_LENGTH]
+        mark = digest_of(page.cluster_id, self._rewinds)[:_MARK_CHARS]
+        if mark != self._mark:
+            self._mark, self._grace_ends_s = mark, None
+        self._denied = page.denied[: limits.MAX_LINK_PATTERNS]
+        self._source_name = visible(page.datacenter)[: limits.MAX_LABEL_LENGTH]
+        self._warnings = []
+        if page.datacenter != self._datacenter:
+            self._warnings.append(
+                f"the source calls itself {stored(page.datacenter)}, and here it is"
+                f" {self._datacenter}: check --from, or set SERVICE_REGISTRY_DATACENTER"
+                " there"
+            )
+
+    def _note_revoked(self, copied: Iterable[str]) -> None:
+        self._revoked = set(filter(self._replicas.denies, {*self._revoked, *copied}))
+
+    def _token_problems(self) -> list[str]:
+        advice = ". Give the right back, or restart the link's processes to accept that"
+        revoked = sorted(one for one in self._revoked if not matches(self._denied, one))
+        return [
+            f"the token of --from-token-file may not discover {visible(name)} in"
+            f" {self._datacenter}, so nothing of it is copied{ending}"
+            for names, ending in ((self._denied, ""), (revoked, advice))
+            for name in names
+        ]
+
+    def _warn_of_primary(self, name: str, tags: object) -> None:
+        is_primary = isinstance(tags, list) and any(t in tags for t in _PRIMARY_TAGS)
+        if is_primary and matches(self._failover, name):
+            text = (
+                f"a failover of {stored(name)} would send writes to the primary in"
+                f" {self._datacenter}: to avoid that, name only other services in"
+                " --failover-for"
+            )
+            if len(self._warnings) < MAX_LOGGED and text not in self._warnings:
+                self._warnings.append(text)
+
+    def _copy_of(self, one: ExportedInstance) -> WantedInstance:
+        digest = self._mark + digest_of(one) + (HELD_BACK_MARK if one.held_back else "")
+        return WantedInstance(
+            remote_name(one.service_id, self._datacenter),
+            stored(f"{one.service_id} in the datacenter {self._datacenter}"),
+            one.registration,
+            stored(one.trouble),
+            digest + (_OWN_TAG if one.elected is False else ""),
+            more={"status": one.status, "annotations": one.annotations},
+        )
+
+    def listing(self) -> SourceListing:
+        # An earlier process may have written copies with a wider token.
+        self._note_revoked(plain_name(one.service_name) for one in self.reserved.copies)
+        self._problems = self._token_problems()
+        kept = self._kept()
+        problems = [*self._problems]
+        if kept:
+            problems.append(
+                f"{self._datacenter} is a new or restored cluster. The copies that it"
+                f" lacks stay for {self._grace_s:g} s, so that their instances can"
+                " register again. Meanwhile this link is the last in the order"
+            )
+        self._touched, self._keeps = None if kept else set(), bool(kept)
+        return SourceListing(
+            self._copies(self._wanted), problems, kept.__contains__, self._warnings
+        )
+
+    def partial_listing(self) -> SourceListing:
+        if (touched := self._touched) is None:
+            return self.listing()
+        self._touched = set()
+        return SourceListing(
+            self._copies(touched), self._problems, warnings=self._warnings, only=touched
+        )
+
+    def _copies(self, ids: Iterable[str]) -> list[WantedInstance]:
+        return [self._wanted[one][1] for one in ids if one in self._wanted]
+
+    def _kept(self) -> Collection[str]:
+        """Return the origins of the copies that rule 4 keeps."""
+        kept = {
+            one.origin
+            for one in self.reserved.copies
+            if one.service_id not in self._wanted
+            and not one.digest.startswith(self._mark)
+            and (plain_name(one.service_name), one.host, one.port) not in self._ids
+        }
+        if not kept:
+            return ()
+        if self._grace_ends_s is None:
+            self._grace_ends_s = self._now_s() + self._grace_s
+        return kept if self._now_s() < self._grace_ends_s else ()
+
+    def deposed(
+        self, listing: SourceListing, copies: Iterable[Copy]
+    ) -> list[WantedInstance]:
+        """See rule 5. A partial listing has all copies at each of its addresses."""
+        tagged = [one.as_copy() for one in listing.wanted if one.has_leader_tag]
+        addresses = {(one.service_name, one.host, one.port) for one in tagged}
+        electing = {one.service_name for one in tagged if _is_elected(one)}
+        return [
+            _as_follower(one, one.leader)
+            for one in copies
+            if one.leader and (one.service_name, one.host, one.port) not in addresses
+            if _is_elected(one) or one.service_name in electing
+        ]
+
+    def report_fields(self) -> dict[str, object]:
+        """The registry counts the age on, since a standby's own says nothing of it."""
+        return {
+            "failover": self._failover,
+            "order": limits.MAX_LINK_ORDER if self._keeps else self._order,
+            "source_name": self._source_name,
+            "source_age_seconds": self._age_s if self.error else 0.0,
+        }
+
+
+def _is_elected(tagged: Copy) -> bool:
+    return not tagged.digest.endswith(_OWN_TAG)
+
+
+def _as_follower(copy: Copy, written: dict[str, Any]) -> WantedInstance:
+    more = dict(written)
+    body = dict(more.pop("registration"))
+    body["tags"] = without_leader_tag(tuple(map(str, body["tags"])))
+    # It keeps the mark of its cluster, and differs from all that the source has.
+    digest = copy.digest[:_MARK_CHARS]
+    if HELD_BACK_MARK in copy.digest:
+        digest += HELD_BACK_MARK
+    origin, trouble = copy.origin, copy.trouble or ""
+    return WantedInstance(copy.service_id, origin, body, trouble, digest, more=more)

@@ -1,0 +1,50 @@
+"""Containers that share the network of another one, as all in a pod of Podman do.
+
+A container joins the network that its owner has at that moment. When the owner ends,
+the engine unplugs that network, and gives the owner's next run a new one. The container
+runs on in the old one, and no field says so; only the times of the starts show it.
+"""
+
+from collections.abc import Awaitable, Callable
+
+from registry.sync.docker.answers import NEVER, Container
+
+# An owner may itself share a network. Docker allows circles among ended containers.
+MAX_OWNERS = 8
+
+
+async def join_owner(
+    container: Container,
+    inspect: Callable[[str], Awaitable[Container | None]],
+    machine_name: str,
+) -> str:
+    """Give a container its owner's addresses. Return why it is unplugged, if it is."""
+    owner, joined = container, []
+    for _ in range(MAX_OWNERS):
+        mode, _colon, owner_id = owner.host_config.network_mode.partition(":")
+        if mode != "container":
+            break
+        joined.append(owner.state.started_at)
+        if (found := await inspect(owner_id)) is None:
+            # A container has its owner's host name. In the host's network, that is the
+            # name of the machine.
+            if machine_name and container.config.hostname == machine_name:
+                container.host_config.network_mode = "host"
+                return ""
+            return _lost(owner_id[:12], "was removed; create this container again")
+        owner = found
+    container.host_config.network_mode = owner.host_config.network_mode
+    container.network_settings = owner.network_settings
+    # The host's network outlasts every container.
+    if owner is container or owner.host_config.network_mode == "host":
+        return ""
+    name = owner.name.lstrip("/")
+    if not owner.is_alive and owner.state.status != "stopping":
+        return _lost(name, "has ended; start that, then restart this container")
+    if any(NEVER < at < owner.state.started_at for at in joined):
+        return _lost(name, "has restarted; restart this container, too")
+    return ""
+
+
+def _lost(owner: str, what: str) -> str:
+    return f"it shares the network of container {owner}, which {what}"

@@ -1,0 +1,235 @@
+"""Reads the files of a folder once they are complete. Everything here may block.
+
+It polls, as that also works for swapped links, new mounts and network file systems.
+The copies of an unknown file stay as they are.
+
+1. Changes count together, when the folder has been still for SETTLE_S. If it is not
+   still within MAX_WAIT_S, only the files that keep changing are unknown.
+2. A file that is empty, broken, unreadable or open for writing is unknown. For the
+   first MAX_WAIT_S with an open file no copy ends, as services may be moving into it.
+3. A folder that is missing or has no definition file is an error.
+4. A file that disappears is unknown, as a deploy may bring it back. It counts as
+   deleted after MISSING_S in which no file has arrived, or else after MAX_MISSING_S. A
+   process may start during a deploy, so at first this also holds for unseen files.
+"""
+
+import math
+import os
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from typing import NamedTuple
+
+from registry.sync.files.definitions import File, combine, origin_of
+from registry.sync.files.scan import (
+    ENDINGS,
+    MAX_ENTRIES,
+    MAX_NAMED,
+    Scan,
+    Stamp,
+    Unusable,
+    cannot_be_read,
+    warnings_of,
+)
+from registry.sync.files.writers import Writers
+from registry.sync.source_listing import SourceListing
+
+SETTLE_S = 0.4
+MAX_WAIT_S = 10.0
+MISSING_S = 15.0
+MAX_MISSING_S = 120.0
+MAX_FILE_BYTES = 2 << 20
+
+_OPEN = "is open for writing; it is read when the program has closed it"
+_CHANGING = "keeps changing; it is read when that ends"
+_MISSING = f"is missing; its services stay for {MISSING_S:g} s, as it may come back"
+# Stands for the files that this process has not seen.
+_UNSEEN = ""
+
+
+@dataclass(slots=True)
+class _Entry:
+    stamp: Stamp
+    since_s: float
+    # The name that its copies may still have, if it was renamed while it was broken.
+    former_name: str
+    # True if this or the last readable version of the file had any.
+    had_definitions: bool = False
+    file: File | None = None
+
+
+class _Missing(NamedTuple):
+    since_s: float
+    # It held top-level checks of Consul, or may have.
+    had_checks: bool
+
+
+class Folder:
+    """Belongs to one thread. ``is_followed`` is false if only one listing counts."""
+
+    def __init__(
+        self,
+        path: str,
+        sync: str,
+        host: str,
+        now: Callable[[], float] = time.monotonic,
+        *,
+        is_followed: bool = True,
+    ) -> None:
+        self._path, self._sync, self._host, self._now = path, sync, host, now
+        self._writers = Writers()
+        self._entries: dict[str, _Entry] = {}
+        # Rule 1. While the folder is still, the second time is infinite.
+        self._changed_s = self._unrest_began_s = now()
+        # Rule 2.
+        self._open_since_s: dict[str, float] = {}
+        # Rule 4.
+        self._missing: dict[str, _Missing] = {}
+        self._arrived_s = -math.inf
+        # The files of the last listing by their former names, with ``had_checks``.
+        self._listed: dict[str, bool] = {_UNSEEN: False} if is_followed else {}
+        # The last listing, and what it was made of.
+        self._listing = SourceListing(())
+        self._basis: object = None
+
+    def close(self) -> None:
+        self._writers.close()
+
+    def look(self) -> SourceListing | None:
+        """Return None until the folder has settled. Raises Unusable.
+
+        It returns the same object as long as nothing changes.
+        """
+        try:
+            scan = self._scan()
+        except Unusable:
+            self._note({})
+            # Their time begins again when the folder is back.
+            self._listed |= {n: one.had_checks for n, one in self._missing.items()}
+            self._missing, self._basis = {}, None
+            if self._is_settling():
+                return None
+            raise
+        self._note(scan.stamps)
+        if self._is_settling():
+            return None
+        read = {name: self._read(name, entry) for name, entry in self._entries.items()}
+        now_s = self._now()
+        self._open_since_s = {
+            name: self._open_since_s.get(name, now_s)
+            for name, result in read.items()
+            if result in (_OPEN, _CHANGING)
+        }
+        keeps_all = any(now_s < s + MAX_WAIT_S for s in self._open_since_s.values())
+        self._note_missing()
+        if (basis := (read, scan.ignored, keeps_all, self._missing)) != self._basis:
+            self._basis, self._listing = basis, self._list(*basis)
+        return self._listing
+
+    def _is_settling(self) -> bool:
+        until_s = min(self._changed_s + SETTLE_S, self._unrest_began_s + MAX_WAIT_S)
+        return self._now() < until_s
+
+    def _note(self, stamps: dict[str, Stamp]) -> None:
+        now_s, before = self._now(), self._entries
+        same = {n: one for n, one in before.items() if stamps.get(n) == one.stamp}
+        if len(same) == len(before) == len(stamps):
+            if now_s >= self._changed_s + SETTLE_S:
+                self._unrest_began_s = math.inf
+            return
+        self._unrest_began_s = min(self._unrest_began_s, now_s)
+        self._changed_s = now_s
+        left = {one.stamp.version: one for n, one in before.items() if n not in stamps}
+        self._entries = {}
+        for name, stamp in sorted(stamps.items()):
+            old = before.get(name) or left.pop(stamp.version, None)
+            new = _Entry(stamp, now_s, old.former_name if old else name)
+            new.had_definitions = bool(old and old.had_definitions)
+            self._entries[name] = same.get(name, new)
+        if stamps.keys() - before.keys():
+            self._arrived_s = now_s
+
+    def _note_missing(self) -> None:
+        now_s = self._now()
+        present = {*self._entries, *(one.former_name for one in self._entries.values())}
+        known = {name: _Missing(now_s, had) for name, had in self._listed.items()}
+        missing = [
+            (name, one)
+            for name, one in (self._missing | known).items()
+            if name not in present
+            if now_s < max(one.since_s, self._arrived_s) + MISSING_S
+            if now_s < one.since_s + MAX_MISSING_S
+        ]
+        self._missing = dict(missing[-MAX_ENTRIES:])
+
+    def _list(
+        self,
+        read: dict[str, File | str],
+        ignored: list[str],
+        keeps_all: bool,
+        missing: dict[str, _Missing],
+    ) -> SourceListing:
+        files = [
+            one if isinstance(one, File) else File.unread(name, one)
+            for name, one in read.items()
+        ]
+        checks = [File.unread(n, _MISSING) for n in missing if missing[n].had_checks]
+        found = combine([*files, *checks], self._sync, self._host)
+        for name in read.keys() - found.unknown:
+            self._entries[name].former_name = name
+        self._listed = {
+            self._entries[one.name].former_name: one.may_have_checks for one in files
+        }
+        renamed = self._listed.keys() - read.keys()
+        named_missing = sorted(missing.keys() - {_UNSEEN})
+        unknown = set(map(origin_of, {*found.unknown, *renamed, *named_missing}))
+        # What cannot be read may be a folder.
+        below = tuple(f"{origin}/" for origin in unknown)
+        present = set(map(origin_of, read))
+
+        def keeps(origin: str) -> bool:
+            if keeps_all or origin in unknown:
+                return True
+            is_awaited = _UNSEEN in missing or origin.startswith(below)
+            return origin not in present and is_awaited
+
+        found.warnings += [
+            f"{origin_of(name)}: {_MISSING}" for name in named_missing[:MAX_NAMED]
+        ]
+        found.warnings += warnings_of(ignored)
+        return SourceListing(found.wanted, found.problems, keeps, found.warnings)
+
+    def _read(self, name: str, entry: _Entry) -> File | str:
+        """Return the file, or why it cannot be read now."""
+        if known := entry.file or entry.stamp.error:
+            return known
+        if self._now() < entry.since_s + SETTLE_S:
+            return _CHANGING
+        path = os.path.join(self._path, name)
+        try:
+            # It may have become a pipe since the scan.
+            with open(path, "rb", opener=_without_waiting) as opened:
+                if self._writers.has_writer(path, opened.fileno()):
+                    return _OPEN
+                content = opened.read(entry.stamp.size_bytes)
+                if Stamp.of(os.fstat(opened.fileno()), MAX_FILE_BYTES) != entry.stamp:
+                    return _CHANGING
+        except OSError as error:
+            return cannot_be_read(error)
+        entry.file = File.of(name, content, had_definitions=entry.had_definitions)
+        if not entry.file.problem:
+            entry.had_definitions = entry.file.has_definitions
+        return entry.file
+
+    def _scan(self) -> Scan:
+        scan = Scan(self._path, MAX_FILE_BYTES, self._writers.watch)
+        if not any(name.lower().endswith(ENDINGS) for name in scan.stamps):
+            raise Unusable(
+                f"{self._path} has no readable .json, .yaml, .toml or .hcl file. To"
+                " list no service, put a file none.json with [] there"
+            )
+        return scan
+
+
+def _without_waiting(path: str, flags: int) -> int:
+    return os.open(path, flags | os.O_NONBLOCK)

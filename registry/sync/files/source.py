@@ -1,0 +1,161 @@
+"""Follows a folder from a thread, so that a hanging file system stops no renewal."""
+
+import asyncio
+import os
+import socket
+import threading
+import time
+from collections.abc import Callable, Sequence
+from contextlib import closing, suppress
+from dataclasses import replace
+
+from registry.state.catalog.indexes import host_value
+from registry.sync.files.folder import Folder
+from registry.sync.files.scan import Unusable
+from registry.sync.own_machine import is_in_container, own_address
+from registry.sync.source import Source
+from registry.sync.source_listing import SourceListing, unique_name
+
+LOOK_EACH_S = 0.1
+LOOK_DEADLINE_S = 30.0
+# A large folder is looked at less often, so that it takes this share of a core at rest.
+IDLE_CPU_SHARE = 0.05
+MAX_PAUSE_S = 2.0
+ADDRESS_EACH_S = 30.0
+
+# None: the folder has not settled.
+_Result = SourceListing | Exception | None
+
+
+class FileSource(Source):
+    """The definitions in one folder. An empty ``name`` stands for the default.
+
+    ``urls`` are those of the registry.
+    """
+
+    kind = "files"
+
+    def __init__(
+        self,
+        folder: str,
+        name: str = "",
+        host: str = "",
+        *,
+        urls: Sequence[str] = (),
+        once: bool = False,
+        is_dry_run: bool = False,
+        deadline_s: float = LOOK_DEADLINE_S,
+    ) -> None:
+        # Links are not resolved: a deployment may point `current` at another release.
+        self._path = path = os.path.abspath(folder)
+        machine, in_container = socket.gethostname(), is_in_container()
+        readable = f"files-{machine.partition('.')[0]}-{os.path.basename(path)}"
+        super().__init__(name or unique_name(readable, machine, path))
+        # The identity has only what the rightful successor of this process shares: a
+        # new container has the same arguments, and the next run of a pipeline nothing.
+        if not once:
+            place = f"container-{host}" if in_container else machine
+            self.identity = unique_name(f"{place}{path}", place, path)
+        self._advice = []
+        if not name and (once or in_container):
+            self._advice.append(
+                "without --name, only a run with the same host name and path can change"
+                " or remove these copies: set --name in a pipeline or a container"
+            )
+        self._host = host
+        # A pipeline's machine runs none of the services.
+        self._host_name = "" if once or in_container else machine
+        self._urls = () if once or host else urls
+        self._address = host
+        self._is_followed = not (once or is_dry_run)
+        self._deadline_s = deadline_s
+        self._listing = SourceListing(())
+
+    def listing(self) -> SourceListing:
+        return self._listing
+
+    async def follow(self) -> None:
+        await self._find_address()
+        finding = asyncio.create_task(self._follow_address())
+        try:
+            await self._follow_folder()
+        finally:
+            finding.cancel()
+
+    async def _follow_address(self) -> None:
+        while self._urls:
+            await asyncio.sleep(ADDRESS_EACH_S)
+            await self._find_address()
+
+    async def _find_address(self) -> None:
+        address = await own_address(self._urls) if self._urls else ""
+        if address and address != self._address:
+            self._address = address
+            self._place(self._listing)
+            if not self.error:
+                self.changed()
+
+    def _place(self, listing: SourceListing) -> None:
+        """Take a list, and give this machine's names to the instances on it."""
+        names = (self._address, self._host_name)
+        own = set(map(host_value, filter(None, names)))
+        wanted = [
+            one.on(*names)
+            if one.machine or host_value(str(one.body["host"])) in own
+            else one
+            for one in listing.wanted
+        ]
+        self._listing = replace(listing, wanted=wanted)
+
+    async def _follow_folder(self) -> None:
+        loop, stop = asyncio.get_running_loop(), threading.Event()
+        results = asyncio.Queue[_Result]()
+
+        def notify(result: _Result) -> None:
+            with suppress(RuntimeError):  # The loop has ended.
+                loop.call_soon_threadsafe(results.put_nowait, result)
+
+        # Not in an executor: the process would wait for a hanging thread at its end.
+        threading.Thread(target=self._watch, args=(notify, stop), daemon=True).start()
+        last: _Result = None
+        try:
+            while True:
+                try:
+                    async with asyncio.timeout(self._deadline_s):
+                        result = await results.get()
+                except TimeoutError:
+                    result = Unusable(
+                        f"{self._path} could not be read within {self._deadline_s:g} s:"
+                        " check its file system"
+                    )
+                if result is not None and result is not last:
+                    self._take(last := result)
+        finally:
+            stop.set()
+
+    def _take(self, result: SourceListing | Exception) -> None:
+        if isinstance(result, SourceListing):
+            self._place(replace(result, warnings=[*self._advice, *result.warnings]))
+            self.changed()
+        elif not isinstance(result, Unusable):
+            raise result
+        elif str(result) != self.error:
+            self.failed(str(result))
+
+    def _watch(self, notify: Callable[[_Result], None], stop: threading.Event) -> None:
+        folder = Folder(
+            self._path, self.name, self._host, is_followed=self._is_followed
+        )
+        with closing(folder):
+            pause_s = former_cost_s = 0.0
+            while not stop.wait(pause_s):
+                began_s = time.thread_time()
+                try:
+                    notify(folder.look())
+                except Exception as error:
+                    notify(error)
+                cost_s = time.thread_time() - began_s
+                # The cheaper of the last two looks has usually parsed nothing.
+                pause_s = min(cost_s, former_cost_s) / IDLE_CPU_SHARE
+                pause_s = min(max(pause_s, LOOK_EACH_S), MAX_PAUSE_S)
+                former_cost_s = cost_s

@@ -1,0 +1,579 @@
+"""Consul's API for `registry import`.
+
+A copy is registered as its service would do it, and in the name of the service's node
+(`X-Forwarded-For`). So several nodes may use one id, and each finds its own copy.
+
+Consul does not show how a check is defined. So each becomes a TTL check under its id,
+and the import reports the results. Its outputs begin with ``SAID``: any other output
+comes from the service, which has moved.
+
+A node's checks and maintenance become one more check of each copy, which ends with the
+copy. A record of the machine would outlast the import, and hide moved services.
+"""
+
+import ipaddress
+import re
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from hashlib import sha256
+from typing import Any
+from urllib.parse import quote
+
+import msgspec
+
+from registry.client import Refused
+from registry.model import COPY_MARK, EXPORT_MARK
+from registry.protocols.consul.writing.ids import Client, plain_id, private_id
+from registry.state.catalog.instances.named_checks import NOT_REPORTED, no_report_for
+from registry.state.catalog.limits import MAX_OUTPUT_LENGTH
+from registry.support.names.addresses import canonical_host, is_wildcard
+from registry.support.names.leader_tag import LEADER
+from registry.support.wording.visible import visible
+from registry.sync.importing.adapter import (
+    CONCURRENT_QUESTIONS,
+    MAX_INSTANCES,
+    NOT_FOUND,
+    InstanceList,
+    Key,
+    Registrant,
+    for_each,
+)
+from registry.sync.importing.sides import DENIED, ApiAdapter, Side
+from registry.sync.importing.source import TOKEN_SETTING
+
+API = "Consul"
+# The TTL of a copy's checks. It must also cover the gaps in the service's own reports.
+TTL_S = 300.0
+# A copy that nobody reports on ends this long after its checks have failed.
+REMOVE_AFTER_S = 3600.0
+SAID = "at the source"
+# The notes on a copy's checks: for checks that its service reports, and for the others.
+REPORTED = "Reported by `registry import` until the service does it"
+STANDS_IN = "Stands in for a check at the source of `registry import`"
+PASSING, WARNING, CRITICAL = "passing", "warning", "critical"
+FILTERED = "the source's ACLs hide some services or nodes from this token"
+NO_SERVERS = (
+    "the source does not list its own service `consul`, so its ACLs may hide more:"
+    f" {TOKEN_SETTING} must have a token that reads all services and nodes"
+)
+
+# In the metadata: neither end other services at the address, nor be ended by them.
+_SHARES_ADDRESS = {"registry-exclusive": "false"}
+_OUR_OUTPUTS = (SAID, NOT_REPORTED, no_report_for(TTL_S))
+_MAINTENANCE = "_service_maintenance:"
+# Our own `/v1/` shows a drain or a breaker as a check with this prefix, and as a
+# maintenance with the same output.
+_OUR_STATUS = "_registry_status:"
+# Consul's servers. They are not copied, as the replicas take their place.
+_SERVERS = "consul"
+# What Consul takes as metadata.
+_META_KEY = re.compile("(?!consul-)[A-Za-z0-9_-]{1,128}")
+_MAX_META_BYTES = 512
+# The answers of `agent/health/service/id`.
+_FOUND_OR_NOT = (NOT_FOUND, 429, 503)
+
+
+class _Node(msgspec.Struct, rename="pascal"):
+    node: str = ""
+    address: str = ""
+    datacenter: str = ""
+    id: str = msgspec.field(default="", name="ID")
+
+
+class _Port(msgspec.Struct, rename="pascal"):
+    name: str
+    port: int
+    default: bool = False
+
+
+class _Service(msgspec.Struct, rename="pascal"):
+    service: str
+    id: str = msgspec.field(name="ID")
+    kind: str = ""
+    address: str = ""
+    port: int = 0
+    ports: list[_Port] | None = None
+    tags: list[str] | None = None
+    meta: dict[str, str] | None = None
+    weights: dict[str, int] | None = None
+    tagged_addresses: dict[str, Any] | None = None
+    enable_tag_override: bool = False
+    create_index: int = 0
+
+    def __post_init__(self) -> None:
+        defaults = (one.port for one in self.ports or () if one.default)
+        self.port = self.port or next(defaults, 0)
+
+
+class _Check(msgspec.Struct, rename="pascal"):
+    check_id: str = msgspec.field(name="CheckID")
+    status: str
+    service_id: str = msgspec.field(default="", name="ServiceID")
+    name: str = ""
+    notes: str = ""
+    output: str = ""
+    type: str = ""
+
+
+class _Health(msgspec.Struct, rename="pascal"):
+    """An element of `health/service`. The agent's paths show no node."""
+
+    service: _Service
+    node: _Node = msgspec.field(default_factory=_Node)
+    checks: list[_Check] | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class Check:
+    """A check of a service, or the summary of its node's checks."""
+
+    id: str
+    name: str
+    status: str
+    # False if Consul's agent finds the result.
+    is_reported: bool
+    # Not compared, as it often has the time of day. The next renewal copies it.
+    output: str = field(compare=False)
+
+
+@dataclass(frozen=True, slots=True)
+class ConsulDetails:
+    """All that is mirrored of a service."""
+
+    # As `agent/service/register` takes it, without checks and marks.
+    service: dict[str, Any]
+    checks: tuple[Check, ...]
+    # The reason for the maintenance; None outside maintenance.
+    maintenance: str | None
+    # The address of the client that the copy belongs to.
+    origin: str = field(compare=False)
+    # The datacenter of its node.
+    datacenter: str = field(default="", compare=False)
+
+
+ConsulRecord = Registrant[ConsulDetails]
+
+
+class Consul(ApiAdapter[ConsulDetails]):
+    """Consul as a source. Call ``read_here`` before any write."""
+
+    # The ids that services have registered here themselves.
+    _own_ids: set[str]
+    # A copy stays with the client in whose name it was made.
+    _origins: dict[Key, str]
+
+    def advice(self, status: int) -> str:
+        return f"its token belongs into {TOKEN_SETTING}" if status in DENIED else ""
+
+    async def _list_source(self) -> InstanceList[ConsulDetails]:
+        listing = await _read(self.there, is_source=True)
+        # Consul does not tell a client without a token that it has left something out.
+        # A registry like ours has no service `consul` to show that.
+        if not self.is_like_ours and not listing.witnesses and not listing.gaps:
+            listing.gaps.append(NO_SERVERS)
+        # Nodes may share an address, but then their services would replace each other.
+        records = listing.records
+        uses = Counter((e.details.origin, e.service_id) for e in records.values())
+        for key, record in records.items():
+            if uses[record.details.origin, record.service_id] > 1:
+                details = replace(record.details, origin=_made_up_address(key))
+                records[key] = replace(record, details=details)
+        return listing
+
+    async def read_source(self) -> InstanceList[ConsulDetails]:
+        """Also mark the elected leaders, which Consul's API does not tell apart."""
+        listing = await super().read_source()
+        if not self._last_id:  # Only a registry like ours holds elections.
+            return listing
+        tagged = [*filter(self.has_leader_tag, listing.records.values())]
+        names = {record.name for record in tagged}
+        by_hand = {name for name in names if await self.root.sets_leader_by_hand(name)}
+        for record in tagged:
+            if record.name not in by_hand:
+                listing.records[record.key] = replace(record, is_elected=True)
+        return listing
+
+    def has_leader_tag(self, record: ConsulRecord) -> bool:
+        return LEADER in record.details.service["Tags"]
+
+    def as_follower(self, record: ConsulRecord) -> ConsulRecord:
+        service = record.details.service
+        tags = [tag for tag in service["Tags"] if tag != LEADER]
+        details = replace(record.details, service=service | {"Tags": tags})
+        return replace(record, details=details, is_elected=False)
+
+    async def _list_here(self) -> InstanceList[ConsulDetails]:
+        listing = await _read(self.here, is_source=False)
+        records = listing.records.values()
+        self._own_ids = {one.service_id for one in records if not one.copy_mark}
+        self._origins = {e.key: e.details.origin for e in records if e.copy_mark}
+        return listing
+
+    def _our_ids(self, record: ConsulRecord) -> Iterable[str]:
+        client = Client(self._origins.get(record.key, record.details.origin))
+        return private_id(record.service_id, client), plain_id(record.service_id)
+
+    def _datacenter_of(self, record: ConsulRecord) -> str:
+        there = record.details.datacenter
+        return there if record.service_id.endswith(f".{there}") else ""
+
+    def sharing(self, record: ConsulRecord) -> ConsulRecord:
+        service = record.details.service
+        service = service | {"Meta": service["Meta"] | _SHARES_ADDRESS}
+        return replace(record, details=replace(record.details, service=service))
+
+    def is_from_source(self, copy: ConsulRecord) -> bool:
+        return copy.copy_mark.partition(" ")[0] == self.source.name
+
+    async def find(self, record: ConsulRecord) -> ConsulRecord | None:
+        """A service that was restarted here may have another port."""
+        found = await self._with_id(record)
+        if found is None or found.key == record.key:
+            return found
+        if found.copy_mark or found.host != record.host:
+            return None
+        if found.name != record.name:
+            raise Refused(f"the id belongs to {found.name} on that host here")
+        return found
+
+    async def _with_id(self, record: ConsulRecord) -> ConsulRecord | None:
+        """Look up the id as the record's node would. The result may be another's."""
+        path = f"/v1/agent/health/service/id/{_quoted(record.service_id)}"
+        headers = _as(self._origins.get(record.key, record.details.origin))
+        reply = await self.here.ask("GET", path, headers=headers, also=_FOUND_OR_NOT)
+        if reply.status == NOT_FOUND:
+            return None
+        return _record(reply.decoded(_Health, API), is_source=False)
+
+    async def write(self, record: ConsulRecord, copy: ConsulRecord | None) -> int:
+        if copy is None:
+            await self._refuse_to_replace(record)
+        details, origin = record.details, (copy or record).details.origin
+        # Registering again restarts REMOVE_AFTER_S.
+        is_failing = _is_failing(record)
+        if copy is None or is_failing or _defined(copy.details) != _defined(details):
+            await self._register_copy(details, origin, is_new=copy is None)
+        if details.maintenance != (copy and copy.details.maintenance):
+            await self._set_maintenance(record, details.maintenance, origin)
+        await self._report(details.checks, origin)
+        return 0
+
+    async def _register_copy(
+        self, details: ConsulDetails, origin: str, *, is_new: bool
+    ) -> None:
+        meta = details.service["Meta"] | {COPY_MARK: f"{self.source.name} {origin}"}
+        more = {"DeregisterCriticalServiceAfter": f"{REMOVE_AFTER_S:g}s"}
+        if is_new and details.maintenance is not None:
+            more["Status"] = CRITICAL  # Not listed before the maintenance is set.
+        checks = [_definition(check) | more for check in details.checks]
+        await self._register(details.service | {"Meta": meta, "Checks": checks}, origin)
+
+    async def _refuse_to_replace(self, record: ConsulRecord) -> None:
+        """A registration without checks gives way to any other with its id."""
+        if record.service_id not in self._own_ids:
+            return
+        path = f"/instances/{_quoted(plain_id(record.service_id))}"
+        reply = await self.here.ask("GET", path, also=(NOT_FOUND,))
+        holder = reply.decoded(dict[str, Any], "a service registry")
+        is_there = holder.get("service_name") == record.name and "lease" in holder
+        if is_there and not holder.get("checks"):
+            raise Refused(
+                f"it would replace the instance at {holder.get('host')}, which has this"
+                " id here and no check"
+            )
+
+    async def renew(self, record: ConsulRecord, copy: ConsulRecord) -> int:
+        if _is_failing(record):
+            return await self.write(record, copy)
+        await self._report(record.details.checks, copy.details.origin)
+        return 0
+
+    async def remove(self, copy: ConsulRecord) -> None:
+        """Look first: if the copy is gone, its id may mean another node's service."""
+        found = await self.find(copy)
+        if found is None or not found.copy_mark:
+            return
+        path = f"/v1/agent/service/deregister/{_quoted(copy.service_id)}"
+        headers = _as(found.details.origin)
+        await self.here.ask("PUT", path, headers=headers, also=(NOT_FOUND,))
+
+    async def release(self, record: ConsulRecord, *, is_listed: bool) -> str:
+        found = await self._with_id(record)
+        if found is None or found.name != record.name:
+            return ""
+        if not found.copy_mark:
+            return await self._end_maintenance(record, found, is_listed=is_listed)
+        if found.key != record.key:
+            return ""
+        if not found.is_claimed:  # Its service has registered from another address.
+            await self.remove(found)
+            return ""
+        if record.is_elected:
+            found = self.as_follower(found)
+        checks = found.details.checks
+        kept = [_definition(c) | {"Notes": ""} for c in checks if c.is_reported]
+        body = found.details.service | {"Checks": kept}
+        await self._register(body, found.details.origin)
+        node_check = _node_check_id(record.service_id)
+        lost = [c.id for c in checks if not c.is_reported and c.id != node_check]
+        return f"without {', '.join(lost)} until it registers again" if lost else ""
+
+    async def _end_maintenance(
+        self, record: ConsulRecord, own: ConsulRecord, *, is_listed: bool
+    ) -> str:
+        """End a maintenance that came from the copy, if the source has ended it."""
+        reason = record.details.maintenance
+        if reason is None or own.details.maintenance is None or own.key != record.key:
+            return ""
+        if not is_listed:  # At the source it has ended with the registration.
+            for origin in (record.details.origin, own.host):
+                with suppress(Refused):
+                    await self._set_maintenance(own, None, origin)
+                    return ""
+        return "it is still in maintenance, as at the source"
+
+    async def _register(self, body: dict[str, Any], origin: str) -> None:
+        await self._put("service/register?replace-existing-checks=true", origin, body)
+
+    async def _set_maintenance(
+        self, record: ConsulRecord, reason: str | None, origin: str
+    ) -> None:
+        query = "false" if reason is None else f"true&reason={_quoted(reason)}"
+        path = f"service/maintenance/{_quoted(record.service_id)}?enable={query}"
+        await self._put(path, origin)
+
+    async def _report(self, checks: Iterable[Check], origin: str) -> None:
+        for check in checks:
+            output = f"{SAID}: {check.output}" if check.output else SAID
+            body = {"Status": check.status, "Output": output}
+            await self._put(f"check/update/{_quoted(check.id)}", origin, body)
+
+    async def _put(self, path: str, origin: str, body: object = None) -> None:
+        """Write to our agent API in the name of the client at ``origin``."""
+        await self.here.ask("PUT", f"/v1/agent/{path}", body, headers=_as(origin))
+
+    def export_key(self, record: ConsulRecord) -> Key:
+        """Use a new node, as an agent removes unknown services from its own node."""
+        host = re.sub("[^A-Za-z0-9]", "-", record.host)[:40]
+        return (f"registry-{host}-{_digest(record.key).hex()[:12]}",)
+
+    async def export(self, record: ConsulRecord, mark: str) -> None:
+        (node,), details = self.export_key(record), record.details
+        service = dict(details.service)
+        service["Service"] = service.pop("Name")
+        service.pop("Ports", None)  # Consul knows it only since version 1.22.
+        service["Meta"] = _allowed(service["Meta"]) | {EXPORT_MARK: mark}
+        # Consul refuses a weight of 0.
+        passing = max(1, service["Weights"].get("Passing", 1))
+        service["Weights"] = service["Weights"] | {"Passing": passing}
+        status = _worst(check.status for check in details.checks)
+        check = {
+            "Node": node,
+            "ServiceID": record.service_id,
+            "CheckID": f"{EXPORT_MARK}:{record.service_id}",
+            "Name": "Status in the registry",
+            "Status": status if details.maintenance is None else CRITICAL,
+        }
+        body = {
+            "Node": node,
+            "Address": record.host,
+            "Service": service,
+            "Check": check,
+        }
+        await self.there.ask("PUT", "/v1/catalog/register", body)
+
+    async def renew_export(self, key: Key, *, is_listed: bool) -> bool:
+        """What is in Consul's catalog needs no renewal."""
+        return is_listed
+
+    async def withdraw(self, key: Key) -> None:
+        await self.there.ask("PUT", "/v1/catalog/deregister", {"Node": key[0]})
+
+
+async def _read(side: Side, *, is_source: bool) -> InstanceList[ConsulDetails]:
+    listing: InstanceList[ConsulDetails] = InstanceList()
+    twins: list[str] = []
+
+    async def get(path: str, shape: Any) -> Any:
+        reply = await side.listing(path)
+        if reply.headers.get("X-Consul-Results-Filtered-By-ACLs") == "true":
+            listing.gaps = [FILTERED]
+        return reply.decoded(shape, API)
+
+    async def read_service(name: str) -> None:
+        found = await get(f"/v1/health/service/{_quoted(name)}", list[_Health] | None)
+        records = [_record(health, is_source=is_source) for health in found or ()]
+        # The answer has all spellings of the name, and each of them is read by itself.
+        records = [one for one in records if one.name == name or one.name not in names]
+        if is_source and name == _SERVERS:
+            listing.witnesses += [record.stamp for record in records]
+        elif is_source:
+            # The last record with a key counts, so good records come last.
+            listing.add(sorted(records, key=_is_failing, reverse=True))
+            twins.extend(_twins(records))
+        else:  # A service's own registration counts, and not a copy beside it.
+            listing.add(sorted(records, key=lambda one: not one.copy_mark))
+
+    names = await get("/v1/catalog/services", dict[str, list[str] | None])
+    if len(names) > MAX_INSTANCES:
+        raise Refused(f"an import takes at most {MAX_INSTANCES} services")
+    await for_each(names, read_service, at_once=CONCURRENT_QUESTIONS)
+    listing.gaps += twins
+    return listing
+
+
+def _twins(records: list[ConsulRecord]) -> Iterator[str]:
+    """Name the instances that only their nodes tell apart."""
+    counts = Counter(record.key for record in records)
+    for key, record in {record.key: record for record in records}.items():
+        if counts[key] > 1:
+            yield visible(
+                f"{counts[key]} nodes have {record.name} with the id"
+                f" {record.service_id} at {':'.join(record.place)}, and only one is"
+                " copied: give each an id of its own"
+            )
+
+
+def _is_failing(record: ConsulRecord) -> bool:
+    return any(check.status == CRITICAL for check in record.details.checks)
+
+
+def _record(health: _Health, *, is_source: bool) -> ConsulRecord:
+    service, node = health.service, health.node
+    has_address = service.address and not is_wildcard(service.address)
+    host = canonical_host(service.address if has_address else node.address)
+    meta = dict(service.meta or {})
+    copy_mark, export_mark = meta.pop(COPY_MARK, ""), meta.pop(EXPORT_MARK, "")
+    key: Key = (service.service, service.id, host, str(service.port))
+    origins = (node.address, host) if is_source else (copy_mark.partition(" ")[2], host)
+    checks = health.checks or []
+    if copy_mark and not is_source:  # The checks of a machine here are not the copy's.
+        checks = [check for check in checks if check.service_id]
+    maintenance = [c for c in checks if c.check_id.startswith(_MAINTENANCE)]
+    checks = [check for check in checks if check not in maintenance]
+    causes = [c.output for c in checks if c.check_id.startswith(_OUR_STATUS)]
+    maintenance = [check for check in maintenance if check.output not in causes]
+    details = ConsulDetails(
+        service={
+            "ID": service.id,
+            "Name": service.service,
+            "Kind": service.kind,
+            "Address": host,
+            "Port": service.port,
+            **({"Ports": msgspec.to_builtins(service.ports)} if service.ports else {}),
+            "Tags": service.tags or [],
+            "Meta": meta,
+            "Weights": service.weights or {},
+            "TaggedAddresses": service.tagged_addresses or {},
+            "EnableTagOverride": service.enable_tag_override,
+        },
+        checks=_checks(service.id, checks),
+        maintenance=maintenance[0].notes[:MAX_OUTPUT_LENGTH] if maintenance else None,
+        origin=next(filter(_is_ip_address, origins), "") or _made_up_address(key),
+        datacenter=node.datacenter,
+    )
+    return Registrant(
+        key=(node.node,) if is_source and export_mark else key,
+        address=(service.service, host, str(service.port)) if service.port else key,
+        name=service.service,
+        service_id=service.id,
+        host=host,
+        port=service.port,
+        details=details,
+        stamp=f"{node.id} {service.create_index}",
+        copy_mark=copy_mark,
+        export_mark=export_mark,
+        lease_s=TTL_S,
+        is_claimed=bool(copy_mark)
+        and any(
+            check.notes == REPORTED and not check.output.startswith(_OUR_OUTPUTS)
+            for check in checks
+        ),
+    )
+
+
+def _checks(service_id: str, shown: list[_Check]) -> tuple[Check, ...]:
+    """Return a service's own checks, and a check for its node if needed.
+
+    Without any check, a copy would outlive its instance.
+    """
+    own: list[Check] = []
+    of_node: list[_Check] = []
+    for one in shown:
+        if not one.service_id or one.check_id.startswith(_OUR_STATUS):
+            of_node.append(one)
+            continue
+        is_reported = one.type in ("ttl", "") and one.notes != STANDS_IN
+        status, output = _worst([one.status]), one.output[:MAX_OUTPUT_LENGTH]
+        own.append(Check(one.check_id, one.name, status, is_reported, output))
+    failing = [one for one in of_node if one.status != PASSING]
+    if failing or not own:
+        causes = "; ".join(f"{c.name}: {c.output or c.notes}" for c in failing)
+        status, output = _worst(c.status for c in failing), causes[:MAX_OUTPUT_LENGTH]
+        check_id = _node_check_id(service_id)
+        own.append(Check(check_id, "Its node", status, False, output))
+    return tuple(sorted(own, key=lambda check: check.id))
+
+
+def _defined(details: ConsulDetails) -> object:
+    """Return what only a new registration can change."""
+    return details.service, [(c.id, c.name, c.is_reported) for c in details.checks]
+
+
+def _node_check_id(service_id: str) -> str:
+    """A check with this id is dropped when the service registers its own checks."""
+    return f"service:{service_id}:0"
+
+
+def _definition(check: Check) -> dict[str, str]:
+    """A reported check starts as critical.
+
+    As passing it would have no output, which looks like a report from its service.
+    """
+    return {
+        "CheckID": check.id,
+        "Name": check.name,
+        "TTL": f"{TTL_S:g}s",
+        "Notes": REPORTED if check.is_reported else STANDS_IN,
+        "Status": CRITICAL if check.is_reported else check.status,
+    }
+
+
+def _allowed(meta: dict[str, str]) -> dict[str, str]:
+    return {
+        key: value
+        for key, value in meta.items()
+        if _META_KEY.fullmatch(key) and len(value.encode()) <= _MAX_META_BYTES
+    }
+
+
+def _worst(statuses: Iterable[str]) -> str:
+    found = set(statuses) - {PASSING}
+    return CRITICAL if found - {WARNING} else WARNING if found else PASSING
+
+
+def _as(origin: str) -> dict[str, str]:
+    return {"X-Forwarded-For": origin}
+
+
+def _is_ip_address(text: str) -> bool:
+    try:
+        ipaddress.ip_address(text)
+    except ValueError:
+        return False
+    return "%" not in text
+
+
+def _made_up_address(key: Key) -> str:
+    """Return an address that no client has (RFC 6666); nothing is ever sent to it."""
+    return str(ipaddress.IPv6Address(b"\x01".ljust(8, b"\0") + _digest(key)[:8]))
+
+
+def _digest(key: Key) -> bytes:
+    return sha256(msgspec.json.encode(key)).digest()
+
+
+def _quoted(text: str) -> str:
+    return quote(text, safe=":")

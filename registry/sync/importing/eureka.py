@@ -1,0 +1,372 @@
+"""Eureka's API for `registry import`.
+
+A copy is the source's own document of the instance, with a mark in its metadata. The
+time of its last heartbeat tells whether its service renews it, too.
+"""
+
+from collections.abc import Iterable
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from email.utils import parsedate_to_datetime
+from typing import Any
+from urllib.parse import quote
+
+import msgspec
+
+from registry.client import Refused, RegistryError
+from registry.model import COPY_MARK, EXPORT_MARK, MARK
+from registry.protocols.eureka.stored import service_id_of
+from registry.support.wording.redaction import has_hidden
+from registry.sync.importing.adapter import (
+    MAX_WAIT_S,
+    NOT_FOUND,
+    InstanceList,
+    Key,
+    Registrant,
+)
+from registry.sync.importing.losses import HIDDEN
+from registry.sync.importing.sides import DENIED, ApiAdapter, Side, SourceResponse
+from registry.sync.importing.source import Source
+
+API = "Eureka"
+HERE = "/eureka"
+# The time-out for the list, which has all instances in one answer.
+LIST_S = 30.0
+# Eureka's defaults.
+LEASE_S, RENEWAL_S = 90, 30
+# With this suffix, an export never replaces its service's registration at the source.
+EXPORT_SUFFIX = ":registry"
+# An override with UP shows in the status, and is not kept here.
+_NO_OVERRIDE = (None, "UNKNOWN", "UP")
+# Our own `/eureka/` shows this lease for a registration without one.
+_ENDLESS_S = 2**31 - 1
+_NO_LOGIN = 401
+# In the metadata: neither end other services at the address, nor be ended by them.
+_SHARES_ADDRESS = {"registry.exclusive": "false"}
+
+# Fields that a server writes itself. `lastDirtyTimestamp` is copied: if a copy is out
+# of date when its service moves, the heartbeat's value differs, and the client
+# registers again.
+_NOT_COPIED = (
+    "actionType", "isCoordinatingDiscoveryServer", "lastUpdatedTimestamp",
+    "overriddenStatus", "overriddenstatus",
+)  # fmt: skip
+
+Document = dict[str, Any]
+
+
+# Older servers write a list of one element as that element.
+class _Application(msgspec.Struct):
+    instance: list[Document] | Document | None = None
+
+
+class _Applications(msgspec.Struct):
+    application: list[_Application] | _Application | None = None
+
+
+class _All(msgspec.Struct):
+    applications: _Applications
+
+
+class _One(msgspec.Struct):
+    instance: Document
+
+
+class _Port(msgspec.Struct):
+    number: int = msgspec.field(default=0, name="$")
+
+
+class _Lease(msgspec.Struct, rename="camel"):
+    duration_in_secs: int = 0
+    renewal_interval_in_secs: int = 0
+    registration_timestamp: int = 0
+    last_renewal_timestamp: int = 0
+
+
+class _DataCenter(msgspec.Struct):
+    name: str | None = None
+    metadata: Document | str | None = None
+
+
+class _Instance(msgspec.Struct, rename="camel"):
+    """The fields that the import looks at."""
+
+    app: str
+    host_name: str
+    instance_id: str | int | None = None
+    port: _Port | int | None = None
+    secure_port: _Port | int | None = None
+    data_center_info: _DataCenter | None = None
+    lease_info: _Lease | None = None
+    metadata: Document | None = None
+    overridden_status: str | None = None
+    overriddenstatus: str | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class EurekaDetails:
+    """All that is mirrored of an instance."""
+
+    # As a client registers it, without marks.
+    instance: Document
+    # Empty if there is none.
+    override: str
+
+
+EurekaRecord = Registrant[EurekaDetails]
+
+
+async def api_path(root: Side, source: Source) -> str:
+    """Find the API: Spring's server has it at `/eureka`, Netflix's at `/eureka/v2`."""
+    named = source.url.removeprefix(source.root).removesuffix("/apps")
+    paths = [named, f"{named}/v2"] if named else ["/eureka", "/eureka/v2", ""]
+    with suppress(RegistryError):  # The first read reports the error.
+        for path in paths:
+            reply = await root.ask("GET", f"{path}/apps/delta", also=(NOT_FOUND,))
+            if reply.status != NOT_FOUND:
+                return path
+    return paths[0]
+
+
+class Eureka(ApiAdapter[EurekaDetails]):
+    """Eureka as a source."""
+
+    # The newest registration of each service at each address of the source.
+    _newest: set[Key]
+
+    def advice(self, status: int) -> str:
+        """No sample URL is shown, as its login would be redacted."""
+        if status not in DENIED:
+            return ""
+        advice = "write its user and password into the URL, as in defaultZone"
+        if self.source.login:
+            advice = "check the user and the password in the URL"
+        if status == _NO_LOGIN:
+            return advice
+        return (
+            f"{advice}. A server that was just started without peers refuses all reads"
+            " for some minutes"
+        )
+
+    async def _list_source(self) -> InstanceList[EurekaDetails]:
+        """Leave out instances that are dead, but still listed.
+
+        In self-preservation, Eureka keeps them for good.
+        """
+        reply = await self.there.listing("/apps/", within_s=LIST_S)
+        listing = _listing(reply)
+        # In a registry like ours, a heartbeat does not change the list.
+        time_s = 0.0 if self.is_like_ours else _server_time_s(reply)
+        alive = []
+        for record in sorted(listing.records.values(), key=lambda one: int(one.stamp)):
+            silent_s = time_s - record.heartbeat / 1000 if record.heartbeat else 0.0
+            if record.export_mark or silent_s < record.lease_s + MAX_WAIT_S:
+                alive.append(record)
+        listing.records = {record.key: record for record in alive}
+        newest = {one.address: one.key for one in alive if not one.export_mark}
+        self._newest = set(newest.values())
+        return listing
+
+    async def _list_here(self) -> InstanceList[EurekaDetails]:
+        return _listing(await self.here.listing(f"{HERE}/apps/", within_s=LIST_S))
+
+    def _our_ids(self, record: EurekaRecord) -> Iterable[str]:
+        return (service_id_of(record.name, record.service_id),)
+
+    def _datacenter_of(self, record: EurekaRecord) -> str:
+        # Eureka's own ids may contain the mark, so only the last one counts.
+        _, mark, there = record.service_id.rpartition(MARK)
+        return there if mark else ""
+
+    def sharing(self, record: EurekaRecord) -> EurekaRecord:
+        instance = record.details.instance
+        instance = instance | {"metadata": instance["metadata"] | _SHARES_ADDRESS}
+        return replace(record, details=replace(record.details, instance=instance))
+
+    def is_from_source(self, copy: EurekaRecord) -> bool:
+        return copy.copy_mark == self.source.name
+
+    async def find(self, record: EurekaRecord) -> EurekaRecord | None:
+        reply = await self.here.ask("GET", HERE + _path(record.key), also=(NOT_FOUND,))
+        if reply.status == NOT_FOUND:
+            return None
+        return _record(reply.decoded(_One, API).instance)
+
+    async def write(self, record: EurekaRecord, copy: EurekaRecord | None) -> int:
+        if not self.separates and copy is None and record.key not in self._newest:
+            # It may be a former id of the newest one, and its copy would hide that.
+            raise Refused(HIDDEN)
+        instance, override = _registered(record.details), record.details.override
+        await self._register(record.key, _marked(instance, COPY_MARK, self.source.name))
+        # A registration leaves an override as it is.
+        if copy is not None and copy.details.override not in ("", override):
+            path = f"{HERE}{_path(record.key)}/status"
+            if override:
+                await self.here.ask("PUT", f"{path}?value={quote(override, safe='')}")
+            else:
+                await self.here.ask("DELETE", path)
+        return await self._heartbeat_of(record)
+
+    async def renew(self, record: EurekaRecord, copy: EurekaRecord) -> int:
+        await self.here.ask("PUT", HERE + _path(record.key), also=(NOT_FOUND,))
+        return await self._heartbeat_of(record)
+
+    async def _heartbeat_of(self, record: EurekaRecord) -> int:
+        copy = await self.find(record)
+        return 0 if copy is None else copy.heartbeat
+
+    async def remove(self, copy: EurekaRecord) -> None:
+        await self.here.ask("DELETE", HERE + _path(copy.key), also=(NOT_FOUND,))
+
+    async def release(self, record: EurekaRecord, *, is_listed: bool) -> str:
+        found = await self.find(record)
+        if found is None:
+            return ""
+        if found.copy_mark:  # Its service may have added to the metadata.
+            metadata = {"metadata": found.details.instance["metadata"]}
+            await self._register(record.key, _registered(record.details) | metadata)
+        override = record.details.override
+        if not override or found.details.override != override:
+            return ""
+        if found.copy_mark or (is_listed and await self._is_at_source(record)):
+            return f"it still has the override {override}, as at the source"
+        # At the source, the override has ended with the registration.
+        path = f"{HERE}{_path(record.key)}/status"
+        await self.here.ask("DELETE", path, also=(NOT_FOUND,))
+        return ""
+
+    async def _is_at_source(self, record: EurekaRecord) -> bool:
+        """Bypass the source's cache, which may be older than a restart."""
+        try:
+            reply = await self.there.ask("GET", _path(record.key), also=(NOT_FOUND,))
+        except RegistryError:
+            return True
+        return reply.status != NOT_FOUND
+
+    async def _register(self, key: Key, instance: Document) -> None:
+        await self.here.ask("POST", HERE + _path(key[:1]), {"instance": instance})
+
+    def export_key(self, record: EurekaRecord) -> Key:
+        app, instance_id = record.key
+        return app, instance_id + EXPORT_SUFFIX
+
+    async def export(self, record: EurekaRecord, mark: str) -> None:
+        app, instance_id = self.export_key(record)
+        instance = _marked(record.details.instance, EXPORT_MARK, mark) | {
+            "instanceId": instance_id,
+            "leaseInfo": _lease_info(RENEWAL_S, LEASE_S),
+        }
+        # Monitors at the source would probe these URLs, and could never log in.
+        for field in ("healthCheckUrl", "secureHealthCheckUrl"):
+            if has_hidden(str(instance.get(field))):
+                del instance[field]
+                instance["metadata"].pop("registry.check", None)
+        # Eureka would ignore a registration with an older timestamp.
+        instance.pop("lastDirtyTimestamp", None)
+        # Eureka also ignores a registration that changes between this status and UP.
+        if instance.get("status") == "OUT_OF_SERVICE":
+            instance["status"] = "DOWN"
+        await self.there.ask("POST", _path((app,)), {"instance": instance})
+
+    async def renew_export(self, key: Key, *, is_listed: bool) -> bool:
+        reply = await self.there.ask("PUT", _path(key), also=(NOT_FOUND,))
+        return reply.status != NOT_FOUND
+
+    async def withdraw(self, key: Key) -> None:
+        await self.there.ask("DELETE", _path(key), also=(NOT_FOUND,))
+
+
+def _listing(reply: SourceResponse) -> InstanceList[EurekaDetails]:
+    listing: InstanceList[EurekaDetails] = InstanceList()
+    found = reply.decoded(_All, API).applications.application or []
+    for application in found if isinstance(found, list) else [found]:
+        instances = application.instance or []
+        for instance in instances if isinstance(instances, list) else [instances]:
+            try:
+                record = _record(instance)
+            except Refused as error:
+                listing.gaps.append(error.detail)
+            else:
+                listing.add([record])
+    return listing
+
+
+def _record(document: Document) -> EurekaRecord:
+    """Raises Refused."""
+    try:
+        read = msgspec.convert(document, _Instance, strict=False)
+    except msgspec.ValidationError as error:
+        app = str(document.get("app"))[:100]
+        raise Refused(f"an instance of {app} cannot be read: {error}") from None
+    lease = read.lease_info or _Lease()
+    lease_s = lease.duration_in_secs
+    if not 0 < lease_s < _ENDLESS_S:
+        lease_s = LEASE_S
+    metadata = dict(read.metadata or {})
+    metadata.pop("@class", None)  # Java's class of an empty map.
+    copy_mark, export_mark = metadata.pop(COPY_MARK, ""), metadata.pop(EXPORT_MARK, "")
+    app, instance_id = read.app.upper(), _id_of(read)
+    instance = {key: value for key, value in document.items() if key not in _NOT_COPIED}
+    instance |= {
+        "instanceId": instance_id,
+        "metadata": metadata,
+        "leaseInfo": _lease_info(lease.renewal_interval_in_secs or RENEWAL_S, lease_s),
+    }
+    override = read.overridden_status or read.overriddenstatus
+    details = EurekaDetails(instance, "" if override in _NO_OVERRIDE else str(override))
+    port, secure_port = _number(read.port), _number(read.secure_port)
+    return Registrant(
+        key=(app, instance_id),
+        address=(app, read.host_name.lower(), str(port), str(secure_port)),
+        name=app,
+        service_id=instance_id,
+        host=read.host_name,
+        port=port,
+        details=details,
+        stamp=str(lease.registration_timestamp),
+        copy_mark=str(copy_mark),
+        export_mark=str(export_mark),
+        lease_s=lease_s,
+        heartbeat=lease.last_renewal_timestamp,
+    )
+
+
+def _lease_info(renewal_s: int, lease_s: int) -> Document:
+    return {"renewalIntervalInSecs": renewal_s, "durationInSecs": lease_s}
+
+
+def _id_of(read: _Instance) -> str:
+    """Eureka lists an instance without an id if its client has sent none."""
+    center, machine = read.data_center_info, None
+    if center and center.name == "Amazon" and isinstance(center.metadata, dict):
+        machine = center.metadata.get("instance-id")
+    return str(read.instance_id or machine or read.host_name).strip()
+
+
+def _number(port: _Port | int | None) -> int:
+    return port.number if isinstance(port, _Port) else port or 0
+
+
+def _registered(details: EurekaDetails) -> Document:
+    """An override hides the client's own status, which is taken for UP."""
+    instance, override = details.instance, details.override
+    if not override:
+        return instance
+    status = "UP" if instance.get("status") == override else instance.get("status")
+    return instance | {"status": status, "overriddenStatus": override}
+
+
+def _server_time_s(reply: SourceResponse) -> float:
+    """Return 0 if the server does not tell its time."""
+    try:
+        return parsedate_to_datetime(reply.headers.get("Date", "")).timestamp()
+    except (ValueError, OverflowError):
+        return 0.0
+
+
+def _marked(instance: Document, key: str, value: str) -> Document:
+    return instance | {"metadata": instance["metadata"] | {key: value}}
+
+
+def _path(key: Key) -> str:
+    return "/".join(["/apps", *(quote(part, safe=":") for part in key)])

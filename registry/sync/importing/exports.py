@@ -1,0 +1,135 @@
+"""`--both-ways`: lists the instances of this registry at the source, too.
+
+Each export has a key that no service's own registration has (``export_key``), and a
+mark with the id of our cluster. Nothing else is written or removed at the source.
+"""
+
+from dataclasses import dataclass
+from typing import Generic
+
+from registry.client import Refused, RegistryError, Unavailable
+from registry.sync.importing.adapter import (
+    CONCURRENT_QUESTIONS,
+    Clock,
+    D,
+    ImportEvent,
+    InstanceList,
+    Key,
+    MarkingAdapter,
+    Registrant,
+    Report,
+    for_each,
+    reporting,
+)
+
+# A refused export is tried again, and a lost one is noticed, at the same interval.
+RENEW_EVERY_S = 30.0
+# What became of an export.
+EXPORTED, REFUSED, WITHDRAWN = "exported", "refused", "withdrawn"
+
+
+@dataclass(slots=True)
+class _Export(Generic[D]):
+    record: Registrant[D]
+    due_s: float = 0.0
+    # Empty before the source has answered.
+    result: str = ""
+    note: str = ""
+    # False while it is certain that the source does not have the export.
+    may_be_there: bool = False
+
+
+class Exports(Generic[D]):
+    """What the import has registered at the source. Its methods raise RegistryError."""
+
+    def __init__(
+        self, adapter: MarkingAdapter[D], cluster_id: str, report: Report, clock: Clock
+    ) -> None:
+        self._now_s = clock
+        self._adapter = adapter
+        self._mark = cluster_id
+        self._report = report
+        self._exports: dict[Key, _Export[D]] = {}
+        self._events: list[ImportEvent] = []
+        self._has_looked = False
+
+    @property
+    def refused(self) -> int:
+        """How many instances the source has refused."""
+        return sum(export.result == REFUSED for export in self._exports.values())
+
+    async def update(self, there: InstanceList[D], here: InstanceList[D]) -> None:
+        """Repeat at the source what has changed here, and renew what is due."""
+        if not self._has_looked:  # A former run may have been killed.
+            self._has_looked = True
+            for key, record in there.records.items():
+                if record.export_mark == self._mark:
+                    self._exports[key] = _Export(record, may_be_there=True)
+        wanted = {
+            self._adapter.export_key(record): record
+            for record in here.records.values()
+            if not record.copy_mark and not record.export_mark
+        }
+
+        async def settle(key: Key) -> None:
+            record = wanted[key]
+            export = self._exports.setdefault(key, _Export(record))
+            is_same = export.record.details == record.details
+            if is_same and self._now_s() < export.due_s:
+                return
+            result, note = EXPORTED, ""
+            try:
+                await self._send(export, record, there.records.get(key))
+            except Refused as error:
+                result, note = REFUSED, f"to the source: {error.detail}"
+            if (result, note) != (export.result, export.note):
+                self._events.append(ImportEvent(record, result, note))
+            export.record, export.result, export.note = record, result, note
+            export.due_s = self._now_s() + RENEW_EVERY_S
+
+        # A leader comes last, so that its predecessor has lost the tag by then.
+        leaders = {k for k, one in wanted.items() if self._adapter.has_leader_tag(one)}
+        others = [key for key in wanted if key not in leaders]
+        with reporting(self._events, self._report):
+            await for_each(others, settle, at_once=CONCURRENT_QUESTIONS)
+            await self._withdraw([k for k in self._exports if k not in wanted])
+            await for_each(sorted(leaders), settle, at_once=CONCURRENT_QUESTIONS)
+
+    async def withdraw_all(self) -> None:
+        """Remove all exports, as the source would not notice when an instance dies."""
+        try:
+            with reporting(self._events, self._report):
+                await self._withdraw(list(self._exports))
+        except RegistryError as error:
+            raise Unavailable(
+                "some of our instances are still registered at the source"
+                f" ({error}): run this command again, then stop it with ctrl-C"
+            ) from None
+
+    async def _send(
+        self, export: _Export[D], record: Registrant[D], listed: Registrant[D] | None
+    ) -> None:
+        key, is_listed = self._adapter.export_key(record), listed is not None
+        if listed is not None and listed.export_mark != self._mark:
+            export.may_be_there = False
+            raise Refused(f"another registration has the place {' '.join(key)}")
+        is_kept = export.result == EXPORTED and export.record.details == record.details
+        if is_kept and await self._adapter.renew_export(key, is_listed=is_listed):
+            return
+        # The command may end before the answer comes.
+        was_there, export.may_be_there = export.may_be_there, True
+        try:
+            await self._adapter.export(record, self._mark)
+        except Refused:
+            export.may_be_there = was_there
+            raise
+
+    async def _withdraw(self, keys: list[Key]) -> None:
+        async def withdraw(key: Key) -> None:
+            export = self._exports[key]
+            if export.may_be_there:
+                await self._adapter.withdraw(key)
+                self._events.append(ImportEvent(export.record, WITHDRAWN))
+            del self._exports[key]
+
+        await for_each(keys, withdraw, at_once=CONCURRENT_QUESTIONS)

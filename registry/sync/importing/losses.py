@@ -1,0 +1,43 @@
+"""Why this registry lacks a copy that it has accepted, and what the user can do."""
+
+from registry.state.catalog.causes.cause_kinds import CauseKind, kind_of
+from registry.state.catalog.rules import rules_of
+from registry.wire.cluster import Upgrade
+
+GONE = "gone"
+
+_UPGRADE = "upgrade all replicas, run `registry upgrade finalize`, and import again"
+HIDDEN = f"this registry lists only one id at an address: {_UPGRADE}"
+_TOO_MANY = "this registry keeps only the newest ids at an address"
+
+
+def can_separate(upgrade: Upgrade) -> bool:
+    """True if the registry can hold all instances at one address."""
+    rules = rules_of(upgrade.written)
+    return rules.separate_instances and rules.address_sharing
+
+
+def is_loss(cause: str, *, is_shared: bool) -> bool:
+    """True if other copies have ended a copy, and not an operator or a new service.
+
+    ``is_shared``: the source lists another service at the copy's address.
+    """
+    return kind_of(cause) is CauseKind.DISPLACED or (
+        is_shared and kind_of(cause) is CauseKind.REPLACED
+    )
+
+
+def explained(cause: str, *, separates: bool) -> str:
+    """Return the note on a lost copy; ``cause`` is that of its end here, if known."""
+    if kind_of(cause) is CauseKind.DISPLACED:
+        remedy = "deregister unused ids at the source" if separates else _UPGRADE
+        return f"{_TOO_MANY}: {remedy}"
+    if kind_of(cause) is CauseKind.REPLACED:
+        remedy = "import again" if separates else _UPGRADE
+        return f"{cause}, as addresses are exclusive here: {remedy}"
+    if cause:
+        return f"it was accepted, but has ended here: {cause}"
+    return (
+        "it was accepted, but is not here: if another instance has the same id, give"
+        " each its own. `registry why` shows the history of the service"
+    )

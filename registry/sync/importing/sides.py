@@ -1,0 +1,340 @@
+"""What Eureka and Consul share as sources: requests in their API, to either side."""
+
+import asyncio
+from abc import abstractmethod
+from collections.abc import Container, Iterable, Mapping
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from functools import partial
+from typing import Self
+from urllib.parse import quote
+
+import aiohttp
+import msgspec
+from yarl import URL
+
+from registry.client import Refused, RegistryError, Unavailable
+from registry.client.asking.asker import STALE_MS, TRY_ANOTHER, now_s
+from registry.client.asking.reasons import reason
+from registry.client.asking.transport import (
+    FAILURES,
+    HttpTransport,
+    WarningLog,
+    read_body,
+)
+from registry.support.names.leader_tag import LEADER
+from registry.support.wording.visible import visible
+from registry.sync.importing.adapter import (
+    ANSWER_S,
+    FIRST_ANSWER_S,
+    NOT_FOUND,
+    D,
+    InstanceList,
+    MarkingAdapter,
+    Registrant,
+    T,
+)
+from registry.sync.importing.losses import GONE, can_separate
+from registry.sync.importing.source import ConsulToken, Login, Source
+from registry.wire.cluster import Cluster, Upgrade
+from registry.wire.explanations import Gone
+from registry.wire.instances import Service
+from registry.wire.reading import decode
+
+CONNECT_S = 3.0
+# Between two rounds over the addresses of a side.
+PAUSE_S = 0.5
+MAX_SHOWN_CHARS = 300
+OK = range(200, 300)
+DENIED = (401, 403)
+_OUR_API = "a service registry"
+# Consul answers 500 both when it refuses a write and when it has no leader.
+_SERVER_ERROR = 500
+_CANNOT_WRITE = (b"leader", b"Consul servers", b"connection")
+
+
+@dataclass(frozen=True, slots=True)
+class SourceResponse:
+    """One answer, read whole."""
+
+    address: str
+    # Without the query.
+    url: str
+    status: int
+    headers: Mapping[str, str]
+    body: bytes
+
+    @property
+    def is_json(self) -> bool:
+        """False for the errors of our `/v1/` and `/eureka/`, and of most proxies."""
+        return self.headers.get("Content-Type", "").startswith("application/json")
+
+    @property
+    def is_leaderless(self) -> bool:
+        """True if the server says that its answer may be old."""
+        age = self.headers.get("X-Registry-Age-Ms", "")
+        is_old = age.isdecimal() and float(age) >= STALE_MS
+        return is_old or self.headers.get("X-Consul-KnownLeader") == "false"
+
+    @property
+    def is_our_refusal(self) -> bool:
+        """True for a problem document of a registry like ours."""
+        is_problem = "problem+json" in self.headers.get("Content-Type", "")
+        return is_problem and b'"code"' in self.body
+
+    def cluster_id(self) -> str:
+        """Read the answer to `GET /cluster`. Raises Refused."""
+        # Other commands can do without the id, but an import marks its copies with it.
+        if self.decoded(dict).get("cluster_id") is None:
+            raise Refused(
+                f"{self.url} does not answer as {_OUR_API} does: it has no id"
+            )
+        return self.decoded(Cluster).cluster_id
+
+    def decoded(self, shape: type[T], api: str = _OUR_API) -> T:
+        """Return the body. Raises Refused if it has another shape."""
+        try:
+            if api == _OUR_API:
+                return decode(self.body, shape)
+            return msgspec.json.decode(self.body, type=shape, strict=False)
+        except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:
+            detail = f"{self.url} does not answer as {api} does: {error}"
+            raise Refused(detail) from None
+
+
+class ApiTransport(HttpTransport):
+    """The client's transport, with requests in the APIs of Eureka and Consul."""
+
+    # False for the source, whose texts may repeat a secret.
+    _notes_all = False
+
+    def send_warnings_to(self, log: WarningLog) -> None:
+        """Let ``log`` note the warnings of all answers."""
+        self._warnings, self._notes_all = log, True
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+    async def send(
+        self,
+        url: str,
+        method: str,
+        path: str,
+        body: object,
+        headers: dict[str, str],
+        within_s: float,
+    ) -> SourceResponse:
+        """Like ``exchange``, but with headers both ways, and the path sent as it is."""
+        sent = self._headers_to(url) | headers
+        if body is not None:
+            sent["Content-Type"] = "application/json"
+        async with self._session("reads" if method == "GET" else "writes").request(
+            method,
+            # An id such as ".." must not be resolved.
+            URL(str(URL(url)).rstrip("/") + path, encoded=True),
+            data=None if body is None else msgspec.json.encode(body),
+            headers=sent,
+            allow_redirects=False,
+            timeout=aiohttp.ClientTimeout(total=within_s, sock_connect=CONNECT_S),
+        ) as response:
+            content = await read_body(response)
+            if self._notes_all:
+                self._warnings.note(method, path, response.headers)
+        where = url + path.partition("?")[0]
+        return SourceResponse(url, where, response.status, response.headers, content)
+
+
+@dataclass(slots=True)
+class Side:
+    """The source, or the replicas of this registry.
+
+    The client's ``Asker`` does not fit here: it expects our own API's answers.
+    """
+
+    # The address that answered last comes first: only there our writes are certain.
+    urls: list[str]
+    transport: ApiTransport
+    # For the source. The token for this registry comes from the transport.
+    credentials: Login | ConsulToken = field(default_factory=lambda: Login(""))
+    # How long a request is repeated if no address can answer it.
+    retries_s: float = 0.0
+    is_ours: bool = False
+
+    async def ask(
+        self,
+        method: str,
+        path: str,
+        body: object = None,
+        *,
+        headers: Mapping[str, str] | None = None,
+        also: Container[int] = (),
+        within_s: float = ANSWER_S,
+    ) -> SourceResponse:
+        """Return an answer with a status of success, or one of ``also``.
+
+        Raises Refused or Unavailable. The request may be sent several times.
+        """
+        deadline_s = now_s() + self.retries_s
+        reasons: dict[str, str] = {}
+        while True:
+            for url in list(self.urls):
+                sent = {**self.credentials.header(), **(headers or {})}
+                try:
+                    reply = await self.transport.send(
+                        url, method, path, body, sent, within_s
+                    )
+                except FAILURES as error:
+                    why = reason(error, url, reads_ca_setting=self.is_ours)
+                    reasons[url] = self._shown(why)
+                    continue
+                is_busy = _is_busy(method, reply)
+                is_expected = reply.status in also and (reply.is_json or not is_busy)
+                if is_expected or reply.status in OK:
+                    self.urls.sort(key=url.__ne__)
+                    return reply
+                if not is_busy:
+                    detail = f"{reply.url} {self._problem(reply)}"
+                    raise Refused(detail, status=reply.status)
+                reasons[url] = self._problem(reply)
+            if now_s() + PAUSE_S >= deadline_s:
+                raise Unavailable("; ".join(map(": ".join, reasons.items())))
+            await asyncio.sleep(PAUSE_S)
+
+    async def listing(self, path: str, *, within_s: float = ANSWER_S) -> SourceResponse:
+        """GET a list. Raises Unavailable, too, if the list may be out of date."""
+        for _ in range(len(self.urls)):
+            reply = await self.ask("GET", path, within_s=within_s)
+            if not reply.is_leaderless:
+                return reply
+            self.urls.sort(key=reply.address.__eq__)
+        raise Unavailable(f"{reply.address} has no leader")
+
+    async def cluster_id(self) -> str | None:
+        """Return the source's cluster id; None unless it is a registry like ours."""
+        ask = partial(self.ask, "GET", "/cluster", within_s=FIRST_ANSWER_S)
+        with suppress(RegistryError):
+            reply = await ask(also=DENIED)
+            if reply.is_our_refusal and (bearer := self._bearer()):
+                reply = await ask(headers=bearer)
+            return reply.cluster_id()
+        return None
+
+    async def linked(self) -> list[str]:
+        """Return the datacenters to which a registry like ours has a link."""
+        path, bearer = "/v1/catalog/datacenters", self._bearer()
+        reply = await self.ask("GET", path, headers=bearer, also=(NOT_FOUND,))
+        if reply.status == NOT_FOUND:
+            return []
+        return reply.decoded(list[str])[1:]
+
+    async def sets_leader_by_hand(self, name: str) -> bool:
+        """False if a registry like ours shows the tag ``leader`` only by election."""
+        path = f"/services/{quote(name, safe='')}?tag={LEADER}&status=all"
+        reply = await self.ask("GET", path, headers=self._bearer(), also=(NOT_FOUND,))
+        if reply.status == NOT_FOUND:
+            return False
+        tagged = reply.decoded(Service).instances
+        return any(not one.elected for one in tagged)
+
+    def _bearer(self) -> dict[str, str]:
+        """Our own API takes a token only in this header."""
+        secret = self.credentials.secrets[-1]
+        is_token = secret and secret.isascii() and secret.isprintable()
+        return {"Authorization": f"Bearer {secret}"} if is_token else {}
+
+    def _problem(self, reply: SourceResponse) -> str:
+        text = reply.body.decode(errors="replace").strip()
+        is_page = text.startswith("<")
+        said = "" if is_page or not text else f": {self._shown(text)}"
+        return f"answered {reply.status}{said}"
+
+    def _shown(self, text: str) -> str:
+        """Make a server's text safe to print: it may repeat a secret that we sent."""
+        for secret in filter(None, self.credentials.secrets):
+            text = text.replace(secret, "***")
+        return visible(" ".join(text[:MAX_SHOWN_CHARS].split()))
+
+
+@dataclass
+class ApiAdapter(MarkingAdapter[D]):
+    """Eureka or Consul. A registry like ours may stand in for either."""
+
+    source: Source
+    # The source's API, and the same server without the path of that API.
+    there: Side
+    root: Side
+    here: Side
+    own_cluster_id: str
+    is_like_ours: bool
+    # The source's cluster id at the last read; empty if it had none.
+    _last_id: str = ""
+    separates: bool = False
+
+    @abstractmethod
+    async def _list_source(self) -> InstanceList[D]:
+        """Return all that the source lists."""
+
+    @abstractmethod
+    async def _list_here(self) -> InstanceList[D]:
+        """Return all that this registry lists."""
+
+    @abstractmethod
+    def _our_ids(self, record: Registrant[D]) -> Iterable[str]:
+        """Return the ids that a copy may have in our own API, the most exact first."""
+
+    @abstractmethod
+    def _datacenter_of(self, record: Registrant[D]) -> str:
+        """Return the datacenter that the id would name if it were a stand-in's."""
+
+    async def _drop_stand_ins(self, listing: InstanceList[D], side: Side) -> None:
+        """Leave out what a failover lists: a copy of it would pass for a local one."""
+        named = {key: self._datacenter_of(one) for key, one in listing.records.items()}
+        linked = await side.linked() if any(named.values()) else ()
+        for key, there in named.items():
+            if there in linked:
+                del listing.records[key]
+
+    async def read_here(self) -> InstanceList[D]:
+        if not self.separates:
+            reply = await self.here.ask("GET", "/upgrade", also=(NOT_FOUND,))
+            if reply.status != NOT_FOUND:
+                self.separates = can_separate(reply.decoded(Upgrade))
+        listing = await self._list_here()
+        await self._drop_stand_ins(listing, self.here)
+        return listing
+
+    async def cause_of_end(self, record: Registrant[D]) -> str:
+        for our_id in self._our_ids(record):
+            path = f"/instances/{quote(our_id, safe='')}"
+            reply = await self.here.ask("GET", path, also=(NOT_FOUND, *DENIED))
+            if reply.status in OK:
+                state = reply.decoded(Gone)
+                return state.cause if state.status == GONE else ""
+        return ""
+
+    async def read_source(self) -> InstanceList[D]:
+        """The source's name may have been switched to this registry meanwhile."""
+        there = await self._list_source()
+        cluster = await self.root.cluster_id() or ""
+        if not cluster and self._last_id and not self.leads_here:
+            raise Unavailable("it no longer shows its cluster id")
+        self._last_id, self.leads_here = cluster, cluster == self.own_cluster_id
+        if self.leads_here:
+            raise Unavailable("its address leads to this registry now")
+        if cluster:
+            await self._drop_stand_ins(there, self.root)
+            # A registry like ours gets another id when it loses its list.
+            there.witnesses.append(cluster)
+            for key, record in there.records.items():
+                there.records[key] = replace(record, stamp=f"{cluster} {record.stamp}")
+        return there
+
+
+def _is_busy(method: str, reply: SourceResponse) -> bool:
+    """True if an error concerns the server, and not the request."""
+    if reply.status != _SERVER_ERROR:
+        return reply.status in TRY_ANOTHER
+    return method == "GET" or any(word in reply.body for word in _CANNOT_WRITE)

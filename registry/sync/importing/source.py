@@ -1,0 +1,111 @@
+"""The source of `registry import` as the user names it: its address, and credentials.
+
+This module does not import aiohttp.
+"""
+
+import os
+import re
+from base64 import b64encode
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from registry.client.credentials import MAX_FILE_BYTES
+from registry.support.parsing.text_files import decode
+from registry.sync.errors import UnusableSetting
+
+EARLIER, EUREKA, CONSUL = "earlier", "eureka", "consul"
+# Consul's own commands read the same settings.
+TOKEN_SETTING, TOKEN_FILE_SETTING = "CONSUL_HTTP_TOKEN", "CONSUL_HTTP_TOKEN_FILE"
+SAME_CLUSTER = "both are the same registry; --url names this one"
+
+API_PATHS = {
+    EUREKA: re.compile(r"/eureka(/v2)?(/apps)?$"),
+    CONSUL: re.compile(r"/v1$|/ui$"),
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """The registry that services move away from."""
+
+    # Without a login, and without a slash at its end.
+    url: str
+    # Empty if only its answers can tell.
+    kind: str
+    # "user:password", as in the URL but without escapes.
+    login: str = field(default="", repr=False)
+    # How many more Eureka servers the user has named. They are not asked.
+    peers: int = 0
+
+    @property
+    def name(self) -> str:
+        """The source's name in the marks of copies."""
+        return urlsplit(self.url).netloc
+
+    @property
+    def root(self) -> str:
+        """The URL without the path of an API."""
+        ending = API_PATHS.get(self.kind)
+        if ending is None:
+            return self.url
+        return self.url[: start_of_api_path(ending, self.url)]
+
+
+def start_of_api_path(ending: re.Pattern[str], url: str) -> int:
+    """Return where the path of an API begins; a host may be called eureka, too."""
+    found = ending.search(url, len(url) - len(urlsplit(url).path))
+    return len(url) if found is None else found.start()
+
+
+class Login:
+    """The login for Eureka: "user:password", or empty."""
+
+    def __init__(self, login: str) -> None:
+        self._basic = b64encode(login.encode()).decode()
+        # No message may show these. The last is the password.
+        self.secrets = [self._basic, login.partition(":")[2]]
+
+    def header(self) -> dict[str, str]:
+        """Return the header for a request; it can be empty."""
+        return {"Authorization": f"Basic {self._basic}"} if self._basic else {}
+
+
+class ConsulToken:
+    """The token for Consul. Its file is read for each request, as it may change."""
+
+    def __init__(self) -> None:
+        """Raises UnusableSetting."""
+        # As for Consul's own commands, the file comes first.
+        self._file = os.environ.get(TOKEN_FILE_SETTING, "")
+        self.text = self._read()
+        # No message may show these. The last is the current token.
+        self.secrets = [self.text]
+
+    def header(self) -> dict[str, str]:
+        """Return the header for a request; it can be empty."""
+        if self._file and Path(self._file).is_file():
+            with suppress(UnusableSetting):  # The file is being replaced.
+                self.text = self._read()
+            if self.text != self.secrets[-1]:
+                self.secrets[:] = [self.secrets[-1], self.text]
+        return {"X-Consul-Token": self.text} if self.text else {}
+
+    def _read(self) -> str:
+        setting = TOKEN_FILE_SETTING if self._file else TOKEN_SETTING
+        try:
+            text = self._content() if self._file else os.environ.get(setting, "")
+        except OSError as error:  # Hide the file's name, which may be the token.
+            detail = f"{setting} cannot be read: {error.strerror}"
+            raise UnusableSetting(detail) from None
+        except ValueError as error:
+            raise UnusableSetting(f"{setting}: {error}") from None
+        text = text.strip().strip("\"'")
+        if not re.fullmatch("[!-~]+" if self._file else "[!-~]*", text):
+            raise UnusableSetting(f"{setting} contains something else than one token")
+        return text
+
+    def _content(self) -> str:
+        with Path(self._file).expanduser().open("rb") as file:
+            return decode(file.read(MAX_FILE_BYTES))

@@ -1,0 +1,41 @@
+"""The Services whose copies stay for a moment, as a deploy may make them again. Pure.
+
+`kubectl replace --force` and similar commands delete a Service, and create it again.
+Kubernetes then deletes its slices, and makes new ones.
+"""
+
+from registry.sync.kubernetes.lives import MOVE_S, REPLACE_S
+from registry.sync.kubernetes.objects import Key
+
+GAP_S = 10.0
+
+
+class Gaps:
+    """The methods return when to call ``expire``, if at all."""
+
+    def __init__(self) -> None:
+        # When each gap ends.
+        self.ends_s: dict[Key, float] = {}
+
+    def begin(self, key: Key, now_s: float) -> list[float]:
+        """Note that a Service with copies is missing, or has no slices."""
+        self.ends_s[key] = now_s + GAP_S
+        return [self.ends_s[key]]
+
+    def note_service(self, key: Key, now_s: float, *, has_slices: bool) -> list[float]:
+        """Note that a Service was created. Its slices come a moment before or after."""
+        if key not in self.ends_s:
+            return []
+        self.ends_s[key] = max(0 if has_slices else self.ends_s[key], now_s + REPLACE_S)
+        return [self.ends_s[key]]
+
+    def note_slice(self, key: Key, now_s: float) -> list[float]:
+        """Note that a listed Service has got a slice. The others follow at once."""
+        if key not in self.ends_s:
+            return []
+        self.ends_s[key] = min(self.ends_s[key], now_s + MOVE_S)
+        return [self.ends_s[key]]
+
+    def expire(self, now_s: float) -> None:
+        """End the gaps whose time is over."""
+        self.ends_s = {key: at_s for key, at_s in self.ends_s.items() if at_s > now_s}

@@ -1,0 +1,243 @@
+"""Follows the pods in the slices of one Service: how they start, fail and end. Pure.
+
+1. A terminating pod leaves at once, whatever another slice says of it.
+2. A pod that vanishes without having terminated stays for a moment: the controller
+   needs two writes to move it to another slice.
+3. A slice does not say why a pod is not ready. So a new pod counts as starting until it
+   is ready, but at most for START_S.
+4. A pod has failed if it was ready, and is not any more although it does not terminate.
+   If it then terminates or vanishes, it is lost. Unlike in 1 and 2 its unhealthy copy
+   stays for LINGER_S, and ends in order if the Service is deleted meanwhile. It ends
+   at once if another pod gets its address.
+5. A Job's pod is not ready between its exit and its removal from the slice. So a pod
+   that vanishes is lost only if it had failed at least EXIT_S before.
+"""
+
+from collections import Counter
+from collections.abc import Callable, Iterable, Iterator
+from itertools import chain
+from math import inf
+from typing import NamedTuple
+
+from msgspec import UnsetType
+
+from registry.state.catalog.causes.cause_texts import POD_STARTS
+from registry.state.catalog.syncs.syncs import START_S
+from registry.sync.kubernetes.objects import Slice
+
+MOVE_S = 0.5
+# The controller waits a second before it replaces a slice that was deleted.
+REPLACE_S = 2.0
+# The sidecars of a Job get so long to stop, by default.
+EXIT_S = 30.0
+# The deletion of a namespace may wait for its pods before it deletes the Services.
+LINGER_S = 60.0
+NOT_READY = "the pod is not ready"
+NEVER_READY = f"{NOT_READY} after {START_S / 60:g} minutes"
+DELETED = "the pod failed, and was then evicted or deleted"
+VANISHED = "the pod failed, and is gone"
+# So many losses are remembered beyond LINGER_S, as the registry may be away.
+MAX_LOSSES = 1_000
+
+
+class Pod(NamedTuple):
+    name: str
+    uid: str
+    family: str
+    host: str
+    zone: str
+    # The name, number and application protocol of each.
+    ports: tuple[tuple[str, int, str], ...]
+    is_serving: bool
+    is_terminating: bool
+    # Why it is not ready; only set in the keys of ``Copies.wanted``.
+    problem: str = ""
+
+
+def pods_in(one: Slice | None) -> Iterator[Pod]:
+    """Return the pods of a slice that Kubernetes or a person has written."""
+    if one is None or one.is_ours:
+        return
+    ports = tuple((p.name, p.port, p.app_protocol) for p in one.ports or () if p.port)
+    for endpoint in one.endpoints or ():
+        pod, state = endpoint.target_ref, endpoint.conditions
+        if pod and pod.kind == "Pod" and endpoint.addresses:
+            yield Pod(
+                pod.name,
+                pod.uid or pod.name,
+                one.address_type,
+                endpoint.addresses[0],
+                endpoint.zone,
+                ports,
+                state.is_serving,
+                bool(state.terminating),
+            )
+
+
+class Lives:
+    """The slices of a Service, and what their former states say of its pods."""
+
+    def __init__(self, origin_of: Callable[[Pod], str]) -> None:
+        self._origin = origin_of
+        self.slices: dict[str, Slice] = {}
+        # By family and uid: in how many slices a pod is. So an event reads one slice.
+        self._counts: dict[str, Counter[str]] = {}
+        # Pods that have vanished, each with the time at which it leaves.
+        self._vanished: dict[Pod, float] = {}
+        # By uid: until when a pod that was never ready counts as starting.
+        self._starting: dict[str, float] = {}
+        # By uid: since when a pod has failed.
+        self._failed: dict[str, float] = {}
+        # By host: a lost pod as it last was, and the time at which it leaves.
+        self._lingering: dict[str, tuple[Pod, float]] = {}
+        # How pods were lost, by their origins.
+        self.losses: dict[str, str] = {}
+
+    def forget_failures(self) -> None:
+        """Call this when the pods are not listed any more."""
+        self._failed, self._lingering, self.losses = {}, {}, {}
+
+    def set_slice(
+        self, name: str, new: Slice | None, now_s: float, *, is_listed: bool
+    ) -> list[float]:
+        """Take the new state of a slice. Return when to call ``expire``, if at all."""
+        pods = list(pods_in(new))
+        due_s = self._note_starts(pods, now_s + START_S)
+        former = list(pods_in(self.slices.pop(name, None)))
+        if new is not None:
+            self.slices[name] = new
+        self._count(pods, 1)
+        self._count(former, -1)
+        if not is_listed:
+            return due_s
+        self._note_failures([*self._vanished, *former], pods, now_s)
+        due_s += self._note_losses(former, pods, now_s)
+        self._note_successors(pods)
+        present = {(pod.uid, pod.family) for pod in pods}
+        leaves_s = now_s + (MOVE_S if new else REPLACE_S)
+        self._vanished = {
+            pod: at_s
+            for pod, at_s in (self._vanished | dict.fromkeys(former, leaves_s)).items()
+            if (pod.uid, pod.family) not in present
+        }
+        return [*due_s, leaves_s] if leaves_s in self._vanished.values() else due_s
+
+    def _count(self, pods: list[Pod], change: int) -> None:
+        if not pods:
+            return
+        counts = self._counts.setdefault(pods[0].family, Counter())
+        for pod in pods:
+            counts[pod.uid] += change
+            if not counts[pod.uid]:
+                del counts[pod.uid]
+
+    def _absent(self, uids: Iterable[str]) -> set[str]:
+        """Return those that are in no slice, and have no copy that stays."""
+        absent = set(uids)
+        for counts in self._counts.values():
+            absent = {uid for uid in absent if uid not in counts}
+        if absent:
+            absent -= {pod.uid for pod in chain(self._vanished, self._lost())}
+        return absent
+
+    def _note_starts(self, pods: list[Pod], until_s: float) -> list[float]:
+        unready = []
+        for pod in pods:
+            if pod.is_serving or pod.is_terminating:
+                self._starting.pop(pod.uid, None)
+            elif pod.uid not in self._starting:
+                unready.append(pod.uid)
+        fresh = self._absent(unready)
+        self._starting |= dict.fromkeys(fresh, until_s)
+        return [until_s] if fresh else []
+
+    def _note_failures(self, before: list[Pod], pods: list[Pod], now_s: float) -> None:
+        unready, has_twin = set(), False
+        for pod in pods:
+            if pod.is_terminating:
+                continue
+            if pod.is_serving:
+                self._failed.pop(pod.uid, None)
+            elif pod.uid not in self._failed:
+                unready.add(pod.uid)
+                has_twin |= self._counts[pod.family][pod.uid] > 1
+        known = chain(before, self._pods() if has_twin else ())
+        were_ready = {pod.uid for pod in known if pod.is_serving}
+        self._failed |= dict.fromkeys(unready & were_ready, now_s)
+
+    def _note_losses(
+        self, former: list[Pod], pods: list[Pod], now_s: float
+    ) -> list[float]:
+        leaves_s, due_s = now_s + LINGER_S, []
+        ending = {pod.uid for pod in pods if pod.is_terminating}
+        for pod in chain(former, (one for one in self._vanished if one.uid in ending)):
+            failed_s = self._failed.get(pod.uid)
+            if failed_s is None or pod.is_terminating:
+                continue
+            is_gone = pod.uid not in self._counts[pod.family]
+            if pod.uid in ending or (is_gone and now_s >= failed_s + EXIT_S):
+                self._lingering[pod.host], due_s = (pod, leaves_s), [leaves_s]
+                how = DELETED if pod.uid in ending else VANISHED
+                self._lose(self._origin(pod), how)
+        return due_s
+
+    def _note_successors(self, pods: list[Pod]) -> None:
+        for pod in pods:
+            lost, _ = self._lingering.get(pod.host, (None, 0))
+            # Another pod has its address, or it has only moved to this slice.
+            if lost and (lost.uid != pod.uid or not pod.is_terminating):
+                del self._lingering[pod.host]
+            # A StatefulSet's pod may have the name of the lost one, too.
+            if self.losses and pod.is_serving and not pod.is_terminating:
+                self.losses.pop(self._origin(pod), None)
+
+    def _lose(self, origin: str, how: str) -> None:
+        self.losses.setdefault(origin, how)
+        while len(self.losses) > MAX_LOSSES + len(self._lingering):
+            del self.losses[next(iter(self.losses))]
+
+    def recall(self, pod: Pod, trouble: str | UnsetType, now_s: float) -> None:
+        """Learn from the copy of a pod what happened before this process began."""
+        if not pod.is_serving and trouble in ("", NOT_READY, NEVER_READY):
+            self._starting.pop(pod.uid, None)
+            if trouble != NEVER_READY:
+                self._failed.setdefault(pod.uid, -inf if trouble else now_s)
+
+    def recall_gone(self, origin: str, trouble: str | UnsetType) -> None:
+        """Learn the same from a copy that has no pod any more."""
+        if trouble == NOT_READY:
+            self._lose(origin, VANISHED)
+
+    def expire(self, now_s: float) -> None:
+        """Forget the vanished pods, the lost ones and the starts whose time is over."""
+        self._starting = {u: at_s for u, at_s in self._starting.items() if at_s > now_s}
+        self._vanished = {p: at_s for p, at_s in self._vanished.items() if at_s > now_s}
+        self._lingering = {
+            h: one for h, one in self._lingering.items() if one[1] > now_s
+        }
+        for uid in self._absent(self._failed):
+            del self._failed[uid]
+
+    def _lost(self) -> Iterator[Pod]:
+        return (pod for pod, _ in self._lingering.values())
+
+    def _pods(self) -> Iterator[Pod]:
+        return chain(*map(pods_in, self.slices.values()))
+
+    def living(self, family: str) -> list[Pod]:
+        """Return the pods. Of two with one address, the later one has precedence."""
+        pods = sorted(self._pods(), key=lambda pod: (pod.is_serving, pod.name, pod.uid))
+        pods = [*self._vanished, *pods]
+        ended = {pod.uid for pod in pods if pod.is_terminating}
+        pods = [*self._lost(), *(pod for pod in pods if pod.uid not in ended)]
+        return [pod for pod in pods if pod.family == family]
+
+    def is_starting(self, pod: Pod) -> bool:
+        """True if it was never ready, and may still become so in time."""
+        return pod.uid in self._starting
+
+    def problem(self, pod: Pod) -> str:
+        """Return why a pod is not ready."""
+        if self.is_starting(pod):
+            return POD_STARTS
+        return NOT_READY if pod.uid in self._failed else NEVER_READY

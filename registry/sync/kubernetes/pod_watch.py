@@ -1,0 +1,72 @@
+"""Follows the labels of all pods in some namespaces, for ``--read-pods``.
+
+Its failure is no failure of the source: the slices still say which pods there are.
+"""
+
+from collections.abc import Callable, Iterable
+
+from registry.sync.kubernetes.api import Api, path_of
+from registry.sync.kubernetes.lives import Pod
+from registry.sync.kubernetes.objects import Key
+from registry.sync.kubernetes.pod_labels import LabelledPod, Labels, PodMetadata
+from registry.sync.kubernetes.watch import Watch
+from registry.sync.source import NOT_READ
+
+
+class PodWatch:
+    """After a failure, the pods keep the labels that they last had."""
+
+    def __init__(
+        self,
+        api: Api,
+        namespaces: Iterable[str],
+        on_labels: Callable[[str], None],
+        on_state: Callable[[], None],
+    ) -> None:
+        """``on_labels`` gets a namespace in which a result of ``labels`` is outdated.
+
+        An empty namespace stands for all.
+        """
+        self.watches = {
+            one: Watch(api, path_of("pods", one), LabelledPod, self._on_pod, on_state)
+            for one in namespaces
+        }
+        self._on_labels = on_labels
+        self._pods: dict[Key, PodMetadata] = {}
+        # The namespaces in which ``labels`` has missed a pod. Elsewhere a new pod costs
+        # no further work, as no slice has it yet.
+        self._missed: set[str] = set()
+
+    def labels(self, namespace: str, pod: Pod) -> Labels | None:
+        """Return the labels of a pod in a slice, if they are known."""
+        about = self._pods.get((namespace, pod.name))
+        # A StatefulSet uses a name again. A slice written by hand may lack the uid.
+        if about is not None and pod.uid in (about.uid, about.name):
+            return about.own
+        self._missed.add(namespace)
+        return None
+
+    def error(self, namespace: str) -> str:
+        """Return why the labels in a namespace may be outdated; empty if current."""
+        return (self.watches.get(namespace) or self.watches[""]).error
+
+    def problems(self) -> list[str]:
+        """Return what a person should mend."""
+        return [
+            f"--read-pods: new pods{f' in the namespace {one}' if one else ''} get no"
+            f" version, and no tags or weight of their own: {watch.error}"
+            for one, watch in self.watches.items()
+            if watch.error not in ("", NOT_READ)
+        ]
+
+    def _on_pod(self, former: LabelledPod | None, new: LabelledPod | None) -> None:
+        if new is None:
+            assert former is not None
+            del self._pods[former.metadata.key]
+            return
+        about = self._pods[new.metadata.key] = new.metadata
+        is_changed = former is not None and former.metadata.own != about.own
+        is_new = former is None or former.metadata.uid != about.uid
+        if is_changed or (is_new and about.namespace in self._missed):
+            self._missed.discard(about.namespace)
+            self._on_labels(about.namespace)

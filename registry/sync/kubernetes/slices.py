@@ -1,0 +1,194 @@
+"""Plans the EndpointSlices of a Service that is filled from the registry. Pure."""
+
+import ipaddress
+from collections.abc import Collection, Iterable, Iterator, Mapping
+from itertools import count, islice
+from typing import NamedTuple
+
+import msgspec
+
+from registry.sync.kubernetes.objects import (
+    MANAGED_BY,
+    MANAGER,
+    PREFIX,
+    SERVICE_NAME,
+    Conditions,
+    Endpoint,
+    KubernetesService,
+    Metadata,
+    Port,
+    Slice,
+)
+from registry.sync.kubernetes.settings import ServiceSettings
+from registry.sync.source_listing import unique_name
+
+MAX_ENDPOINTS = 100
+# These annotations let the next writer go on without a file. They hold the name of the
+# service, the id of the registry, and the resolved names as "HOST=IP HOST=IP".
+FROM, REGISTRY, HOSTS = f"{PREFIX}from", f"{PREFIX}registry", f"{PREFIX}hosts"
+# The controllers of Kubernetes that make slices: from a selector, and from Endpoints.
+SELECTED = "endpointslice-controller.k8s.io"
+MIRRORED = "endpointslicemirroring-controller.k8s.io"
+# A problem has room for so many characters of names.
+MAX_NAMED_CHARS = 160
+
+
+class Backend(NamedTuple):
+    """One IP address of an instance."""
+
+    ip: str
+    port: int
+    zone: str
+    # As it was registered.
+    host: str
+
+
+class Write(NamedTuple):
+    """A request. It fails if the slice has changed since it was read."""
+
+    method: str
+    # Empty for a new slice.
+    name: str
+    body: Mapping[str, object]
+
+
+def family_of(host: str) -> str | None:
+    """Return IPv4 or IPv6; empty if Kubernetes refuses the address; None for a name."""
+    try:
+        ip = ipaddress.ip_address(host)
+    except ValueError:
+        return None
+    is_local = ip.is_loopback or ip.is_link_local or ip.is_unspecified or "%" in host
+    is_refused = is_local or ip.is_multicast or getattr(ip, "ipv4_mapped", None)
+    return "" if is_refused else f"IPv{ip.version}"
+
+
+def resolved_in(slices: Iterable[Slice], host: str) -> list[str]:
+    """Return the addresses that a host name had when these slices were written."""
+    return [
+        pair.removeprefix(f"{host}=")
+        for one in slices
+        for pair in one.metadata.annotations.get(HOSTS, "").split()
+        if pair.startswith(f"{host}=")
+    ]
+
+
+def left_over(
+    service: KubernetesService, present: Mapping[str, Slice], *, is_filled: bool
+) -> list[str]:
+    """Return the problem of a Service that has lost its selector, if it has one.
+
+    Kubernetes keeps its slices and its Endpoints, but no longer updates them. It also
+    mirrors these Endpoints into further slices, and makes those again if they are
+    deleted. Unless we fill the Service, another program may keep the Endpoints current.
+    """
+    if service.spec.selector:
+        return []
+    managers = {
+        name: one.metadata.labels.get(MANAGED_BY)
+        for name, one in sorted(present.items())
+        if any(e.target_ref and e.target_ref.kind == "Pod" for e in one.endpoints or ())
+    }
+    names = [name for name, manager in managers.items() if manager == SELECTED]
+    objects, about = [], service.metadata
+    if MIRRORED in managers.values() and (names or is_filled):
+        objects.append(f"endpoints/{about.name}")
+    for name in names:  # The problem names the others once these are gone.
+        if sum(map(len, objects)) < MAX_NAMED_CHARS:
+            objects.append(f"endpointslice/{name}")
+    if not objects:
+        return []
+    return [
+        "it has no selector, but Kubernetes keeps its former pods, even deleted ones:"
+        f" run `kubectl -n {about.namespace} delete {' '.join(objects)}`"
+    ]
+
+
+def plan(
+    service: KubernetesService,
+    settings: ServiceSettings,
+    registry: str,
+    backends: Iterable[Backend],
+    present: Mapping[str, Slice],
+) -> list[Write]:
+    """Return the writes that leave exactly these backends. Deletions come last."""
+    groups: dict[tuple[str, int], dict[str, Backend]] = {}
+    for one in sorted(backends):
+        groups.setdefault((family_of(one.ip) or "", one.port), {})[one.ip] = one
+    writes, unused, about = [], dict(present), service.metadata
+    for (family, port), group in groups.items():
+        stem = unique_name(about.name, about.uid, family, str(port))
+        for name, members in _spread(stem, group, present):
+            notes = {FROM: settings.name, REGISTRY: registry}
+            if hosts := [f"{b.host}={b.ip}" for b in members if b.host != b.ip]:
+                notes[HOSTS] = " ".join(hosts)
+            ready = Conditions(ready=True, serving=True, terminating=False)
+            new = Slice(
+                Metadata(name, annotations=notes),
+                family,
+                tuple(Endpoint((b.ip,), ready, zone=b.zone) for b in members),
+                tuple(_ports(service, settings, port)),
+            )
+            former = unused.pop(name, None)
+            if former is None or _content(former) != _content(new):
+                writes.append(_write(service, new, former))
+    return [*writes, *deletions(unused.values())]
+
+
+def deletions(slices: Collection[Slice]) -> list[Write]:
+    """Return the writes that delete these slices."""
+    return [
+        Write("DELETE", about.name, {"preconditions": _version(about)})
+        for about in (one.metadata for one in slices)
+    ]
+
+
+def _version(about: Metadata) -> dict[str, str]:
+    return {"resourceVersion": about.resource_version}
+
+
+def _content(one: Slice) -> object:
+    return one.endpoints, one.ports, one.metadata.annotations
+
+
+def _spread(
+    stem: str, group: Mapping[str, Backend], present: Mapping[str, Slice]
+) -> list[tuple[str, list[Backend]]]:
+    """An address stays in its slice: kube-proxy would drop it during a move."""
+    left, members = dict(group), dict[str, list[Backend]]()
+    for name in sorted(present):
+        if name.startswith(stem):
+            ips = (one.addresses[0] for one in present[name].endpoints or ())
+            members[name] = [left.pop(ip) for ip in ips if ip in left]
+    numbers = count()
+    while left:
+        filled = members.setdefault(f"{stem}-{next(numbers)}", [])
+        room = max(0, MAX_ENDPOINTS - len(filled))
+        filled += [left.pop(ip) for ip in list(islice(left, room))]
+    return [(name, backends) for name, backends in members.items() if backends]
+
+
+def _ports(
+    service: KubernetesService, settings: ServiceSettings, registered: int
+) -> Iterator[Port]:
+    """The chosen port leads to the instance's port, the others to their targetPort."""
+    for one in service.spec.ports:
+        target = one.target_port if isinstance(one.target_port, int) else 0
+        number = (registered if one.name == settings.port else 0) or target or one.port
+        yield Port(one.name, number, one.protocol, one.app_protocol)
+
+
+def _write(service: KubernetesService, new: Slice, former: Slice | None) -> Write:
+    about = service.metadata
+    owner = {"apiVersion": "v1", "kind": "Service", "controller": True}
+    body = msgspec.to_builtins(new)
+    body |= {"apiVersion": "discovery.k8s.io/v1", "kind": "EndpointSlice"}
+    body["metadata"] |= {
+        # None of the Service's labels: Argo CD would take the slice for its own.
+        "labels": {SERVICE_NAME: about.name, MANAGED_BY: MANAGER},
+        "ownerReferences": [owner | {"name": about.name, "uid": about.uid}],
+    }
+    if former is None:
+        return Write("POST", "", body)
+    body["metadata"] |= _version(former.metadata)
+    return Write("PUT", new.metadata.name, body)

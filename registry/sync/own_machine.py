@@ -1,0 +1,31 @@
+"""The names and addresses of the machine that a sync runs on."""
+
+import os
+from collections.abc import Sequence
+
+from registry.client.presence.hosts import (
+    Network,
+    NetworkRoute,
+    best_host,
+    own_addresses,
+)
+from registry.support.names.addresses import is_loopback
+
+# Reserved for documentation, so only a default route leads there. Nothing is sent.
+_FAR_AWAY = (("192.0.2.1", 9), ("2001:db8::1", 9))
+
+
+def is_in_container() -> bool:
+    """True if the host name is that of a container, and not of a machine."""
+    marks = ("/.dockerenv", "/run/.containerenv")
+    return "KUBERNETES_SERVICE_HOST" in os.environ or any(map(os.path.exists, marks))
+
+
+async def own_address(urls: Sequence[str]) -> str:
+    """Return this machine's address on the way to the registry; empty if unknown.
+
+    Beside a replica that way is loopback, so the default route counts then.
+    """
+    found = [one for one in await own_addresses(urls) if not is_loopback(one)]
+    found = found or list(filter(None, map(Network().address_towards, _FAR_AWAY)))
+    return best_host(map(NetworkRoute, found))

@@ -1,0 +1,321 @@
+"""Makes the copies in the registry equal to the list of a source.
+
+1. It writes only while the source has a complete, current list.
+2. New copies are written before old ones end, so that a move leaves no gap. But a
+   former leader loses its tag first, so that there are never two.
+3. If the registry refuses a copy, those that it may have replaced stay, unless the
+   source finds it unhealthy.
+4. It keeps no file. Each report is answered with a checksum of the copies, and it reads
+   them again if that is not the expected one. So it notices a restore, a copy that was
+   deregistered, and a write with an unknown outcome.
+"""
+
+import os
+import secrets
+import socket
+import time
+from collections.abc import Callable, Mapping, Sequence
+from itertools import islice
+from typing import Literal
+
+import msgspec
+from msgspec.structs import replace
+
+from registry.errors import BodyTooLarge, CatalogFull, SelfRegistered
+from registry.state.catalog import limits
+from registry.state.catalog.syncs.syncs import REPORT_EACH_S, checksum_of
+from registry.support.names.remote_names import is_remote
+from registry.sync.source import Source
+from registry.sync.source_listing import SourceListing, WantedInstance, stored
+from registry.sync.target_registry import TargetRegistry, batches, is_too_large
+from registry.wire.syncs import Copy, CopyRemark
+
+# How many refused copies are tried again with each report.
+MAX_RETRIED = 500
+_FULL = frozenset(kind.code for kind in CatalogFull.__subclasses__())
+
+Result = Literal["added", "changed", "removed", "self_registered"]
+
+
+class Change(msgspec.Struct, frozen=True):
+    """What was done with one copy, or would be."""
+
+    result: Result
+    copy: Copy
+    health_problem: str = ""
+    warnings: Sequence[str] = ()
+
+
+class Reconciler:
+    """Belongs to one task. The methods raise RegistryError, and may be repeated."""
+
+    def __init__(
+        self,
+        source: Source,
+        target: TargetRegistry,
+        on_change: Callable[[Change], None],
+        *,
+        ttl_s: float,
+        is_dry_run: bool = False,
+    ) -> None:
+        self._source = source
+        self._target = target
+        self._on_change = on_change
+        self._ttl_s = ttl_s
+        self._is_dry_run = is_dry_run
+        process = f"{socket.gethostname()[:64]} pid {os.getpid()}"
+        self._holder = f"{process} #{secrets.token_hex(4)}"
+        self._term = 0
+        self._keeps_machines = True
+        # True until the registry has accepted a report with the source's identity.
+        self._must_report = not is_dry_run
+        self._reported_identity = source.identity
+        # True while the copies equal the last listing, except for those refused.
+        self._is_in_step = False
+        self._refused: dict[str, tuple[WantedInstance, CopyRemark]] = {}
+        self._duplicates: list[str] = []
+        self._registry_problems: Sequence[str] = ()
+        self.listing = SourceListing(())
+        self.known: dict[str, Copy] = {}
+        self.report_due_s = 0.0
+
+    def problems(self) -> list[str]:
+        """Return what keeps something of the source off the list, or outdated."""
+        return [*self._registry_problems, *self._own_problems()]
+
+    def _own_problems(self) -> list[str]:
+        refusals = (
+            f"{wanted.origin}: {remark.detail or remark.code}"
+            for wanted, remark in self._refused.values()
+            if remark.code != SelfRegistered.code
+        )
+        no_room = self._source.reserved.problems
+        return [*self.listing.problems, *self._duplicates, *refusals, *no_room]
+
+    async def report(self, *, is_stopping: bool = False) -> None:
+        """Renew the lease, or take it. Refused while another process has it."""
+        source, problems, now_s = self._source, self._own_problems(), time.monotonic()
+        report = {
+            "kind": source.kind,
+            "holder": stored(self._holder),
+            "identity": source.identity,
+            "ttl_seconds": self._ttl_s,
+            "source_error": stored(source.error),
+            "source_age_seconds": now_s - source.failed_at_s if source.error else 0,
+            "problems": [stored(one) for one in problems[: limits.MAX_SYNC_PROBLEMS]],
+            "problem_count": len(problems),
+            "stopping": is_stopping,
+            **source.report_fields(),
+        }
+        if source.partial_error:
+            report["partial_error"] = stored(source.partial_error)
+            report["partial_age_seconds"] = now_s - source.failed_at_s
+            report["partial_empty"] = not source.outdates(self.known.values())
+        held = await self._target.report(source.name, report)
+        self._term, self._must_report = held.term, bool(report["source_error"])
+        self._reported_identity = str(report["identity"])
+        self._registry_problems = held.problems
+        expected = sum(checksum_of(i, one.digest) for i, one in self.known.items())
+        is_upgraded = held.keeps_machines and not self._keeps_machines
+        if (held.checksum != expected or is_upgraded) and not is_stopping:
+            await self.read_copies()
+        self._keeps_machines = held.keeps_machines
+        if not is_stopping:
+            await source.reserved.follow(self._target, source.name, held.names_checksum)
+        self.report_due_s = now_s + REPORT_EACH_S
+
+    async def read_copies(self) -> None:
+        """Learn which copies the registry has."""
+        self.known = await self._target.copies(self._source.name)
+        self._is_in_step = False
+        self._source.recall(self.known.values())
+        if self._is_dry_run:
+            await self._source.reserved.look(self._target, self._source.name)
+
+    async def retry_refused(self) -> None:
+        """Ask whether some refused copies would be taken now. This writes nothing."""
+        sendable = (w for w, r in self._refused.values() if r.code != BodyTooLarge.code)
+        for batch in batches(list(islice(sendable, MAX_RETRIED))):
+            remarks = await self._preview(batch)
+            refusals = {one.service_id: one for one in remarks if one.code}
+            for wanted in batch:
+                del self._refused[wanted.service_id]
+                if remark := refusals.get(wanted.service_id):
+                    self._refused[wanted.service_id] = (wanted, remark)
+                else:
+                    self._is_in_step = False
+
+    async def reconcile(self) -> None:
+        """Write the difference between the source's list and the copies."""
+        source = self._source
+        while not (source.error or self._is_dry_run) and (
+            self._must_report or source.identity != self._reported_identity
+        ):
+            await self.report()
+        if source.error:
+            return
+        name, reserved, copies = source.name, source.reserved, self.known
+        reserved.copies = copies.values()
+        listing = source.partial_listing() if self._is_in_step else source.listing()
+        self.listing, self._is_in_step = listing, False
+        wanted = self._without_rivals(self._by_id(listing.wanted), listing)
+        self._refused = {
+            service_id: refusal
+            for service_id, refusal in self._refused.items()
+            if (listing.only is not None and service_id not in listing.only)
+            or (service_id in wanted and wanted[service_id].digest == refusal[0].digest)
+        }
+        if not self._is_dry_run:
+            known_now = self._known_in(listing).values()
+            for batch in batches(source.deposed(listing, known_now)):
+                await self._put(batch)
+        put = []
+        for service_id, one in wanted.items():
+            known = self.known.get(service_id)
+            if (known and self._is_right(known, one)) or service_id in self._refused:
+                continue
+            is_as_healthy = known and (known.trouble or "") == one.health_problem
+            if is_as_healthy and listing.lacks_details(one.origin):
+                continue
+            if is_too_large(one):
+                why = "it is far too large"
+                remark = CopyRemark(service_id, code=BodyTooLarge.code, detail=why)
+                self._refused[service_id] = (one, remark)
+            else:
+                put.append(one)
+        if not self._is_dry_run:
+            await reserved.reserve(self._target, name, self._term, listing.owners)
+        elif is_remote(name):  # The registry may refuse the link itself.
+            await self._preview(())
+        for batch in batches(put):
+            await self._put(batch)
+        by_crash: dict[str, list[Copy]] = {}
+        for known in self._ended(wanted, listing):
+            crashed = stored(listing.crash_of(known.origin))
+            by_crash.setdefault(crashed, []).append(known)
+        # Crashes go last, since the last instance decides whether a service is down.
+        for crashed, ended in sorted(by_crash.items()):
+            for at in range(0, len(ended), limits.MAX_COPIES_AT_ONCE):
+                await self._remove(ended[at : at + limits.MAX_COPIES_AT_ONCE], crashed)
+        # A report in between may have read the copies again.
+        self._is_in_step = self.known is copies
+
+    def _known_in(self, listing: SourceListing) -> Mapping[str, Copy]:
+        """Return the copies that a listing tells of."""
+        if listing.only is None:
+            return self.known
+        return {i: self.known[i] for i in listing.only if i in self.known}
+
+    def _is_right(self, known: Copy, wanted: WantedInstance) -> bool:
+        """True if the copy need not be written again."""
+        is_same = known.digest == wanted.digest
+        # A dry run may be made on another machine, and is about the source alone.
+        if not is_same or self._is_dry_run or known.machine is msgspec.UNSET:
+            return is_same
+        if not wanted.machine:
+            return not known.machine
+        # A copy keeps an address that the sync cannot find while its machine starts.
+        return set(known.machine).issuperset(wanted.machine)
+
+    def _by_id(self, wanted: Sequence[WantedInstance]) -> dict[str, WantedInstance]:
+        """If two copies have one id, the one that is listed already stays."""
+        found: dict[str, WantedInstance] = {}
+        self._duplicates = []
+        for one in wanted:
+            first = found.setdefault(one.service_id, one)
+            if first.digest == one.digest:
+                continue
+            known = self.known.get(one.service_id)
+            if known and known.origin == one.origin != first.origin:
+                found[one.service_id] = one
+            self._duplicates.append(
+                f"{first.origin} and {one.origin} both have the id {one.service_id};"
+                " only one of them is listed"
+            )
+        return found
+
+    def _without_rivals(
+        self, wanted: dict[str, WantedInstance], listing: SourceListing
+    ) -> dict[str, WantedInstance]:
+        """Leave out what would take the id of a kept copy."""
+        kept = {
+            service_id
+            for service_id, known in self._known_in(listing).items()
+            if (one := wanted.get(service_id)) is None or one.origin != known.origin
+            if listing.keeps(known.origin)
+        }
+        if not kept:
+            return wanted
+        return {i: one for i, one in wanted.items() if i not in kept}
+
+    def _ended(
+        self, wanted: dict[str, WantedInstance], listing: SourceListing
+    ) -> list[Copy]:
+        undecided: set[object] = set()
+        for one, remark in self._refused.values():
+            if remark.code != SelfRegistered.code and not one.health_problem:
+                # In a full catalog, the former copies must make room.
+                is_full = remark.code in _FULL
+                undecided |= {one.service_id} if is_full else _traits(one.as_copy())
+        return [
+            known
+            for service_id, known in self._known_in(listing).items()
+            if service_id not in wanted or service_id in self._refused
+            if undecided.isdisjoint(_traits(known)) and not listing.keeps(known.origin)
+        ]
+
+    async def _put(self, batch: list[WantedInstance]) -> None:
+        if self._is_dry_run:
+            answered = await self._preview(batch)
+        else:
+            answered = await self._write(batch, ())
+        remarks = {one.service_id: one for one in answered}
+        for wanted in batch:
+            service_id, copy = wanted.service_id, wanted.as_copy()
+            remark = remarks.get(service_id) or CopyRemark(service_id)
+            if remark.code:
+                self._refused[service_id] = (wanted, remark)
+                if remark.code == SelfRegistered.code:
+                    self._on_change(Change("self_registered", copy))
+                continue
+            result: Result = "changed" if service_id in self.known else "added"
+            if remark.waiting:
+                result = "self_registered"
+            self.known[service_id] = replace(copy, waiting=bool(remark.waiting))
+            warnings = remark.warnings or ()
+            self._on_change(Change(result, copy, wanted.health_problem, warnings))
+
+    async def _remove(self, batch: list[Copy], crashed: str) -> None:
+        refused: set[str] = set()
+        if not self._is_dry_run:
+            remarks = await self._write((), [one.service_id for one in batch], crashed)
+            refused = {one.service_id for one in remarks}
+        for known in batch:
+            # The registry hides a copy that this token may not end, and reports it.
+            self.known.pop(known.service_id, None)
+            if known.service_id not in refused:
+                self._on_change(Change("removed", known))
+
+    async def _preview(self, batch: Sequence[WantedInstance]) -> list[CopyRemark]:
+        source = self._source
+        return await self._target.preview(source.name, source.identity, batch)
+
+    async def _write(
+        self, put: Sequence[WantedInstance], ids: Sequence[str], crashed: str = ""
+    ) -> list[CopyRemark]:
+        # Keep the term from before the report. If it changes, another process may have
+        # written a newer list, so this batch is outdated and must be refused.
+        term = self._term
+        if time.monotonic() >= self.report_due_s:
+            await self.report()
+        return await self._target.write(self._source.name, term, put, ids, crashed)
+
+
+def _traits(copy: Copy) -> set[object]:
+    """An edited definition shares at least one of these with its former copy."""
+    origin = copy.origin
+    return {
+        copy.service_id,
+        (origin, copy.service_name),
+        (origin, copy.host, copy.port),
+    }

@@ -1,0 +1,59 @@
+"""Keeps the names that a source has given to its parts reserved in the registry."""
+
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+
+from registry.client import Refused
+from registry.state.catalog import limits
+from registry.sync.target_registry import TargetRegistry
+from registry.wire.syncs import Copy
+
+
+class Reserved:
+    """The owners of names, as the registry has them. Only the reconciler changes it."""
+
+    def __init__(self) -> None:
+        # The owner of each reserved name, such as a namespace.
+        self.owners: Mapping[str, str] = {}
+        # The sync's copies, which show the owner that is listed under each name.
+        self.copies: Collection[Copy] = ()
+        self.problems: list[str] = []
+        self._checksum: int | None = 0
+        # The names that were asked for since the last report.
+        self._tried: set[str] = set()
+
+    @property
+    def is_possible(self) -> bool:
+        """False until the registry's upgrade to 0.4.0 is finalized."""
+        return self._checksum is not None
+
+    async def follow(
+        self, target: TargetRegistry, sync: str, checksum: int | None
+    ) -> None:
+        """Take the checksum from a report's answer, and read what has changed."""
+        if checksum != self._checksum:
+            self.owners = await target.names(sync) if checksum else {}
+            self._checksum = checksum
+        self._tried.clear()
+
+    async def look(self, target: TargetRegistry, sync: str) -> None:
+        """Read the names without a report, as a dry run must."""
+        with suppress(Refused):  # A replica of 0.3.0 has none.
+            self.owners = await target.names(sync)
+
+    async def reserve(
+        self, target: TargetRegistry, sync: str, term: int, owners: Mapping[str, str]
+    ) -> None:
+        """Reserve those that are not reserved yet. The next report reads the result."""
+        missing = [item for item in owners.items() if item[0] not in self.owners]
+        if not (missing and self.is_possible):
+            self.problems = []
+            return
+        new = [item for item in missing if item[0] not in self._tried]
+        for at in range(0, len(new), limits.MAX_COPIES_AT_ONCE):
+            batch = new[at : at + limits.MAX_COPIES_AT_ONCE]
+            self.problems = await target.reserve(sync, term, batch)
+            self._tried.update(name for name, _ in batch)
+            if self.problems:
+                self._tried.update(name for name, _ in new)
+                return

@@ -1,0 +1,99 @@
+"""What the reconciler needs from a source."""
+
+import asyncio
+import sys
+import time
+from abc import ABC, abstractmethod
+from collections.abc import Iterable
+
+from registry.sync.reserving import Reserved
+from registry.sync.source_listing import SourceListing, WantedInstance
+from registry.sync.target_registry import TargetRegistry
+from registry.wire.syncs import Copy
+
+NOT_READ = "the first list is not complete yet"
+
+
+class Source(ABC):
+    """Follows pods, containers, files or another datacenter.
+
+    1. ``follow`` calls ``changed`` once it has a complete list, and after each change.
+    2. It calls ``failed`` when its list may be outdated, and ``changed`` when it is
+       current again. In between, the reconciler changes no copy.
+    """
+
+    # "kubernetes", "docker", "files" or "datacenter".
+    kind: str
+    # The log names so many copies of one round, and so many problems.
+    max_logged = sys.maxsize
+
+    def __init__(self, name: str) -> None:
+        # The name of the sync. If it is empty, ``follow`` sets it once, before its
+        # first call of ``changed``.
+        self.name = name
+        # Differs between sources that got one name by mistake; empty: not known.
+        self.identity = ""
+        # Why there is no current list; empty if there is one.
+        self.error = NOT_READ
+        # Why a part of the current list is missing; ``listing`` keeps its copies.
+        self.partial_error = ""
+        # Since when there has been one of the two errors.
+        self.failed_at_s = time.monotonic()
+        self.reserved = Reserved()
+        # Set by ``changed`` and ``failed``.
+        self.updated = asyncio.Event()
+
+    @abstractmethod
+    async def follow(self) -> None:
+        """Read the source until cancelled; retry for ever when it fails."""
+
+    @abstractmethod
+    def listing(self) -> SourceListing:
+        """Return the present list, without I/O. One call may follow many changes."""
+
+    def partial_listing(self) -> SourceListing:
+        """Like ``listing``, but it may leave out what the last listing has told."""
+        return self.listing()
+
+    def deposed(
+        self, listing: SourceListing, copies: Iterable[Copy]
+    ) -> list[WantedInstance]:
+        """Return those of the copies that must lose the tag ``leader``, without it."""
+        return []
+
+    def report_fields(self) -> dict[str, object]:
+        """Return the fields that this source adds to each report, or replaces."""
+        return {}
+
+    def recall(self, copies: Iterable[Copy]) -> None:
+        """Take the copies that the registry has, perhaps from an earlier process."""
+        return
+
+    async def while_writing(self, target: TargetRegistry) -> None:
+        """Do further work of the one process that writes, until cancelled."""
+        return
+
+    def changed(self) -> None:
+        """Say that ``listing`` is complete and current."""
+        self.error = ""
+        self.updated.set()
+
+    def failed(self, cause: str) -> None:
+        """Say why the source cannot be read, and what to do."""
+        self._note_failure()
+        self.error = cause
+        self.updated.set()
+
+    def outdates(self, copies: Iterable[Copy]) -> bool:
+        """True if the part that cannot be read has one of these copies."""
+        return True
+
+    def failed_in_part(self, cause: str) -> None:
+        """Say why a part cannot be read, while the rest is current; empty: all is."""
+        self._note_failure()
+        self.partial_error = cause
+        self.changed()
+
+    def _note_failure(self) -> None:
+        if not (self.error or self.partial_error):
+            self.failed_at_s = time.monotonic()

@@ -1,0 +1,129 @@
+"""What a source wants listed. Pure."""
+
+import hashlib
+import re
+from collections.abc import Callable, Collection, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Self
+
+import msgspec
+
+from registry.state.catalog import limits
+from registry.state.catalog.indexes import host_value
+from registry.support.names.leader_tag import is_leader_tag
+from registry.support.names.remote_names import datacenter_of, remote_name
+from registry.support.parsing import scalars
+from registry.support.wording.visible import visible
+from registry.wire.syncs import Copy
+
+_DIGEST_CHARS = 12
+_NOT_IN_IDS = re.compile(r"^[^A-Za-z0-9_]+|[^A-Za-z0-9._-]+")
+
+
+class WantedInstance(msgspec.Struct, frozen=True, gc=False):
+    """One instance that a source wants listed."""
+
+    service_id: str
+    # Where it comes from, for people: "pod shop/web-0 of Service web".
+    origin: str
+    # The body of ``POST /register``.
+    body: Mapping[str, object]
+    # Why it must not be called now; empty: it is healthy, or its checks decide.
+    health_problem: str
+    # Changes with each of the fields above.
+    digest: str
+    # The names and addresses of the sync's machine, if the instance runs there.
+    machine: tuple[str, ...] = ()
+    # Further fields of the copy, which only a link has.
+    more: Mapping[str, object] = {}
+
+    @classmethod
+    def of(
+        cls,
+        sync: str,
+        key: Sequence[str],
+        origin: str,
+        body: Mapping[str, object],
+        health_problem: str = "",
+    ) -> Self:
+        """``key`` is unique within the sync, and the same after a restart.
+
+        Unless the body has a ``service_id``, the id is the key's first part and a hash.
+        """
+        origin, health_problem = stored(origin), stored(health_problem)
+        service_id = str(body.get("service_id") or unique_name(key[0], sync, *key))
+        digest = digest_of(origin, body, health_problem)
+        return cls(service_id, origin, body, health_problem, digest)
+
+    @property
+    def has_leader_tag(self) -> bool:
+        """The body is not checked yet, so its tags may be anything."""
+        tags = self.body.get("tags")
+        return isinstance(tags, list) and any(is_leader_tag(str(tag)) for tag in tags)
+
+    def on(self, *machine: str) -> Self:
+        """Return it as an instance on the sync's machine. Empty names are left out."""
+        names = map(host_value, filter(None, (*machine, str(self.body["host"]))))
+        return msgspec.structs.replace(self, machine=tuple(dict.fromkeys(names)))
+
+    def as_copy(self) -> Copy:
+        """Return the copy that the registry lists once it has accepted this one."""
+        name, host, port = map(self.body.get, ("name", "host", "port"))
+        if datacenter := datacenter_of(self.service_id):
+            name = remote_name(str(name), datacenter)
+        leads = datacenter and self.has_leader_tag
+        return Copy(
+            service_id=self.service_id,
+            service_name=str(name),
+            host=str(host),
+            port=scalars.whole_number(port) or 0,
+            origin=self.origin,
+            digest=self.digest,
+            trouble=self.health_problem,
+            machine=self.machine,
+            waiting=False,
+            leader={"registration": self.body, **self.more} if leads else msgspec.UNSET,
+        )
+
+
+def unique_name(readable: str, *parts: str) -> str:
+    """Return a valid id or name of a sync, which differs if the ``parts`` do."""
+    room = limits.MAX_SERVICE_ID_LENGTH - _DIGEST_CHARS - 1
+    beginning = _NOT_IN_IDS.sub("-", readable).strip("-")[:room]
+    return f"{beginning}-{digest_of(*map(visible, parts))}".lstrip("-")
+
+
+def stored(text: str) -> str:
+    """Return an origin as the registry keeps it. Different ones stay different."""
+    text, room = visible(text), limits.MAX_ORIGIN_LENGTH
+    if len(text) <= room:
+        return text
+    return f"{text[: room - _DIGEST_CHARS - 1]}…{digest_of(text)}"
+
+
+def digest_of(*parts: object) -> str:
+    """Return a short text that changes with the parts."""
+    encoded = msgspec.json.encode(parts, order="sorted")
+    return hashlib.sha256(encoded).hexdigest()[:_DIGEST_CHARS]
+
+
+@dataclass(frozen=True, slots=True)
+class SourceListing:
+    """All that a source has. Copies that are missing here end, unless it keeps them."""
+
+    wanted: Sequence[WantedInstance]
+    # What a person should mend, each with its place and cause.
+    problems: Sequence[str] = ()
+    # True for a ``stored`` origin whose state is unknown, such as a broken file.
+    keeps: Callable[[str], bool] = lambda _origin: False
+    # Remarks for the log, such as a field that has no effect.
+    warnings: Sequence[str] = ()
+    # The part of the source, such as a namespace, for which to reserve each name.
+    owners: Mapping[str, str] = field(default_factory=dict)
+    # How the program of a missing origin has crashed; empty: it has ended in order.
+    crash_of: Callable[[str], str] = lambda _origin: ""
+    # True for a wanted origin that lacks fields which its copy may have. That copy is
+    # replaced only if its health has changed.
+    lacks_details: Callable[[str], bool] = lambda _origin: False
+    # The only ids that this listing tells of; None: all. See ``partial_listing``.
+    only: Collection[str] | None = None

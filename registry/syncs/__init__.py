@@ -1,1 +1,0 @@
-"""The replica's side of syncs and links. ``registry.copying`` has their processes."""

@@ -1,0 +1,1 @@
+"""Tests of `registry/diagnosis/service_states/charts/`."""
