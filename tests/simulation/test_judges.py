@@ -6,13 +6,29 @@ import msgspec
 import pytest
 
 from bench.fakes.clock import FakeClock
-from registry.model import BreakerState, Check, NamedCheck
+from registry.model import (
+    BreakerState,
+    Check,
+    CheckFinding,
+    CheckState,
+    NamedCheck,
+    Status,
+)
 from registry.state.catalog import outcomes
-from registry.state.catalog.commands import Deregister, SetBreaker
+from registry.state.catalog.commands import (
+    SCHEMA,
+    Counts,
+    Deregister,
+    Heard,
+    Outcomes,
+    PickReport,
+    SetBreaker,
+    SetStatus,
+)
 from registry.state.catalog.policies.policy import BreakerSettings, Policy
 from tests.programs.simulation.call_judge import BY_HAND, CallJudge
 from tests.programs.simulation.judge import Judge
-from tests.programs.simulation.lease_judge import LeaseJudge
+from tests.programs.simulation.lease_judge import OPINION_S, LeaseJudge
 from tests.programs.simulation.outage_judge import (
     CRASHES,
     HOPPER,
@@ -140,5 +156,101 @@ def test_a_passed_check_only_shortens_the_time_of_an_open_breaker(
         permits=(("a", settings.half_open_permits),),
         limit_ms=settings.half_open_timeout_ms,
     )
+
+    log.expect(violation)
+
+
+OK, SLOW = Counts(ok=1), Counts(ok=1, slow=1)
+OTHER = ("web", "web-2", 8500)
+QUIET_FROM_S = 4.0
+
+
+def sent(replica, counts, *, also=None, picks=()):
+    """Return a replica's counts for KEY, and perhaps ``also`` some for OTHER."""
+    pairs = (KEY, counts), (OTHER, also)
+    items = tuple(Heard(key, 0, "caller", one) for key, one in pairs if one)
+    return Outcomes(replica=replica, items=items, picks=picks, at_ms=T0_MS)
+
+
+# The commands after a slow call at the time 0, by their times, and the violation.
+AFTER_A_SLOW_CALL = {
+    "a late first success": ({5: sent("a", OK)}, None),
+    "one of each replica": ({5: sent("a", OK), 6: sent("b", OK)}, None),
+    "after one that may be older": ({0.9: sent("b", OK), 5: sent("b", OK)}, None),
+    "after a new slow call": (
+        {2: sent("a", OK), 3: sent("b", SLOW), 5: sent("a", OK)},
+        None,
+    ),
+    "after one that is newer": ({1.1: sent("b", OK), 5: sent("b", OK)}, "NOT QUIET"),
+    "a second success": ({5: sent("a", OK), 6: sent("a", OK)}, "NOT QUIET"),
+    "a late slow call": ({5: sent("a", SLOW)}, "NOT QUIET"),
+    "an instance that never failed": ({5: sent("a", OK, also=OK)}, "NOT QUIET"),
+    "a forwarded report": (
+        {5: sent("a", OK, picks=(PickReport("pick", "success"),))},
+        "NOT QUIET",
+    ),
+}
+
+
+@pytest.mark.parametrize("history", AFTER_A_SLOW_CALL)
+def test_a_quiet_time_allows_only_the_first_success_of_each_replica(history):
+    commands, violation = AFTER_A_SLOW_CALL[history]
+    log = JudgedLog(CallJudge)
+    began_s = log.clock.now_s()
+    log.register("id")
+    log.apply(sent("a", SLOW))
+    for at_s, command in commands.items():
+        log.clock.advance(began_s + at_s - log.clock.now_s())
+        log.apply(command)
+
+    log.judge.demand_quiet(began_s + QUIET_FROM_S)
+
+    log.expect(violation)
+
+
+PASSING, FAILING = CheckState.PASSING, CheckState.FAILING
+NO_PROBE = "no probe that reached it"
+
+
+@pytest.mark.parametrize(
+    ("has_recovered", "states", "violation"),
+    [
+        pytest.param(False, [PASSING], None, id="one of two passes again"),
+        pytest.param(False, [FAILING], NO_PROBE, id="one fails"),
+        pytest.param(False, [PASSING, FAILING], NO_PROBE, id="one passes, one fails"),
+        pytest.param(False, [], NO_PROBE, id="no result"),
+        pytest.param(True, [PASSING], NO_PROBE, id="it was healthy"),
+    ],
+)
+def test_only_the_recovery_of_a_check_may_say_unhealthy_without_a_failed_probe(
+    has_recovered, states, violation
+):
+    log = JudgedLog(LeaseJudge)
+    checks = [NamedCheck(id=id, path="/", interval_seconds=1.0) for id in "ab"]
+    traits = Traits(*KEY, ttl_s=0.0, beats=False, check=checks[0])
+    log.judge.enter(SimpleNamespace(traits=traits, label="web-1"))
+    log.register("id", checks=tuple(checks))
+
+    def store(status, *found):
+        command = SetStatus(
+            schema=SCHEMA,
+            service_id="id",
+            generation=log.generation("id"),
+            status=status,
+            cause=f"at position {log.position}",
+            at_ms=T0_MS,
+            by_check=True,
+            findings=tuple(map(CheckFinding, "ab", found)),
+        )
+        log.apply(command)
+
+    log.judge.probed(KEY, passed=False, leads_term=1)
+    store(Status.UNHEALTHY, FAILING, FAILING)
+    log.clock.advance(traits.check_takes_s + OPINION_S + 1)
+    if has_recovered:
+        store(Status.HEALTHY, PASSING, PASSING)
+    log.expect(None)
+
+    store(Status.UNHEALTHY, *states)
 
     log.expect(violation)

@@ -69,6 +69,7 @@ EXPECTED = {
     "copies-permits": "TOO MANY TRIALS",
     "opens-without-limit": "TOO MANY EJECTED",
     "tells-again": "HEARD TWICE",
+    "remembers-failures": "NOT QUIET",
     "resumes-blindly": "a client goes back",
     "forgets-snapshots": "a client takes",
     "announces-no-snapshot": "after a snapshot, the listeners",

@@ -194,10 +194,7 @@ class CallCalm:
         # The last failures left their windows long ago.
         since_s = self._workload.caller.now_s()
         await asyncio.sleep(QUIET_S)
-        for at_s, what in self._workload.ways.call_judge.written:
-            if at_s > since_s:
-                self._judge.violated(f"NOT QUIET: no call fails, but {what}")
-                return
+        self._workload.ways.call_judge.demand_quiet(since_s)
 
     async def _one_caller_closes(self) -> None:
         """The caller's replica may have got no permit, or fewer than must pass."""

@@ -74,7 +74,7 @@ class CallJudge(LeaseJudge):
         self.flights = Flights(judge, now_s)
         self._releases = ReleaseJudge(judge)
         # When something of calls or breakers was applied, and what.
-        self.written: list[tuple[float, str]] = []
+        self._written: list[tuple[float, str]] = []
         # Called when permits were dealt.
         self.on_deal: Callable[[SetBreaker], None] = lambda _: None
         self._mirrors: dict[Key, Mirror] = {}
@@ -90,6 +90,13 @@ class CallJudge(LeaseJudge):
         """A leader heard that a health check passed."""
         self._mirror(key).passed_check = True
 
+    def demand_quiet(self, since_s: float) -> None:
+        """No call has failed for long, so the log must have had no write since then."""
+        for at_s, what in self._written:
+            if at_s > since_s:
+                self._judge.violated(f"NOT QUIET: no call fails, but {what}")
+                return
+
     def _weigh(
         self,
         machine: CatalogMachine,
@@ -100,7 +107,7 @@ class CallJudge(LeaseJudge):
         match command:
             case SetBreaker():
                 self._judge.counts[f"set breaker:{outcome.code.name}"] += 1
-                self.written.append((self._now_s(), f"{decision.node_id}: {command}"))
+                self._written.append((self._now_s(), f"{decision.node_id}: {command}"))
                 if outcome.code is Code.OK:
                     self._moved(machine, command, outcome.generation, decision)
             case SetPolicy() if outcome.code is Code.OK:
@@ -111,7 +118,7 @@ class CallJudge(LeaseJudge):
             case Outcomes():
                 if not self._has_only_first_successes(command):
                     what = f"{decision.node_id}: {command}"
-                    self.written.append((self._now_s(), what))
+                    self._written.append((self._now_s(), what))
                 self._heard(command)
 
     # -- what it remembers

@@ -9,6 +9,7 @@ import os
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import suppress
+from math import inf
 from types import ModuleType
 from typing import Any
 
@@ -221,6 +222,11 @@ def _tells_again() -> None:
         return list(self._buckets)
 
     _replace(PendingWindow, "take_out", take_out)
+
+
+def _remembers_failures() -> None:
+    """After one failure, a replica sends an instance's successes for ever."""
+    _replace(PendingWindow, "has_failed", lambda own, _: own._failed_s > -inf)
 
 
 def _resumes_blindly() -> None:
@@ -700,6 +706,7 @@ MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "copies-permits": (_copies_permits, "calls"),
     "opens-without-limit": (_opens_without_limit, "calls"),
     "tells-again": (_tells_again, "calls"),
+    "remembers-failures": (_remembers_failures, "calls"),
     "resumes-blindly": (_resumes_blindly, "leases"),
     "forgets-snapshots": (_forgets_snapshots, "leases"),
     "announces-no-snapshot": (_announces_no_snapshot, "catalog"),
