@@ -31,6 +31,7 @@ pytest_plugins = [
         "turns",
         "leaks",
         "second_try",
+        "seed_report",
         "token_kinds",
         "chromium",
         "times",

@@ -26,7 +26,7 @@ from tests.support.random_worlds import (
     draw_calls,
     draw_world,
 )
-from tests.support.seeds import run_seed
+from tests.support.seeds import policy_seed
 
 pytestmark = pytest.mark.clients
 
@@ -191,7 +191,7 @@ def test_a_few_random_worlds_agree_with_the_model(stage):
 
 @pytest.mark.parametrize("situation", situations.ALL)
 def test_fresh_random_worlds_agree_with_the_model(stage, situation):
-    first = Random(f"{run_seed()} {situation.__name__}").getrandbits(32)
+    first = Random(f"{policy_seed()} {situation.__name__}").getrandbits(32)
     seeds = islice(situations.seeds_in(situation, first), WORLDS_PER_SITUATION)
     check_worlds(stage, drawn(seeds))
 

@@ -18,7 +18,7 @@ from tests.programs.canaries.results import (
     sample,
     violations,
 )
-from tests.support.seeds import run_seed
+from tests.support.seeds import policy_seed
 
 # As many kinds as fit into the gate, at the cheapest rate.
 IN_GATE = (
@@ -28,14 +28,14 @@ IN_GATE = (
 )
 
 
-def fresh_seeds(count):
-    return range(run_seed(), run_seed() + count)
+def first_seeds(count):
+    return range(policy_seed(), policy_seed() + count)
 
 
 @pytest.mark.parametrize("kind", IN_GATE.split())
 def test_releases_end_as_they_should(kind):
     name = f"{kind}@10"
-    lines = violations(name, sample(name, fresh_seeds(1)))
+    lines = violations(name, sample(name, first_seeds(1)))
     assert not lines, "\n".join(lines)
 
 
@@ -43,7 +43,7 @@ def test_releases_end_as_they_should(kind):
 def test_a_verdict_that_overlooks_slow_calls_is_caught(monkeypatch):
     monkeypatch.setattr(measures, "SLOW_FACTOR", 100)
     name = "slow-3x@10"
-    endings = {seed: ending_of(name, seed) for seed in fresh_seeds(MIN_ENLARGED)}
+    endings = {seed: ending_of(name, seed) for seed in first_seeds(MIN_ENLARGED)}
     assert "were promoted" in violations(name, endings)[0]
 
 

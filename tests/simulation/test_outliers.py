@@ -7,7 +7,7 @@ import pytest
 from tests.programs.outliers.cases import CASES
 from tests.programs.outliers.limits import MAX_EJECTED_PCT, judge
 from tests.programs.outliers.world import run
-from tests.support.seeds import run_seed
+from tests.support.seeds import policy_seed
 
 IN_GATE = (
     "hangs busy rr of-5",
@@ -33,11 +33,11 @@ IN_GATE = (
 
 @pytest.mark.parametrize("name", IN_GATE)
 def test_a_trouble_stays_within_its_limit(name):
-    is_kept, line = judge(name, range(run_seed(), run_seed() + 1))
+    is_kept, line = judge(name, range(policy_seed(), policy_seed() + 1))
     assert is_kept, line
 
 
 def test_thresholds_alone_would_eject_healthy_instances():
     policy = {"breaker": {"compare": False}}
     case = replace(CASES["dependency busy rr of-5"], policy=policy)
-    assert run(case, run_seed()).ejected_pct > 10 * MAX_EJECTED_PCT
+    assert run(case, policy_seed()).ejected_pct > 10 * MAX_EJECTED_PCT

@@ -30,7 +30,7 @@ from tests.programs.simulation.world import World
 from tests.programs.tokens.clients import Order
 from tests.programs.tokens.judge import Result, Token
 from tests.support.registrations import register_command
-from tests.support.seeds import run_seed
+from tests.support.seeds import policy_seed, run_seed
 from tests.support.simulation.node import SimNode
 
 # In virtual time.
@@ -45,9 +45,9 @@ def restore_globals():
     library.install()
 
 
-def play(script, stage: Stage) -> None:
+def play(script, stage: Stage, seed: int) -> None:
     """Found a cluster of three, and run the script with the leader as first node."""
-    world = make_world(Seed(run_seed(), "calm", nodes=3), stage)
+    world = make_world(Seed(seed, "calm", nodes=3), stage)
     nodes, judge = world.nodes, world.judge
 
     async def story() -> None:
@@ -102,7 +102,7 @@ def test_a_cluster_that_shrank_to_one_needs_no_second_opinion():
         await reach(lambda: world.judge.counts["checked:unhealthy"])
 
     workload = partial(LeaseWorkload, draw=lambda *_: traits, count=1)
-    play(script, with_duties(make_workload=workload))
+    play(script, with_duties(make_workload=workload), policy_seed())
 
 
 def test_only_a_removed_member_is_excused_from_the_first_import():
@@ -120,7 +120,8 @@ def test_only_a_removed_member_is_excused_from_the_first_import():
         answer = await tokens.use(member.node_id, token, "read")
         assert answer.result is Result.ADMITTED
 
-    play(script, with_duties(make_workload=TokenWorkload, make_replica=TokenReplica))
+    stage = with_duties(make_workload=TokenWorkload, make_replica=TokenReplica)
+    play(script, stage, run_seed())
 
 
 def test_no_second_disk_is_lost_before_the_first_replica_votes_again():
@@ -144,7 +145,7 @@ def test_no_second_disk_is_lost_before_the_first_replica_votes_again():
             assert not world.nemesis.wipe()
         await reach(world.nemesis.wipe)
 
-    play(script, WORKLOADS["lists"]())
+    play(script, WORKLOADS["lists"](), run_seed())
 
 
 @pytest.mark.parametrize("size", [1, 3, 5])
@@ -190,4 +191,5 @@ def test_late_first_policy_does_not_replace_the_policy_of_the_judge():
             assert in_force(name).breaker == calm._policies[name].breaker
 
     made = CallStage()
-    play(script, Stage(made.machine, made.workload, made.replica, SCHEMA))
+    stage = Stage(made.machine, made.workload, made.replica, SCHEMA)
+    play(script, stage, policy_seed())

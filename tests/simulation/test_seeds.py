@@ -1,4 +1,4 @@
-"""The real cluster code under the seeds of this commit; `make simulate` runs more."""
+"""The real cluster code under a few seeds; `make simulate` runs more."""
 
 import faulthandler
 import multiprocessing
@@ -13,9 +13,9 @@ from unittest.mock import patch
 import pytest
 
 from tests.programs.simulation.run import main
-from tests.programs.simulation.seeds import WORKLOADS
+from tests.programs.simulation.seeds import POLICY_WORKLOADS, WORKLOADS
 from tests.support.examples import examples
-from tests.support.seeds import run_seed
+from tests.support.seeds import policy_seed, run_seed
 
 pytestmark = pytest.mark.slow
 
@@ -69,14 +69,28 @@ def expect_no_violation() -> Iterator[Simulate]:
         yield simulate
 
 
-def new_seeds(count: int) -> tuple[str, ...]:
-    return "--start", str(run_seed()), "--seeds", str(examples(count))
+def seeds_of(workload: str, count: int) -> tuple[str, ...]:
+    first = policy_seed() if workload in POLICY_WORKLOADS else run_seed()
+    return "--workload", workload, f"--start={first}", f"--seeds={examples(count)}"
+
+
+def test_only_the_workloads_of_policies_get_the_seed_of_the_version() -> None:
+    """A new workload must be put on one side or the other."""
+    with (
+        patch("tests.support.seeds.ALL_EXAMPLES", False),
+        patch.dict(os.environ, SEED=""),
+    ):
+        start = f"--start={run_seed()}"
+        fresh = {name for name in WORKLOADS if start in seeds_of(name, 1)}
+
+    of_the_log = {"lists", "catalog", "large", "images", "members", "addresses"}
+    assert fresh == of_the_log | {"keys", "locks", "tokens", "syncs"}
 
 
 @pytest.mark.parametrize("workload", WORKLOADS)
 def test_seeds_without_violations(workload: str, expect_no_violation: Simulate) -> None:
     """If a seed fails here, follow it to its cause, and script that in a test."""
-    expect_no_violation(*new_seeds(SEEDS.get(workload, 4)), "--workload", workload)
+    expect_no_violation(*seeds_of(workload, SEEDS.get(workload, 4)))
 
 
 @pytest.mark.before_release
@@ -84,13 +98,13 @@ def test_seeds_without_violations(workload: str, expect_no_violation: Simulate) 
 def test_seeds_with_seven_replicas(
     workload: str, expect_no_violation: Simulate
 ) -> None:
-    expect_no_violation(*new_seeds(2), "--workload", workload, "--nodes", "7")
+    expect_no_violation(*seeds_of(workload, 2), "--nodes", "7")
 
 
 def test_a_restored_cluster_never_begins_without_its_state(
     expect_no_violation: Simulate,
 ) -> None:
-    expect_no_violation(*new_seeds(8), "--profile", "restored")
+    expect_no_violation(*seeds_of("lists", 8), "--profile", "restored")
 
 
 def test_seed_repeats_exactly(expect_no_violation: Simulate) -> None:

@@ -1,25 +1,52 @@
-"""The seed of the tests that draw at random; `python -m tests.support.seeds` prints it.
+"""The seeds of the tests that draw at random.
 
-It follows from the commit. So each commit tries new faults, and a second run of the
-same commit tries the same ones. SEED=n overrides it.
+A judge of safety gets ``run_seed``. It follows from the commit, so each commit tries
+new faults, and a second run of the same commit tries the same ones.
+`python -m tests.support.seeds` prints it.
 
-Do not pin a seed that has failed: after a few changes it leads to another history.
-Write a test that scripts its situation.
+A judge of a policy or of statistics gets ``policy_seed``. Such a judge repeats the
+product's rules, so a new history may show a gap in the judge, and fail a change that
+has nothing to do with it. This seed follows from the version; with ALL_EXAMPLES=true it
+is the commit's, too.
+
+SEED=n overrides both. Do not pin a seed that has failed: after a few changes it leads
+to another history. Write a test that scripts its situation.
 """
 
 import os
 import shutil
 import subprocess
 import sys
+import tomllib
+import zlib
 from functools import cache
 from pathlib import Path
 
+from tests.support.examples import ALL_EXAMPLES
+
+TOP = Path(__file__).parents[2]
 # For a download of the sources, and for a machine without git.
 WITHOUT_GIT = 1
 
+# The seeds that the running test has taken. `plugins/seed_report.py` prints them.
+taken: set[int] = set()
+
 
 def run_seed() -> int:
-    return int(os.environ.get("SEED") or commit_seed(Path(__file__).parents[2]))
+    """Return the seed for a judge of safety."""
+    return _take(int(os.environ.get("SEED") or commit_seed(TOP)))
+
+
+def policy_seed() -> int:
+    """Return the seed for a judge of a policy or of statistics."""
+    if ALL_EXAMPLES or os.environ.get("SEED"):
+        return run_seed()
+    return _take(version_seed(TOP))
+
+
+def _take(seed: int) -> int:
+    taken.add(seed)
+    return seed
 
 
 @cache
@@ -34,6 +61,13 @@ def commit_seed(top: Path) -> int:
             raise
         return WITHOUT_GIT
     return int(commit[:8], 16)
+
+
+@cache
+def version_seed(top: Path) -> int:
+    """Tests count up from their seed, so a checksum keeps two versions far apart."""
+    project = tomllib.loads((top / "pyproject.toml").read_text())["project"]
+    return zlib.crc32(project["version"].encode())
 
 
 if __name__ == "__main__":

@@ -73,7 +73,7 @@ def seeds_can_be_repeated(module: Module) -> list[str]:
     is_shared = bool(re.search(r"^import random$", module.source, re.MULTILINE))
     return [
         f"{module.path}:{node.lineno} draws other numbers in each run:"
-        " use Random(run_seed()), from tests/support/seeds.py"
+        " use run_seed() or policy_seed(), from tests/support/seeds.py"
         for node in _all(module.tree, (ast.Assign, ast.keyword, ast.Call))
         if _is_unrepeatable(node, has_shared_generator=is_shared)
     ]

@@ -10,7 +10,7 @@ import pytest
 
 from tests.support.pages import TOP
 from tests.support.plugins.tiers import tier_of
-from tests.support.seeds import WITHOUT_GIT, commit_seed, run_seed
+from tests.support.seeds import WITHOUT_GIT, commit_seed, version_seed
 
 pytestmark = pytest.mark.gate
 
@@ -31,7 +31,7 @@ def is_first_try(name):
 """
 
 
-def run_in_ci(module, folder, workers=0, more=()):
+def run_in_ci(module, folder, workers=0, more=(), **variables):
     """Return the output, and the names of the tests that have failed."""
     (folder / "test_module.py").write_text(HEAD + module)
     options = ("-c", TOP / "pyproject.toml", "-p", "tests.conftest", f"-n{workers}")
@@ -48,7 +48,8 @@ def run_in_ci(module, folder, workers=0, more=()):
             folder,
         ],
         cwd=TOP,
-        env={"PYTHONPATH": str(TOP), "CI": "true", "PATH": os.environ["PATH"]},
+        env={"PYTHONPATH": str(TOP), "CI": "true", "PATH": os.environ["PATH"]}
+        | variables,
         capture_output=True,
         text=True,
         timeout=280,
@@ -236,17 +237,59 @@ def test_markers_give_the_tier(markers, tier):
     assert tier_of(set(markers.split())) == tier
 
 
-def test_seed_follows_from_the_commit(tmp_path, monkeypatch):
+def test_seed_follows_from_the_commit(tmp_path):
     git = ("git", "-C", tmp_path, "-c", "user.name=a", "-c", "user.email=a@example.org")
     subprocess.run([*git, "init"], check=True)
     seeds = []
     for title in "ab":
         subprocess.run([*git, "commit", "--allow-empty", "-m", title], check=True)
         seeds += [commit_seed.__wrapped__(tmp_path) for _ in range(2)]
-    monkeypatch.setenv("SEED", "7")
 
     assert seeds[0] == seeds[1] != seeds[2] == seeds[3]
-    assert run_seed() == 7
+
+
+def test_seed_of_policies_follows_from_the_version_alone(tmp_path):
+    def seed_of(version, description=""):
+        project = f'[project]\nversion = "{version}"\ndescription = "{description}"'
+        (tmp_path / "pyproject.toml").write_text(project)
+        return version_seed.__wrapped__(tmp_path)
+
+    assert seed_of("1.2.3") == seed_of("1.2.3", "changed")
+    assert abs(seed_of("1.2.3") - seed_of("1.2.4")) > 10_000
+
+
+SEEDED = """
+from tests.support.seeds import policy_seed, run_seed
+
+def test_safety(): pytest.fail(f"safety has {run_seed()}", pytrace=False)
+
+def test_policy(): pytest.fail(f"policy has {policy_seed()}", pytrace=False)
+
+def test_without_a_seed(): pytest.fail("wrong")
+"""
+
+
+@pytest.mark.parametrize(
+    ("variables", "of_safety", "of_policy", "more"),
+    [
+        ({}, "commit", "version", ""),
+        ({"SEED": "7"}, "given", "given", ""),
+        ({"ALL_EXAMPLES": "true"}, "commit", "commit", " ALL_EXAMPLES=true"),
+    ],
+    ids=["gate", "given", "full"],
+)
+def test_each_kind_of_judge_gets_its_seed_and_a_failure_prints_it(
+    tmp_path, variables, of_safety, of_policy, more
+):
+    seeds = {"commit": commit_seed(TOP), "version": version_seed(TOP), "given": 7}
+
+    output, _ = run_in_ci(SEEDED, tmp_path, **variables)
+
+    assert f"safety has {seeds[of_safety]}\n" in output
+    assert f"policy has {seeds[of_policy]}\n" in output
+    assert re.findall("^Repeat this test with (.*)", output, re.MULTILINE) == [
+        f"SEED={seeds[kind]}{more}" for kind in (of_safety, of_policy)
+    ]
 
 
 def test_seed_needs_neither_a_history_nor_git(tmp_path, monkeypatch):

@@ -180,6 +180,12 @@ WORKLOADS: dict[str, Callable[[], Stage]] = {
     "large": lambda: Stage(ListMachine, LargeWorkload, _replica, draw=draw_for_large),
     "images": lambda: Stage(ListMachine, ListWorkload, _replica, draw=draw_for_images),
 }
+# The judges of these workloads repeat the product's policies: when a lease ends, a
+# check gives its verdict, a breaker moves, or a service fails over or is down. The
+# judges of all others demand safety. See `tests/support/seeds.py`.
+POLICY_WORKLOADS = frozenset(
+    ("leases", "checks", "instances", "links", "outages", "lenient", "moving", "calls")
+)
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,8 +1,8 @@
 """Picks, the library, xDS, commands and states agree with a naive model.
 
 A seed stands for a world, some kinds of calls, and some changes. All are checked again
-after each change, so a stale cache shows. Each commit tries other seeds. If one fails,
-write its world down in a test, or add its situation to `situations.py`.
+after each change, so a stale cache shows. If a seed fails, write its world down in a
+test, or add its situation to `situations.py`.
 """
 
 from itertools import islice
@@ -28,7 +28,7 @@ from tests.support.random_worlds import (
     draw_change,
     draw_world,
 )
-from tests.support.seeds import run_seed
+from tests.support.seeds import policy_seed
 
 pytestmark = pytest.mark.slow
 
@@ -69,7 +69,7 @@ async def check_worlds(
 
 @pytest.mark.parametrize("situation", situations.ALL)
 async def test_all_callers_agree_with_the_model(situation):
-    first = Random(f"{run_seed()} {situation.__name__}").getrandbits(32)
+    first = Random(f"{policy_seed()} {situation.__name__}").getrandbits(32)
     for seed in islice(situations.seeds_in(situation, first), SEEDS_PER_SITUATION):
         await check_seed(seed)
 
@@ -84,7 +84,7 @@ def failing_over(shop: Service, stand_in: Instance) -> World:
 async def test_an_ejected_instance_does_not_hide_that_no_stand_in_has_its_tag():
     ours = Instance("shop-0", 0, "v1", tags=("blue",), condition="forced_open")
     shop = Service((ours,), {"breaker": BREAKER})
-    async with staged(run_seed()) as stage:
+    async with staged(policy_seed()) as stage:
         await stage.become(failing_over(shop, Instance("shop-west-1", 1, "v1")))
         assert (await stage.callers.state("shop"))["health"] == "degraded"
 
@@ -103,7 +103,7 @@ async def test_a_route_to_the_leader_reaches_no_stand_in_by_a_share_of_0_percent
     world = failing_over(shop, Instance("shop-west-1", 1, "v1", tags=("blue",)))
 
     assert not model.shares(world, Call())
-    await check_worlds([world], [Call()], run_seed(), Random(run_seed()))
+    await check_worlds([world], [Call()], policy_seed(), Random(policy_seed()))
 
 
 # What is replaced, by what, and where that must show.

@@ -5,7 +5,7 @@ from typing import NamedTuple
 
 import pytest
 
-from tests.support.seeds import run_seed
+from tests.support.seeds import policy_seed
 from tests.unit.registry.routing.callers.world import World
 
 pytestmark = pytest.mark.slow
@@ -180,7 +180,7 @@ async def test_calls_without_an_instance_do_not_count_against_the_next_one():
 @pytest.mark.parametrize("number", range(6))
 async def test_hanging_agrees_with_a_naive_model(number):
     """The model sees each call, and demands nothing while rounds are under way."""
-    seed = run_seed() + number
+    seed = policy_seed() + number
     world, chance, found = Traffic(), random.Random(seed), []
     await world.start()
     rates = chance.choices((12, 20, 120), k=chance.randint(1, 3))
