@@ -158,7 +158,7 @@ async def keys(stage: Stage, call: Call, random: Random) -> None:
                 assert len(ids) == 1, (key, ids)
 
 
-def _tries(stage: Stage, call: Call, refusing: set[str], key: str) -> list[str]:
+def failed_tries(stage: Stage, call: Call, refusing: set[str], key: str) -> list[str]:
     """Let each try of a request fail; at the ``refusing`` ids, without a connection."""
     view, tried = stage.views[call.service], []
     options = {"zone": call.zone, "key": key, "attempts": MAX_TRIES}
@@ -181,41 +181,50 @@ def _tries(stage: Stage, call: Call, refusing: set[str], key: str) -> list[str]:
 
 
 async def retries(stage: Stage, call: Call, random: Random) -> None:
+    """Let all tries fail, while none, some or all instances refuse connections."""
+    places = model.places(stage.world, call)
+    ids = dict.fromkeys(one.id for at in reversed(places) for one in at.instances)
+    for chance in (0, 0.5, 1) if places else ():
+        refusing = {id for id in ids if random.random() < chance}
+        key = random.choice(("", "", "user"))
+        tried = failed_tries(stage, call, refusing, key)
+        judge_tries(stage.world, call, tried, refusing, key)
+
+
+def judge_tries(
+    world: World, call: Call, tried: list[str], refusing: set[str], key: str
+) -> None:
     """Retries keep the order of places, and take no risk that they can avoid."""
-    world, places = stage.world, model.places(stage.world, call)
+    places = model.places(world, call)
     place_of = {one.id: at for at in reversed(places) for one in at.instances}
     instances = model.by_id(world)
     verdicts = {i: model.is_proven(world, place_of[i], instances[i]) for i in place_of}
     proven = {id for id, verdict in verdicts.items() if verdict}
-    for chance in (0, 0.5, 1) if places else ():
-        refusing = {id for id in place_of if random.random() < chance}
-        key = random.choice(("", "", "user"))
-        tried = _tries(stage, call, refusing, key)
-        story = tried, refusing, verdicts, key
-        assert tried[0] in model.shares(world, call, "library"), story
-        assert {*tried} <= place_of.keys(), story
-        assert len(tried) == MAX_TRIES or {*tried} >= proven, story
-        for number, id in enumerate(tried[1:], 1):
-            before, place = {*tried[:number]}, place_of[id]
-            earlier = places[: places.index(place)]
-            assert all(_ids(one.instances) <= before for one in earlier), story
-            if id in before:
-                alike = [
-                    x for x in place.instances if x.version == instances[id].version
-                ]
-                rivals = alike if len(place.split) > 1 else place.instances
-                assert _ids(rivals) & proven <= before, story
-                assert id not in refusing or before <= refusing, story
-            elif verdicts[id] is False and not key:
-                # An ejected instance that only a share of 0 % has is no safer.
-                safer = [
-                    one
-                    for group in place.groups
-                    for one in group.active + group.reserve
-                    if group.pct or one.condition == "healthy"
-                ]
-                assert _ids(safer) & proven <= before, story
-                assert before & proven <= refusing, story
+    story = tried, refusing, verdicts, key
+    assert tried[0] in model.shares(world, call, "library"), ("wrong first try", story)
+    assert {*tried} <= place_of.keys(), ("forbidden instance", story)
+    assert len(tried) == MAX_TRIES or {*tried} >= proven, ("gave up early", story)
+    for number, id in enumerate(tried[1:], 1):
+        before, place = {*tried[:number]}, place_of[id]
+        earlier = places[: places.index(place)]
+        for one in earlier:
+            assert _ids(one.instances) <= before, ("skipped a place", story)
+        if id in before:
+            alike = [x for x in place.instances if x.version == instances[id].version]
+            rivals = alike if len(place.split) > 1 else place.instances
+            assert _ids(rivals) & proven <= before, ("repeated early", story)
+            if id in refusing:
+                assert before <= refusing, ("repeated a refusal", story)
+        elif verdicts[id] is False and not key:
+            # An ejected instance that only a share of 0 % has is no safer.
+            safer = [
+                one
+                for group in place.groups
+                for one in group.active + group.reserve
+                if group.pct or one.condition == "healthy"
+            ]
+            assert _ids(safer) & proven <= before, ("skipped a safer one", story)
+            assert before & proven <= refusing, ("left a reachable one", story)
 
 
 async def _discover(stage: Stage, kind: str, names, node: dict) -> list[dict]:
