@@ -68,7 +68,10 @@ def test_connections_are_kept_as_far_as_they_fit(
 
 
 def test_a_worker_ends_before_memory_is_low(tmp_path: Path) -> None:
-    """With several workers, as even a full catalog leaves room for one."""
+    """With several workers, as even a full catalog leaves room for one.
+
+    `test_pool.py` tests the end of the last worker.
+    """
     with (
         fake_instances() as web,
         process_cluster(tmp_path, size=1, settings=settings(300, 4)) as (replica,),

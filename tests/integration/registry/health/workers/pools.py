@@ -7,6 +7,8 @@ from contextlib import asynccontextmanager
 from bench.fakes.clock import LoopClock
 from registry.config.settings import HealthCheckConfig
 from registry.health.guarded_prober import GuardedProber
+from registry.health.probes.kept_connections import KeptConnections
+from registry.health.workers.count import WorkerCount
 from registry.health.workers.pool import WorkerPool
 from registry.health.workers.process import Program
 from registry.node.check_worker import program_of, setup_of
@@ -25,6 +27,7 @@ class Staffed:
 
     for_load = 0
     pool: WorkerPool
+    kept: KeptConnections
     leading: asyncio.Task[None]
 
     def __init__(self, size: int) -> None:
@@ -51,14 +54,16 @@ async def staffed(
     program: Program | None = None,
     *,
     waits: bool = True,
+    rule: WorkerCount | None = None,
     **of_local: object,
 ) -> AsyncIterator[Staffed]:
     made, program = Staffed(size), program or program_of(setup_of(HealthCheckConfig()))
     async with servers.prober(**of_local) as local:
         guarded = GuardedProber(local, LoopClock())
         made.pool = WorkerPool(
-            guarded, made.local_shares.append, local.resolver, program, made
+            guarded, made.local_shares.append, local.resolver, program, rule or made
         )
+        made.kept = local.kept
         made.leading = asyncio.create_task(made.pool.run())
         try:
             if waits:

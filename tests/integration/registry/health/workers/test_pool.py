@@ -10,6 +10,7 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from random import Random
+from unittest.mock import Mock
 
 import pytest
 from structlog.testing import capture_logs
@@ -18,9 +19,13 @@ from bench.launchers.certificates import Authority
 from bench.launchers.ports import refusing_port
 from registry.config.settings import HealthCheckConfig
 from registry.health.workers import pool, process
+from registry.health.workers.count import WORKER_BYTES, WorkerCount
 from registry.health.workers.pool import LOST
 from registry.model import NamedCheck
+from registry.node.check_memory import CheckMemory
 from registry.node.check_worker import program_of, setup_of
+from registry.node.memory_keeper import MemoryKeeper
+from registry.state.keys.limits import MIB
 from tests.integration.registry.health.probes import servers
 from tests.integration.registry.health.probes.names import NameServer
 from tests.integration.registry.health.workers.pools import (
@@ -29,6 +34,7 @@ from tests.integration.registry.health.workers.pools import (
     staffed,
 )
 from tests.support.until import until
+from tests.unit.registry.routing.traffic.figures_world import World
 
 pytestmark = pytest.mark.slow
 
@@ -335,3 +341,41 @@ async def test_lack_of_memory_for_workers_is_logged_once():
             await until(lambda: len(made.loads) > 2)
 
     assert [(line["workers"], line["needed"]) for line in lines] == [(0, 2)]
+
+
+@pytest.mark.usefixtures("own_caches")
+async def test_last_worker_ends_before_memory_is_low_and_the_leader_probes():
+    """The sizes are scripted, as a real catalog's quota leaves room for one worker."""
+    replica, used_mib, rule = World(replicas="a").a, 300, WorkerCount(1, cores=2)
+    async with serving() as service, staffed(rule=rule, waits=False) as made:
+        keeper = MemoryKeeper(
+            replica.context,
+            512 * MIB,
+            replica.traffic,
+            (),
+            measure=lambda: used_mib * MIB,
+            checks=CheckMemory(made.pool, made.kept, Mock(), lambda _: WORKER_BYTES),
+        )
+        await keeper.look()
+        service.open.set()
+        while not (await made.pool.probe(service.target())).took_s:
+            await asyncio.sleep(0.05)  # Only a worker tells the time.
+        (pid,) = made.pool.pids()
+        service.open.clear()
+        in_flight = made.pool.probe(service.target("/201"))
+        await until(lambda: service.asked["/201"] == 1)
+
+        # With the worker, that is more than 85 % of the limit, but less than 90 %.
+        used_mib = 410
+        await keeper.look()
+
+        assert keeper.problems() == ()
+        # The worker does not wait for its probe. The leader repeats it.
+        await until(lambda: not made.pool.pids() and service.asked["/201"] == 2)
+        with pytest.raises(ProcessLookupError):
+            os.kill(pid, 0)
+        service.open.set()
+        later = made.pool.probe(service.target("/503"))
+        results = await asyncio.gather(in_flight, later)
+        assert [(one.cause, one.took_s) for one in results] == [("201", 0), ("503", 0)]
+        assert made.pool.counters()["registry_health_workers"] == made.failures == 0
