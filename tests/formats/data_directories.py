@@ -7,7 +7,8 @@ version; a sample that exists is kept, because users have such data.
 
 The services ``*-saved`` are in the snapshot, ``*-logged`` in the log behind it, and the
 log changes what the snapshot has of ``both``. Since 0.3.0 the replicas demand tokens
-while they write a sample, which also holds the whole catalog after the log.
+while they write a sample, which also holds the whole catalog after the log. Since 0.6.0
+it also holds a caller's cache of lists.
 """
 
 import argparse
@@ -29,10 +30,16 @@ from click.testing import CliRunner
 from bench.launchers.http import TIMEOUT_S, connection_to, login_of
 from bench.launchers.releases import RELEASES
 from bench.launchers.waiting import wait_until
-from cluster.raft import high_water
+from cluster.config import ClusterConfig
+from cluster.raft import high_water, member_addresses
 from cluster.storage.files import DirectoryFiles
 from registry.commands.root import root
-from tests.formats import features_of_0_4, features_of_0_5, later_features
+from tests.formats import (
+    features_of_0_4,
+    features_of_0_5,
+    features_of_0_6,
+    later_features,
+)
 from tests.formats.asking import FIRST, headers_of, register, send
 from tests.formats.consul_and_eureka import BUSY, fill_consul, fill_eureka, reads
 from tests.formats.logins import ADMIN, guarded_cluster, new_login, without_token
@@ -43,7 +50,10 @@ SAMPLES = Path(__file__).parent
 DISKS = "disks.tar.xz"
 ANSWERS = "answers.json"
 MARKS = "high-water.json"
+ADDRESSES = "member-addresses.json"
 LOGIN = "login.json"
+# The folder of a caller's cache, and the cluster in which the caller has filled it.
+CACHE, CACHED_CLUSTER = "lists", "cached-cluster.json"
 REPLAYED = "replayed.msgpack.xz"
 SNAPSHOT = "catalog.snap"
 # How the names of the files begin that hold no data.
@@ -92,6 +102,8 @@ PATHS = (
     *features_of_0_5.reads("saved"),
     *features_of_0_5.reads("logged"),
     "/policies",
+    *features_of_0_6.reads("saved"),
+    *features_of_0_6.reads("logged"),
 )
 # Nothing is written after the snapshot to a service with one of these in its name.
 ONLY_IN_SNAPSHOT = ("shop", "saved")
@@ -248,6 +260,16 @@ def marks(folder: Path, cluster_id: str) -> dict[str, dict[str, dict[str, int]]]
     return found
 
 
+def addresses(folder: Path, cluster_id: str) -> dict[str, dict[str, dict[str, str]]]:
+    """Return where each replica remembers its peers to be."""
+    found = {}
+    for node_id in "abc":
+        files, config = DirectoryFiles(folder / node_id), ClusterConfig(node_id, ())
+        peers = member_addresses.read(files, cluster_id, config)
+        found[node_id] = {peer: msgspec.structs.asdict(peers[peer]) for peer in peers}
+    return found
+
+
 def write_sample(folder: Path) -> None:
     """Have replicas write their directories in ``folder``, and note their answers."""
     before = folder / "before"
@@ -258,11 +280,17 @@ def write_sample(folder: Path) -> None:
         with guarded_cluster(before, login, ONLY_LOOPBACK) as three:
             fill(three.urls, port)
             later_features.fill(three, "saved", port, login.token)
+            features_of_0_6.fill(three.urls, "saved")
             features_of_0_5.fill(three.urls, "saved", login.token)
             features_of_0_4.fill(three.urls, "saved", login.token)
             three.wait_caught_up()
             url = without_token(three.urls[0])
             registry("snapshot", "save", folder / SNAPSHOT, "--url", url)
+            # After the snapshot, because the catalog records each caller.
+            features_of_0_6.fill_cache(three.urls[0], folder / CACHE)
+            urls = list(map(without_token, three.urls))
+            cached = {"id": three["a"].told("cluster_id"), "urls": urls}
+            write_json(folder / CACHED_CLUSTER, cached)
         # A cluster that begins with a snapshot has one on each disk, and a log behind.
         registry("snapshot", "restore", folder / SNAPSHOT, "--data-dir", folder / "a")
         (restored,) = snapshots(folder)
@@ -277,6 +305,8 @@ def write_sample(folder: Path) -> None:
             features_of_0_4.wait_for_locks(three.urls[0])
             fill_again(three.urls, port)
             later_features.fill(three, "logged", port, login.token)
+            features_of_0_6.name_peers_by_host(three)
+            features_of_0_6.fill(three.urls, "logged")
             features_of_0_5.fill(three.urls, "logged", login.token)
             features_of_0_4.fill(three.urls, "logged", login.token)
             cluster_id = str(three["a"].told("cluster_id"))
@@ -288,6 +318,7 @@ def write_sample(folder: Path) -> None:
             write_json(folder / ANSWERS, answers(three.urls[0], PATHS))
     assert snapshots(folder) == before_the_log, "a snapshot has replaced the log"
     write_json(folder / MARKS, marks(folder, cluster_id))
+    write_json(folder / ADDRESSES, addresses(folder, cluster_id))
     write_json(folder / LOGIN, login._asdict())
     machine, crc = read_directory(folder / "a")
     replayed = msgspec.msgpack.encode((list(machine.snapshot()), crc))
@@ -306,10 +337,10 @@ def write_json(file: Path, content: dict[str, Any]) -> None:
 
 
 def pack(folder: Path, archive: Path) -> None:
-    """Pack the saved snapshot and the directories, without their owner and times."""
+    """Pack the snapshot, the directories and the cache, without owners and times."""
     files = [p for p in folder.glob("?/*") if not p.name.startswith(NOT_PACKED)]
     with tarfile.open(archive, "w:xz") as disks:
-        for path in sorted([folder / SNAPSHOT, *files]):
+        for path in sorted([folder / SNAPSHOT, *files, *(folder / CACHE).iterdir()]):
             member = tarfile.TarInfo(str(path.relative_to(folder)))
             member.size, member.mode = path.stat().st_size, 0o600
             with path.open("rb") as content:
@@ -326,7 +357,7 @@ def main(release: str) -> int:
         folder = Path(name)
         write_sample(folder)
         target.mkdir()
-        for file in (ANSWERS, MARKS, LOGIN, REPLAYED):
+        for file in (ANSWERS, MARKS, ADDRESSES, CACHED_CLUSTER, LOGIN, REPLAYED):
             shutil.copy(folder / file, target)
         pack(folder, target / DISKS)
     return 0

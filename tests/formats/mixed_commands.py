@@ -10,9 +10,11 @@ from registry.model import HELD_BACK_MARK
 from registry.replication.state_machine import ReplicatedCatalog
 from registry.state.catalog import commands
 from registry.state.catalog.commands import AnyCommand
+from registry.state.catalog.policies.policy import Policy
 from registry.state.catalog.policies.policy_history import Release, ReleasePhase
 from registry.state.catalog.rules import SchemaOf
 from tests.formats.every_command import EveryCommand
+from tests.support.random_commands import NAMES, NEWER_POLICY_FIELDS
 from tests.support.random_links import WithLinks
 from tests.support.random_locks import WithLocks
 from tests.unit.registry.state.catalog.varied_commands import VariedCommands
@@ -31,9 +33,17 @@ class MixedCommands(WithLocks, WithLinks, VariedCommands):
         # With their own weights, the links would leave few of our instances.
         self._kinds |= {kind: weight / 3 for kind, weight in self.of_links.items()}
         self._kinds |= {self._of_tokens: 10, self._expect: 3, self._move_leader: 4}
+        self._kinds |= {self._set_newer_policy: 2, self._use_reserve: 5, self._trim: 4}
+        self._kinds[self._register_similar] *= 2
 
     def draw(self, schema: int) -> Any:
-        """Return the next command."""
+        """Return the next command. Any kind that can use a reserve sometimes does."""
+        command = self._draw(schema)
+        if hasattr(command, "uses_reserve"):
+            return self._sometimes(command, uses_reserve=True)
+        return command
+
+    def _draw(self, schema: int) -> Any:
         if schema < SchemaOf.keys:
             command = self._before_keys.draw(schema)
             self._at_ms = command.at_ms
@@ -49,7 +59,7 @@ class MixedCommands(WithLocks, WithLinks, VariedCommands):
         """Never return a link, because its commands have other fields."""
         return super()._sync().removeprefix("@")
 
-    # The methods below add the fields and situations of schema 13.
+    # The methods below add the fields and situations of schemas 13 and 14.
 
     def _expect(self) -> AnyCommand:
         return replace(super()._expect(), was=self._pick((UNSET, UNSET, None, 0, 2)))
@@ -68,6 +78,22 @@ class MixedCommands(WithLocks, WithLinks, VariedCommands):
         new = self._register_new()
         return replace(new, service_id=tie.service_id, name=tie.listed_in)
 
+    def _set_newer_policy(self) -> AnyCommand:
+        policy = Policy(**self._pick(NEWER_POLICY_FIELDS))
+        return commands.SetPolicy(name=self._pick(NAMES), policy=policy, at_ms=0)
+
+    def _use_reserve(self) -> AnyCommand:
+        """Add a record of a kind that other commands rarely bring to its limit."""
+        name = self._name()
+        command = self._pick(
+            (
+                commands.Drain(keys=(self._key(), self._key()), reason="", at_ms=0),
+                commands.Expect(name=name, instances=1, at_ms=0),
+                replace(VariedCommands._report_sync(self), name=name, expected=0),
+            )
+        )
+        return replace(command, uses_reserve=True)
+
     def _put_copy(self) -> AnyCommand:
         command = super()._put_copy()
         if not isinstance(command, commands.Register) or command.copy is None:
@@ -79,13 +105,20 @@ class MixedCommands(WithLocks, WithLinks, VariedCommands):
         command = super()._count_calls()
         if not isinstance(command, commands.NoteTraffic):
             return command
-        return replace(command, items=(replace(command.items[0], server_errors=1),))
+        counts = replace(command.items[0], server_errors=1)
+        if self._machine.state.rules.given_up_calls:
+            counts = replace(counts, errors=2, given_up=5, hung=3, timeouts=1)
+        return replace(command, items=(counts,))
 
     def _note_versions(self) -> AnyCommand:
         command: Any = super()._note_versions()
         tries = commands.TryCounts(4, 1, 1, 1, {3: 4})
         first = commands.VersionTries("v2", tries, 1, 1, {7: tries}, {2: tries})
         counts = replace(command.versions[0], first_tries=(first,))
+        if self._machine.state.rules.given_up_calls:
+            counts = replace(
+                counts, versions=(replace(counts.versions[0], given_up=2),)
+            )
         if self._machine.state.rules.rounds_without_calls:
             counts = self._sometimes(counts, versions=())
         return replace(command, versions=(counts,))

@@ -1,6 +1,7 @@
 """The catalog answers a log as released versions do, so both can run in one cluster."""
 
 from collections.abc import Iterator
+from dataclasses import asdict
 from typing import get_args
 
 import msgspec
@@ -8,7 +9,7 @@ import pytest
 
 from bench.launchers.releases import LAST_RELEASE, RELEASES, SCHEMAS
 from registry.replication.state_machine import ReplicatedCatalog
-from registry.state.catalog import commands, outcomes
+from registry.state.catalog import commands, outcomes, past
 from registry.state.catalog.outcomes import Code
 from registry.state.keys.commands import AnyKeyCommand
 from registry.state.locks.commands import AnyLockCommand
@@ -24,7 +25,7 @@ SECTIONS = {
     *("contacts", "reservations", "waiting_copies", "policy_history", "remote_history"),
     *("failovers", "locks", "keys", "pairs", "stamps", "sessions", "lock_delays"),
     *("vacated", "flaps", "tokens", "tokens_removed", "tokens_lost_keys"),
-    *("tokens_used", "token_marks"),
+    *("tokens_used", "token_marks", "mixed_sessions", "applied_routes"),
 }
 KINDS = get_args(commands.AnyCommand | AnyKeyCommand | AnyLockCommand)
 decode = commands.decoder_of(KINDS)
@@ -81,6 +82,20 @@ def succeeds(step: Step) -> bool:
     return outcome.code is Code.OK and Code.OK in (outcome.items or (Code.OK,))
 
 
+def shared_records(machine: ReplicatedCatalog) -> dict[str, int]:
+    """Count the records of the shared limits that the tight histories can reach."""
+    state = machine.state
+    return {
+        "registrations": len(state.leases),
+        "services": len(state.services),
+        "drains": len(state.drains.entries),
+        "policies": len(state.policies.entries),
+        "expectations": len(state.expectations.by_operator),
+        "syncs": len(state.syncs.records),
+        "sessions": len(machine.keys.store.sessions),
+    }
+
+
 def test_every_command_of_the_last_release_succeeds(newest: list[History]) -> None:
     def first_schema(kind: type[msgspec.Struct]) -> int:
         fields = {field.name: field for field in msgspec.structs.fields(kind)}
@@ -119,6 +134,26 @@ def test_ids_of_other_services_tombstones_are_registered(newest: list[History]) 
                         seen.add((kind, outcomes.decode(step.outcome).code))
 
     assert seen >= {("expired", Code.SERVICE_ID_TAKEN), ("ended", Code.OK)}
+
+
+@pytest.mark.slow
+def test_reserves_are_used_and_each_kind_is_trimmed(newest: list[History]) -> None:
+    in_reserve, trimmed = set(), set()
+    for history in newest:
+        machine = ReplicatedCatalog(history.limits, history.key_limits)
+        limits = asdict(history.limits) | asdict(history.key_limits)
+        for step in replay(history, machine):
+            used = shared_records(machine)
+            in_reserve |= {kind for kind in used if used[kind] > limits[kind]}
+            command = decode(step.command)
+            if (
+                isinstance(command, commands.Trim)
+                and past.count_of(machine.catalog, command.records) > command.keep
+            ):
+                trimmed.add(command.records)
+
+    assert in_reserve == set(used)
+    assert trimmed == set(commands.Past)
 
 
 def test_similar_names_are_registered_side_by_side(newest: list[History]) -> None:

@@ -2,6 +2,7 @@
 
 import json
 import lzma
+import math
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -15,18 +16,28 @@ from bench.launchers.releases import RELEASES
 from bench.launchers.waiting import wait_until
 from cluster.storage.files import DirectoryFiles
 from cluster.storage.recovery import EndMarker
+from registry.client.watching.disk_cache import DiskCache, files_for
 from registry.replication.state_machine import ReplicatedCatalog
 from registry.state.catalog.causes.cause_texts import CRASHED, REPLACED
 from registry.state.catalog.indexes import stands_for
 from registry.state.catalog.outages.outage_kinds import ServiceState
+from registry.state.catalog.policies.policy import newer_fields
 from registry.state.catalog.snapshots.sections import sections_of
 from registry.state.catalog.state import State
 from registry.state.keys.records import NodeSession
-from tests.formats import features_of_0_4, features_of_0_5, later_features
+from tests.formats import (
+    features_of_0_4,
+    features_of_0_5,
+    features_of_0_6,
+    later_features,
+)
 from tests.formats.asking import FIRST, SECOND, call, register, send
 from tests.formats.command_histories import content
 from tests.formats.data_directories import (
+    ADDRESSES,
     ANSWERS,
+    CACHE,
+    CACHED_CLUSTER,
     LOGIN,
     MARKS,
     NO_CHECKS,
@@ -34,12 +45,13 @@ from tests.formats.data_directories import (
     REPLAYED,
     SAMPLES,
     SNAPSHOT,
+    addresses,
     answers,
     marks,
     registry,
     unpack_disks,
 )
-from tests.formats.logins import Login, guarded_cluster, with_token
+from tests.formats.logins import ADMIN, Login, guarded_cluster, with_token
 from tests.formats.replay import read_directory
 
 # The first release has no `high-water`, no API of Consul or Eureka, and keeps the
@@ -49,6 +61,7 @@ FIRST_RELEASE, *LATER_RELEASES = RELEASES
 SINCE_0_3 = LATER_RELEASES[1:]
 SINCE_0_4 = LATER_RELEASES[2:]
 SINCE_0_5 = LATER_RELEASES[3:]
+SINCE_0_6 = LATER_RELEASES[4:]
 # The keys of these objects are a user's data, so another key is no new field.
 MAPS = ("metadata", "Meta", "TaggedAddresses", "Services", "/v1/catalog/services")
 # Up to 0.4.0, Consul's API wrote all durations in seconds.
@@ -197,12 +210,25 @@ def features_of_schema_13(machine: ReplicatedCatalog) -> dict[str, int]:
     }
 
 
+def features_of_schema_14(machine: ReplicatedCatalog) -> dict[str, int]:
+    policies = machine.catalog.policies
+    routes = list(policies.applied.values())
+    newer = [newer_fields(policies.in_force(name)) for name in policies.names()]
+    return {
+        "applied routes": len(routes) - routes.count(None),
+        "applied files without a route": routes.count(None),
+        "newer fields of policies": sum(map(len, newer)),
+    }
+
+
 def features(release: str, machine: ReplicatedCatalog) -> dict[str, int]:
     found = features_of_schemas_8_to_11(machine.state)
     if release in SINCE_0_4:
         found |= features_of_schema_12(machine)
     if release in SINCE_0_5:
         found |= features_of_schema_13(machine)
+    if release in SINCE_0_6:
+        found |= features_of_schema_14(machine)
     return found
 
 
@@ -242,7 +268,7 @@ def test_stored_locks_keep_their_holders_and_delays(
         assert taken.body == b"false"
 
 
-# A replica starts even if it cannot read these two files, so the tests ask the readers.
+# Replicas and callers start without the files below, so the tests ask the readers.
 
 
 @pytest.mark.parametrize("release", LATER_RELEASES)
@@ -264,6 +290,40 @@ def test_the_marker_of_the_newest_segment_is_read(release: str, tmp_path: Path) 
 
     assert marker.names_later(newest - 1, cluster_id)
     assert not marker.names_later(newest, cluster_id)
+
+
+@pytest.mark.parametrize("release", SINCE_0_6)
+def test_member_addresses_are_read(release: str, tmp_path: Path) -> None:
+    cluster_id = recorded(release, ANSWERS)["/cluster"]["cluster_id"]
+    found = addresses(unpack_disks(release, tmp_path), cluster_id)
+
+    assert found == recorded(release, ADDRESSES)
+    assert ["".join(peers) for peers in found.values()] == ["bc", "ac", "ab"]
+
+
+@pytest.mark.parametrize("release", SINCE_0_6)
+async def test_a_caller_finds_its_cluster_and_lists_in_its_cache(
+    release: str, tmp_path: Path
+) -> None:
+    """No whole client starts, as the saved ports may belong to other programs now."""
+    cluster = recorded(release, CACHED_CLUSTER)
+    folder = unpack_disks(release, tmp_path) / CACHE
+    folder.chmod(0o700)
+    caller: Any = {"caller": features_of_0_6.CALLER, "token": ADMIN, "headers": None}
+    cache = DiskCache(files_for(folder, math.inf, urls=cluster["urls"][:1], **caller))
+
+    cluster_id, members = await cache.recall()
+    assert (cluster_id, set(members)) == (cluster["id"], set(cluster["urls"]))
+
+    written = [
+        json.loads(f.read_bytes().split(b"\n")[1]) for f in folder.glob("*.list")
+    ]
+    assert {one["name"] for one in written} >= set(features_of_0_6.WATCHED)
+    for expected in written:
+        found = json.loads(msgspec.json.encode(await cache.load(expected["name"])))
+        for one in (expected, found):
+            one["vacated"].sort()  # It is a set.
+        assert list(differences(expected, found, expected["name"])) == []
 
 
 @pytest.mark.e2e
@@ -325,6 +385,7 @@ def team(opened: str, url: str) -> str:
 since_0_3 = pytest.mark.parametrize("opened", SINCE_0_3, indirect=True)
 since_0_4 = pytest.mark.parametrize("opened", SINCE_0_4, indirect=True)
 since_0_5 = pytest.mark.parametrize("opened", SINCE_0_5, indirect=True)
+since_0_6 = pytest.mark.parametrize("opened", SINCE_0_6, indirect=True)
 
 
 def check_of(url: str, service: str, check_id: str) -> tuple[str, str]:
@@ -663,3 +724,16 @@ def test_stored_flaps_show_as_crashing(url: str, place: str) -> None:
     state: Any = send(url, f"GET /services/unsteady-{place}/state").json
 
     assert [problem["code"] for problem in state["problems"]] == ["crashing"]
+
+
+@pytest.mark.e2e
+@since_0_6
+@in_snapshot_and_log
+def test_a_stored_applied_route_waits_for_its_policy(url: str, place: str) -> None:
+    name = f"unrouted-{place}"
+    send(url, f"PUT /services/{name}/policy", timeout_ms=500)
+
+    policies: Any = send(url, "GET /policies")["policies"]
+    applied = {one["service_name"]: one.get("applied") for one in policies}
+    assert applied[name] == {}
+    assert applied[f"timed-{place}"] == features_of_0_6.default_route("v1")
