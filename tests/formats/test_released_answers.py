@@ -9,12 +9,11 @@ import pytest
 from bench.launchers.cluster import process_cluster
 from bench.launchers.http import metric
 from bench.launchers.other_version import serve_command
-from bench.launchers.releases import RELEASES
 from registry.client.calling.reporter import Tally
 from tests.formats.asking import send
 from tests.formats.data_directories import NO_CHECKS, unpack_disks
 from tests.support.command_line import run
-from tests.support.released_code import released_code
+from tests.support.released_code import EACH_RELEASE, released_code
 
 pytestmark = pytest.mark.e2e
 
@@ -41,6 +40,8 @@ COMMANDS = (
     ("dump", "0.5.0", "guarded-logged"),
     ("token list", "0.5.0", "rotated-saved"),
     ("audit", "0.5.0", "audited"),
+    ("policy timed-saved", "0.6.0", "adaptive"),
+    ("purge services timed-* --dry-run --force", "0.6.0", "timed-saved"),
 )
 
 
@@ -61,7 +62,7 @@ def _takes_todays_reports(url):
         assert metric(url, f'registry_reported_calls_total{{outcome="{outcome}"}}') == 1
 
 
-@pytest.mark.parametrize("release", RELEASES)
+@pytest.mark.parametrize("release", EACH_RELEASE)
 def test_commands_show_what_a_released_cluster_holds(
     release, tmp_path, tmp_path_factory
 ):

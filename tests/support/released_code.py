@@ -7,7 +7,15 @@ from pathlib import Path
 import pytest
 
 from bench.launchers.other_version import compile_packages, unpack
-from bench.launchers.releases import RELEASES
+from bench.launchers.releases import LAST_RELEASE, RELEASES
+
+# Parameters for a costly test: the gate runs only the last release.
+EACH_RELEASE = [
+    pytest.param(
+        release, marks=() if release == LAST_RELEASE else pytest.mark.before_release
+    )
+    for release in RELEASES
+]
 
 
 def released_code(release: str, folders: pytest.TempPathFactory) -> Path:

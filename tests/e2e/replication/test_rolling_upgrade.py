@@ -24,7 +24,7 @@ from bench.launchers.cluster import ProcessCluster, process_cluster
 from bench.launchers.http import Reply, ask, instances, metric
 from bench.launchers.load import Load
 from bench.launchers.other_version import serve_command
-from bench.launchers.releases import LAST_RELEASE, RELEASES, SCHEMAS
+from bench.launchers.releases import SCHEMAS
 from bench.launchers.replica import COMMAND, TOP, ReplicaProcess, environment
 from bench.launchers.waiting import wait_for, wait_until
 from cluster.upgrade import NONE_YET
@@ -32,6 +32,7 @@ from registry.state.catalog.commands import SCHEMA
 from registry.state.catalog.rules import SchemaOf
 from tests.formats.features_of_0_4 import LINK, remote_copy
 from tests.formats.features_of_0_5 import secret
+from tests.formats.features_of_0_6 import POLICY, default_route
 from tests.formats.logins import (
     ADMIN,
     demand_tokens,
@@ -45,7 +46,7 @@ from tests.support.figures import Tell
 from tests.support.processes.background import Background
 from tests.support.processes.duties import ANSWER_S, Heartbeats, history, listed
 from tests.support.registrations import registration
-from tests.support.released_code import released_code
+from tests.support.released_code import EACH_RELEASE, released_code
 
 pytestmark = pytest.mark.e2e
 
@@ -62,14 +63,6 @@ HOSTS = {"large": "10.8.0.1", "beating": "10.9.0.1"}
 # The answers of a replica without a leader; Eureka's clients get 504.
 TRY_AGAIN = (503, 504)
 NO_LEADER = ("no_leader", "not_caught_up", "outcome_unknown", "stopping")
-# The gate leaves out the older releases. `tests/formats/` still opens their data, reads
-# their Raft messages, and has their code follow our log.
-CASES = [
-    pytest.param(
-        release, marks=() if release == LAST_RELEASE else pytest.mark.before_release
-    )
-    for release in RELEASES
-]
 
 
 @pytest.fixture
@@ -79,7 +72,9 @@ def crowds() -> Iterator["Crowds"]:
         yield Crowds(int(open_.rpartition(":")[2]), closed.getsockname()[1])
 
 
-@pytest.mark.parametrize("release", CASES)
+# The gate leaves out the older releases. `tests/formats/` still opens their data, reads
+# their Raft messages, and has their code follow our log.
+@pytest.mark.parametrize("release", EACH_RELEASE)
 def test_upgrade_from_a_released_version_loses_nothing(
     release: str,
     tmp_path: Path,
@@ -568,6 +563,7 @@ class TeamWithTokens(TeamWithKeys):
     """
 
     LEAD = "leader:team-moving"
+    WITH_POLICY = ("team-app", "team-web")
 
     def __init__(self, urls: list[str], token: str) -> None:
         super().__init__(urls, token)
@@ -643,7 +639,7 @@ class TeamWithTokens(TeamWithKeys):
         assert nodes == {f"node-{last}"}
         assert ("team-app-2" in listed(url, "team-app")) == (last % 2 == 0)
         policies: Any = send(url, "GET /policies")["policies"]
-        assert [one["service_name"] for one in policies] == ["team-app", "team-web"]
+        assert [one["service_name"] for one in policies] == sorted(self.WITH_POLICY)
         assert send(url, "GET /services/team-app/state")["expected"] == last
         for name in ("far-lost1", f"far-lost{last}"):
             assert listed(url, name) == {f"{name}-102@east"}
@@ -651,11 +647,60 @@ class TeamWithTokens(TeamWithKeys):
         assert ("crashing" in [one["code"] for one in problems]) == (last >= 3)
 
 
+class TeamWithTimeouts(TeamWithTokens):
+    """A team that also uses what 0.6.0 has brought."""
+
+    WITH_POLICY = (*TeamWithTokens.WITH_POLICY, "team-timed")
+
+    def __init__(self, urls: list[str], token: str) -> None:
+        super().__init__(urls, token)
+        self._parts += [self._apply_and_report, self._leak_and_purge]
+
+    def _apply_and_report(self, admin: str, n: int) -> None:
+        path = "/services/team-timed"
+        if n == 1:
+            for number in (1, 2):
+                host = f"10.5.8.{number}"
+                add_instance(admin, "team-timed", number, host, version=f"v{number}")
+        else:
+            send(admin, f"POST {path}/canary/abort")
+        send(admin, f"PUT {path}/policy", POLICY | {"timeout_ms": n})
+        send(admin, f"PUT {path}/policy/applied", default_route(f"v{n}"))
+        # During a canary release, reported calls reach the log much sooner.
+        send(admin, f"PUT {path}/canary", {"version": "v2", "pct": 10})
+        calls = {"service": "team-timed", "instance": "team-timed-1", "ok": 9}
+        send(admin, "POST /report", {"reports": [calls | {"given_up": 1}]})
+
+    def _leak_and_purge(self, admin: str, n: int) -> None:
+        """The purge removes the round before, but not what follows its preview."""
+        purge = "/purge/services?match=team-leak*&force=true"
+        index = send(admin, f"GET {purge}")["index"]
+        add_instance(admin, "team-leak", n, f"10.5.9.{n}")
+        send(admin, f"POST {purge}&index={index}")
+
+    def verify(self, url: str) -> None:
+        super().verify(url)
+        last = self._rounds
+        assert listed(url, "team-leak") == {f"team-leak-{last}"}
+        policies: Any = send(url, "GET /policies")["policies"]
+        (timed,) = (one for one in policies if one["service_name"] == "team-timed")
+        assert timed["policy"].pop("routes")
+        assert timed["policy"] == POLICY | {"timeout_ms": last}
+        assert timed["applied"] == default_route(f"v{last}")
+
+        def has_given_up_calls() -> bool:
+            traffic: Any = send(url, "GET /services/team-timed/traffic")["traffic"]
+            return bool(traffic and traffic["given_up_ratio"])
+
+        wait_until(has_given_up_calls, f"the given-up calls at {url}")
+
+
 # By the schema that each needs.
 TEAMS = {
     SchemaOf.outages: Team,
     SchemaOf.keys: TeamWithKeys,
     SchemaOf.tokens: TeamWithTokens,
+    SchemaOf.applied_routes: TeamWithTimeouts,
 }
 
 

@@ -1,4 +1,4 @@
-"""The library and the proxy of 0.5.0 work with today's replicas, and the reverse."""
+"""Released libraries and proxies work with today's replicas, and the reverse."""
 
 import sys
 
@@ -7,20 +7,19 @@ import pytest
 from bench.fakes.sick_services import FAILS, Behaviour, Caller, unlimited_session
 from bench.launchers.other_version import serve_command
 from bench.launchers.ports import LOOPBACK, reserved_port
+from bench.launchers.releases import SCHEMAS
 from bench.launchers.replica import TOP
 from bench.load import cores
 from bench.peers.processes import process
+from registry.state.catalog.rules import SchemaOf
+from tests.formats.features_of_0_6 import POLICY
 from tests.support.released_code import released_code
 from tests.support.services.sick_site import Service, sick_site, together
 
 pytestmark = pytest.mark.before_release
 
-NEW_POLICY = {
-    "balancing": {"policy": "adaptive"},
-    "breaker": {"compare": False, "slow_ms": 20_000},
-    "timeout_ms": 30_000,
-    "explicit": ["retry", "balancing.spill_factor"],
-}
+# Older releases have no proxy.
+WITH_PROXY = [one for one in SCHEMAS if SCHEMAS[one] >= SCHEMAS["0.5.0"]]
 # A program that calls the service in each request's Host header.
 WITH_LIBRARY = """
 import sys
@@ -63,6 +62,12 @@ async def follows_routes_and_reports(service, policy):
     await service.start(0, routes=routes, **policy)
     unrouted = await service.add(version="1")
 
+    # With `adaptive`, a failing instance gets so few calls that its ejection would take
+    # most of a minute.
+    in_turns = policy | {"routes": routes, "balancing": {}}
+    await service.site.ask(f"/services/{service.name}/policy", "PUT", in_turns)
+    await service.until(service.works)
+
     # Given-up calls add new counts to the reports that follow.
     sick.behaviour = Behaviour(hangs_at=0, path="/hangs")
     await service.statuses(2, "/hangs")
@@ -73,13 +78,16 @@ async def follows_routes_and_reports(service, policy):
     assert unrouted.calls == 0
 
 
+@pytest.mark.parametrize("release", WITH_PROXY)
 @pytest.mark.parametrize("released", ["callers", "replicas"])
 async def test_routes_and_breakers_work_across_versions(
-    released, tmp_path, tmp_path_factory
+    released, release, tmp_path, tmp_path_factory
 ):
-    old = released_code("0.5.0", tmp_path_factory)
+    old = released_code(release, tmp_path_factory)
     of_callers, of_replicas = (old, None) if released == "callers" else (TOP, old)
-    policies = {"plain": {}} | ({} if of_replicas else {"new": NEW_POLICY})
+    policies = {"plain": {}}
+    if not of_replicas or SCHEMAS[release] >= SchemaOf.newer_policy_fields:
+        policies["new"] = POLICY
 
     async with sick_site(tmp_path, tree=of_replicas) as site:
         cases = {}
