@@ -40,7 +40,7 @@ RUN pip install --no-deps --no-build-isolation . \
 FROM ${PYTHON_IMAGE}
 LABEL org.opencontainers.image.title="service-registry" \
       org.opencontainers.image.description="Clustered service discovery: any replica answers, nothing acknowledged is lost" \
-      org.opencontainers.image.version="0.6.0" \
+      org.opencontainers.image.version="0.7.0" \
       org.opencontainers.image.licenses="Apache-2.0"
 RUN apt-get update \
  && apt-get install -y --no-install-recommends curl \

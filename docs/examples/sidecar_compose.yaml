@@ -1,5 +1,5 @@
 x-registry: &registry
-  image: YOUR.REGISTRY/service-registry:0.6.0
+  image: YOUR.REGISTRY/service-registry:0.7.0
   restart: unless-stopped
   read_only: true
   secrets: [token, ca]

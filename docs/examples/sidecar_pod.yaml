@@ -16,7 +16,7 @@ spec:
   securityContext: {runAsNonRoot: true, runAsUser: 10001, seccompProfile: {type: RuntimeDefault}}
   initContainers:
     - name: proxy
-      image: YOUR.REGISTRY/service-registry:0.6.0
+      image: YOUR.REGISTRY/service-registry:0.7.0
       restartPolicy: Always   # makes it a sidecar
       args: [proxy, --caller=checkout, --service=shop, "--status-listen=:8181", --cache-dir=/cache/lists]
       ports: [{name: proxy-status, containerPort: 8181}]

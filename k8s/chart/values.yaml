@@ -1,7 +1,7 @@
 # docs/operations/kubernetes.md is the manual. NAME stands for the name of the release.
 
 image:
-  # Your own copy: make image HDBCLI=0 IMAGE=YOUR.REGISTRY/service-registry:0.6.0
+  # Your own copy: make image HDBCLI=0 IMAGE=YOUR.REGISTRY/service-registry:0.7.0
   repository: service-registry
   # Default: the chart's appVersion.
   tag: ""

@@ -9,4 +9,4 @@ resources:
   - installed.yaml
 images:
   - name: service-registry
-    newTag: 0.6.0
+    newTag: 0.7.0

@@ -6,7 +6,7 @@ resources:
   - ../../base
 images:
   - name: service-registry
-    newTag: 0.6.0
+    newTag: 0.7.0
 patches:
   - target:
       kind: StatefulSet
