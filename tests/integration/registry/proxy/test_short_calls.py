@@ -3,12 +3,15 @@
 import asyncio
 import random
 import re
-from contextlib import asynccontextmanager
+import time
+from contextlib import asynccontextmanager, contextmanager
+from types import SimpleNamespace
 from unittest import mock
 
 import h11
 import pytest
 
+from registry.client.integrations.target import Attempts
 from registry.proxy.plain import plain_request, plain_response
 from registry.proxy.relay import HttpRelay
 from registry.proxy.short_calls import ShortCalls
@@ -27,7 +30,9 @@ pytestmark = pytest.mark.slow
 
 GET = b"GET /shop/cart?id=7 HTTP/1.1\r\nHost: localhost\r\n\r\n"
 POST = b"POST /shop/ HTTP/1.1\r\nHost: localhost\r\nContent-Length: 4\r\n\r\nbody"
-CLOSE, HANG = "close", "hang"
+# An instance's steps, besides bytes. DELAY moves the calls' clock by DELAY_S.
+CLOSE, DELAY, HANG = "close", "delay", "hang"
+DELAY_S = 0.5
 RETRY = {"retry": {"attempts": 2, "on": ["5xx", "timeout"], "budget_pct": 100}}
 
 
@@ -47,6 +52,25 @@ class Log:
         self.calls.append((method, record.path, record.status, record.error, tries))
 
 
+@contextmanager
+def stopped_clock():
+    """Let only the test move the clock that times calls and idle connections.
+
+    A busy machine pauses the test at any moment. By the real clock, a hang-up could
+    then count as a given-up call, the first call could time out or count as slow, and
+    its connection could expire.
+    """
+    clock = SimpleNamespace(now_s=time.monotonic(), monotonic=lambda: clock.now_s)
+    with (
+        mock.patch("registry.client.picking.call_state.time", clock),
+        mock.patch("registry.client.calling.calls.time", clock),
+        mock.patch("registry.proxy.pool.time", clock),
+        # A policy's timeout also limits connecting, which the loop's clock times.
+        mock.patch.object(Attempts, "limited_s", lambda _, limit_s: limit_s),
+    ):
+        yield clock
+
+
 @asynccontextmanager
 async def warm(steps, **given):
     """Both connections have had a call. The next request gets ``steps``, others OK."""
@@ -61,17 +85,21 @@ async def warm(steps, **given):
             for step in scripts.pop(0) if scripts else [OK]:
                 if step == CLOSE:
                     return
+                if step == DELAY:
+                    clock.now_s += DELAY_S
+                    continue
                 # The pause only makes each step arrive as a read of its own.
                 await (reader.read() if step == HANG else asyncio.sleep(0.01))
                 writer.write(b"" if step == HANG else step)
 
-    async with (
-        raw_instance(talk) as shop,
-        proxying(shop, access_log=log, **given) as proxy,
-        proxy.connection(GET) as (reader, writer),
-    ):
-        await read_answer(reader)
-        yield proxy, reader, writer, seen, log
+    with stopped_clock() as clock:
+        async with (
+            raw_instance(talk) as shop,
+            proxying(shop, access_log=log, **given) as proxy,
+            proxy.connection(GET) as (reader, writer),
+        ):
+            await read_answer(reader)
+            yield proxy, reader, writer, seen, log
     log.calls.append(reported(proxy.registry, shop))
 
 
@@ -122,10 +150,11 @@ HANDED_OVER = {
     "no HTTP": ([POST], [b"hello\r\n\r\n"]),
     "reset of a GET": ([GET], [CLOSE]),
     "reset of a POST": ([POST], [CLOSE]),
-    "timeout": ([POST], [HANG], 1, {"timeout_s": 0.3}),
-    "policy's timeout": ([POST], [HANG], 1, {"policy": {"timeout_ms": 300}}),
+    "timeout": ([POST], [DELAY, HANG], 1, {"timeout_s": 0.3}),
+    "policy's timeout": ([POST], [DELAY, HANG], 1, {"policy": {"timeout_ms": 300}}),
     "retried status": ([GET], [OK.replace(b"200", b"503")], 1, {"policy": RETRY}),
     "caller hangs up": ([GET], [HANG], 0),
+    "caller gives up": ([GET], [DELAY, HANG], 0),
     "pipelining": ([GET, POST], [OK], 2),
     "a request as a body": (
         [POST.replace(b"4\r\n\r\nbody", b"%d\r\n\r\n" % len(GET)), GET],
@@ -151,6 +180,8 @@ async def test_a_call_has_the_same_effects_on_both_paths(name):
     assert short == usual
     if name in CASES:  # Only the first call, which had no connection, needed a task.
         assert relay.call_count == 1
+    *_, metrics = short
+    assert metrics["given_up_calls_total"] == (name == "caller gives up")
 
 
 async def test_a_stop_waits_for_a_short_call_and_makes_it_the_last():
