@@ -20,7 +20,7 @@ from tests.programs.chaos.run import cluster_settings, run_chaos
 from tests.programs.chaos.workload import record_endings
 from tests.programs.keys.clients import KeyClients
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.real_disk]
 
 PLANTED = (sys.executable, "-m", "tests.support.processes.planted")
 LONGEST_S = 60.0

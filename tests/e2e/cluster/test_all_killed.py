@@ -10,7 +10,7 @@ from bench.launchers.cluster import ALONE, ProcessCluster, process_cluster
 from bench.launchers.load import Load
 from tests.support.figures import Tell
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.real_disk]
 
 
 def kill_all_under_load(cluster: ProcessCluster, rounds: int) -> tuple[int, int]:

@@ -13,7 +13,7 @@ from tests.programs.chaos.run import PAGE, cluster_settings, run_chaos
 from tests.programs.keys.calls import KeyCall
 from tests.support.seeds import run_seed
 
-pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
+pytestmark = [pytest.mark.e2e, pytest.mark.realtime, pytest.mark.real_disk]
 
 FAULTS_S = 25.0
 LEAST_FAULTS = 2

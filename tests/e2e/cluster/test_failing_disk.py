@@ -23,7 +23,7 @@ from bench.launchers.waiting import wait_until
 from registry.commands.root import root
 from tests.support.machine.small_disk import MIB, small_disk
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.real_disk]
 
 EXIT_REFUSED = 1
 EXIT_FATAL = 70

@@ -24,7 +24,7 @@ from tests.support.bed_questions import (
 )
 from tests.support.processes.duties import listed, register
 
-pytestmark = [pytest.mark.e2e, pytest.mark.realtime]
+pytestmark = [pytest.mark.e2e, pytest.mark.realtime, pytest.mark.real_disk]
 
 EXIT_FATAL = 70
 # Short, as some wait for its end; an election on a busy machine is shorter.

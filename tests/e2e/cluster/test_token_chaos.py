@@ -16,7 +16,9 @@ PLANTED = (sys.executable, "-m", "tests.support.processes.planted")
     "steps",
     [
         pytest.param(faults.SHORT_PLAN, id="short"),
-        pytest.param(None, id="seeded", marks=pytest.mark.before_release),
+        pytest.param(
+            None, id="seeded", marks=[pytest.mark.before_release, pytest.mark.real_disk]
+        ),
     ],
 )
 def test_tokens_begin_and_end_everywhere_despite_faults(steps, tmp_path):

@@ -24,7 +24,7 @@ from tests.support.machine.memory_limit import memory_limit, memory_mib
 from tests.support.processes.background import Background
 from tests.support.processes.releasing import secured_cluster
 
-pytestmark = pytest.mark.e2e
+pytestmark = [pytest.mark.e2e, pytest.mark.real_disk]
 
 PER_NAME = ("register", "discover", "policy", "lock")
 RIGHTS = {

@@ -15,7 +15,10 @@ MOUNT = Path("/sys/fs/cgroup")
 
 @contextmanager
 def memory_limit(limit_mib):
-    """Yield the words that run a command within the limit."""
+    """Yield the words that run a command within the limit.
+
+    Files in memory count against the limit, so mark the test `real_disk` or `soak`.
+    """
     if os.geteuid() != 0:
         missing = "a control group needs root"
         assert os.environ.get("CI") != "true", missing

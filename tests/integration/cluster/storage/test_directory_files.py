@@ -12,6 +12,8 @@ import pytest
 from cluster.storage.files import DirectoryFiles
 from tests.unit.cluster.storage.files_contract import FilesContract, put
 
+pytestmark = pytest.mark.real_disk
+
 
 class TestDirectoryFiles(FilesContract):
     """On a temporary directory."""

@@ -9,6 +9,8 @@ import pytest
 from cluster.storage.files import DirectoryFiles
 from cluster.storage.wal import Wal
 
+pytestmark = pytest.mark.real_disk
+
 WRITER = """
 import sys
 from pathlib import Path

@@ -10,6 +10,8 @@ import pytest
 from cluster.errors import StartRefused
 from cluster.storage.lock import DirectoryLock, prepare_directory
 
+pytestmark = pytest.mark.real_disk
+
 HOLDER = """
 import sys
 from pathlib import Path
