@@ -28,6 +28,7 @@ pytest_plugins = [
     for name in (
         "tiers",
         "cache_home",
+        "memory_folders",
         "turns",
         "leaks",
         "second_try",
