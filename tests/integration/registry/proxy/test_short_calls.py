@@ -11,7 +11,7 @@ from unittest import mock
 import h11
 import pytest
 
-from registry.client.integrations.target import Attempts
+from registry.client.calling.attempts import Attempts
 from registry.proxy.plain import plain_request, plain_response
 from registry.proxy.relay import HttpRelay
 from registry.proxy.short_calls import ShortCalls
