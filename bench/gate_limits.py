@@ -43,6 +43,20 @@ RATIOS: Rows = {
         "cold read": 1.039,
         "steady heartbeat": 1.054,
     },
+    "0.6.0": {
+        "read": 1.023,
+        "read with a new traceparent": 1.021,
+        "read with a token": 0.997,
+        "read by a ServiceAccount": 0.993,
+        "Consul read": 1.009,
+        "heartbeat": 1.022,
+        "Eureka heartbeat": 0.908,
+        "registration": 1.035,
+        "registration by a ServiceAccount": 1.029,
+        "cold read": 1.038,
+        "steady heartbeat": 1.068,
+        "proxied call": 0.455,
+    },
 }
 
 # A request is within its limit once so many more turns are below it than above.
