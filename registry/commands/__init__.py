@@ -1,1 +1,1 @@
-"""The command line: a module per command, or per group of them; ``root`` lists all."""
+"""The command line, in one folder for each kind of task; ``root`` lists all."""

@@ -1,1 +1,1 @@
-"""The settings: one table of all, read from a file and the environment, and checked."""
+"""Reads the settings from a file and the environment, and checks them by one table."""

@@ -1,1 +1,1 @@
-"""Decides on the leader which instances are alive, by their checks and their leases."""
+"""Health checks, and the leases after which registrations, sessions and locks end."""

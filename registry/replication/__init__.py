@@ -1,1 +1,1 @@
-"""The way of a command into the replicated log, and of the log into the catalog."""
+"""Joins the state machines to the replicated log: proposals, backups and upgrades."""

@@ -1,4 +1,4 @@
-"""The kinds of health checks. A new kind is one file, and one line in this table."""
+"""The kinds of health checks: one file each, and a row in this table."""
 
 from registry.health.probes.grpc import GrpcProbe
 from registry.health.probes.http import HttpProbe
