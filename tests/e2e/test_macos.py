@@ -33,6 +33,7 @@ def test_the_quick_tests_pass() -> None:
 
 
 @pytest.mark.before_release
+@pytest.mark.real_disk  # The imitation hides /dev/shm, which macOS lacks.
 def test_make_demo_writes_its_page(tmp_path: Path) -> None:
     expect_success("tests.programs.demo", str(tmp_path / "demo.html"))
 
