@@ -74,6 +74,7 @@ class MemoryKeeper:
     ) -> None:
         """``figures`` are the tables besides ``traffic``."""
         self._catalog = context.catalog
+        self._quotas = context.quotas
         self._clock = context.clock
         self._lane = context.pacer.lane("memory")
         self._traffic = traffic
@@ -89,6 +90,7 @@ class MemoryKeeper:
     async def run(self) -> None:
         """Look again and again until cancelled."""
         while True:
+            self._quotas.follow_growth()
             await self.look()
             await asyncio.sleep(LOOK_EACH_S)
 

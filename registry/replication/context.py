@@ -93,7 +93,6 @@ class ReplicaContext:
         Raises like ``Proposals``, and at the limit.
         """
         code, error, text = _FULL[limit]
-        self.quotas.note(user, thing)
         while True:
             done = await self.proposals.propose(command, deadline_s=deadline_s)
             if code not in (done.outcome.code, *done.outcome.items):
@@ -101,7 +100,7 @@ class ReplicaContext:
             if command.uses_reserve or not self.quotas.may_use_reserve(
                 limit, user, thing
             ):
-                raise error(text + self.quotas.advice(limit, user))
+                raise error(text + self.quotas.advice(limit, thing))
             command = replace(command, uses_reserve=True)
 
     async def propose(

@@ -134,12 +134,13 @@ GROUPS: dict[str, dict[str, Row]] = {
     "Shared limits": {
         "registry_limit_used": (GAUGE, "Use of a shared limit, as a count or in bytes;"
             " the reserve can take it beyond the maximum", "limit"),
-        "registry_limit_maximum": (GAUGE, "The use at which the heaviest user is"
-            " refused", "limit"),
+        "registry_limit_maximum": (GAUGE, "The use at which the heaviest user, or what"
+            " has grown the most, is refused", "limit"),
         "registry_limit_filler_ratio": (GAUGE, "From 80% of a limit on, the share of"
-            " the name or prefix that takes a quarter or more. `filler` has at most two"
-            " folders of a key, is never a session's whole name, and is empty with"
-            " `auth.open_metrics`", "limit kind filler"),
+            " its use that the filler takes: the name or prefix with a quarter or"
+            " more of the latest growth, or of a replica's own limit. `filler` has at"
+            " most two folders of a key, is never a session's whole name, and is empty"
+            " with `auth.open_metrics`", "limit kind filler"),
     },
     "Keys and sessions": {
         "registry_keys": (GAUGE, "Keys in the store"),

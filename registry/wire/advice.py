@@ -36,7 +36,7 @@ COMPLAINTS = {
     "memory_low": "it uses over 90% of its memory limit, although it has cut its"
     " caches. At the limit the kernel may kill it",
     "memory_short": "it uses over 85% of its memory limit without its caches, so all"
-    " replicas refuse further growth of the heaviest user",
+    " replicas refuse what has grown the most",
     "evictions_held": "many services went silent at once, so none of them is removed"
     " yet",
     "checks_late": "it cannot keep up with its health checks, so instances that fail"
@@ -270,6 +270,10 @@ ADVICE = {
     " memory: docs/operations/sizing.md",
     "leak": "if that is a leak, stop its client, and remove it with `{command}`, which"
     " shows a preview and asks. Otherwise see docs/reference/limits.md#shared-limits",
+    "leak_of_keys": "ask the owner of these keys whether they leak, as the registry"
+    " cannot tell whether a key is needed. `{command}` lists some, and removes nothing."
+    " If they are needed, give all replicas more memory:"
+    " docs/operations/sizing.md#keys",
     "leak_of_locks": "stop the program that holds them; its locks expire within a"
     " minute. An administrator can also break them with `{command}`",
     "leak_of_syncs": "`registry sync list` shows them. Stop those that are obsolete,"
@@ -279,8 +283,8 @@ ADVICE = {
     "leak_at_replica": "restart that client, or fix it so that it closes what it opens."
     " If it needs so many, spread it over the replicas, or give them more memory and"
     " open files",
-    "leak_hidden": "run `registry doctor` with a token that may see them: it prints the"
-    " command that removes them",
+    "leak_hidden": "run `registry doctor` with a token that may see them: it names"
+    " them, and says what to do",
     "leak_unnamed": "find the client with `registry audit`, and stop it. No prefix"
     " covers these names, so remove them in parts with `registry purge`",
     # One replica: its own complaints.

@@ -11,8 +11,6 @@ PurgeKind = Literal[
     "services", "machines", "policies", "expectations", "drains", "keys", "sessions",
     "locks",
 ]  # fmt: skip
-# A filler with a smaller share is no sign of a leak.
-LEAK_SHARE = 0.25
 
 
 class Limits(Struct):

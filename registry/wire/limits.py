@@ -11,14 +11,19 @@ FillerKind = Literal[
     "", "services", "machines", "policies", "keys", "sessions", "locks", "syncs",
     "address",
 ]  # fmt: skip
+# A filler with a smaller share is no sign of a leak.
+LEAK_SHARE = 0.25
 
 
 class LimitUse(Struct, frozen=True, gc=False):
     """How full one limit is. `used` can exceed `maximum` by the reserve.
 
-    From 80 % on, `filler` is what takes the most: a name, or a prefix that ends with
-    `*`. For sessions it is their `Name`, or else their node. It is never a token's
-    name. `filler_share` is its estimated share of `used`.
+    From 80 % on, `filler` is what fills it: a name, or a prefix that ends with `*`.
+    For sessions it is their `Name`, or else their node. It is never a token's name.
+    `filler_share` is its estimated share of `used`. For the replicated state, the
+    filler is what has lately grown the most, and `growth_share` is its share of that
+    growth. For a limit of one replica, it is what takes the most, and `growth_share` is
+    null.
     """
 
     limit: Essential[str]
@@ -27,3 +32,10 @@ class LimitUse(Struct, frozen=True, gc=False):
     filler_kind: FillerKind = ""
     filler: str = ""
     filler_share: float = 0.0
+    growth_share: float | None = None
+
+    @property
+    def looks_like_leak(self) -> bool:
+        """True if the filler stands out."""
+        share = self.filler_share if self.growth_share is None else self.growth_share
+        return share >= LEAK_SHARE

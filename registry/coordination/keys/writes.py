@@ -171,7 +171,7 @@ class KeyWrites(KeysListener):
             ):
                 command = replace(command, uses_reserve=True)
                 code = await self._propose(command, deadline_s, user)
-        self._raise_if_full(code, user)
+        self._raise_if_full(code, thing)
         self.within_limits(code)
         return session_id
 
@@ -210,9 +210,9 @@ class KeyWrites(KeysListener):
             raise error
         return code
 
-    def _raise_if_full(self, code: Code, user: str) -> None:
+    def _raise_if_full(self, code: Code, thing: Thing) -> None:
         if code in _LIMITS and (error := _error(code, self._keys)):
-            advice = self._context.quotas.advice(_LIMITS[code], user)
+            advice = self._context.quotas.advice(_LIMITS[code], thing)
             raise type(error)(error.detail + advice)
 
     async def _store(self, command: Transact, deadline_s: float, user: str) -> Code:
@@ -221,7 +221,6 @@ class KeyWrites(KeysListener):
         is_large = any(len(one.value) > SMALL_WRITE_BYTES for one in command.operations)
         if is_large or quotas.is_tight():
             thing, more_bytes = self._growth(command)
-            quotas.note(user, thing)
         with (
             quotas.growing(user, thing, more_bytes) if more_bytes > 0 else nullcontext()
         ):
@@ -238,7 +237,7 @@ class KeyWrites(KeysListener):
                 room_pct = with_reserve(command.room_pct) + limits.reserve_pct
                 command = replace(command, room_pct=room_pct)
                 code = await self._transact(command, deadline_s, user)
-            self._raise_if_full(code, user)
+            self._raise_if_full(code, thing)
         return code
 
     def _growth(self, command: Transact) -> tuple[Thing, int]:

@@ -168,7 +168,7 @@ class Locks:
             elif is_current:
                 if obstacle is None:
                     raise NotListed(self._elsewhere(service_id, address))
-                raise self._refusal(obstacle, command, user)
+                raise self._refusal(obstacle, command)
             else:  # This replica may not know of a release yet.
                 await self._barriers.barrier(deadline_s)
             is_current = True
@@ -292,7 +292,7 @@ class Locks:
             " time, or never taken"
         )
 
-    def _refusal(self, code: Code, command: TakeLock, user: str) -> RegistryError:
+    def _refusal(self, code: Code, command: TakeLock) -> RegistryError:
         lock = self.describe(name := command.session_id)
         match code:
             case Code.KEY_LOCKED:
@@ -317,7 +317,8 @@ class Locks:
                     field="id",
                 )
         text = f"{self._locks.max_locks} locks are held: release some"
-        return TooManyLocks(text + self._context.quotas.advice(Limit.LOCKS, user))
+        advice = self._context.quotas.advice(Limit.LOCKS, Thing("locks", name))
+        return TooManyLocks(text + advice)
 
     def _why_not_listed(self, tie: Tie) -> str:
         instance = self._context.catalog.instance(tie.service_id)

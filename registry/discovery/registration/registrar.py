@@ -372,10 +372,11 @@ class Registrar:
             if (limit := _LIMITS.get(failed[place])) is None or is_remote(command.name):
                 raise error
             amount = len(encode(command)) if limit is Limit.REGISTRATION_BYTES else 1
+            thing = registered(command)
             if command.uses_reserve or not quotas.may_use_reserve(
-                limit, user(), registered(command), amount
+                limit, user(), thing, amount
             ):
-                raise type(error)(error.detail + quotas.advice(limit, user()))
+                raise type(error)(error.detail + quotas.advice(limit, thing))
             command = msgspec.structs.replace(command, uses_reserve=True)
 
     def _growing(self, command: Register, user: str) -> AbstractContextManager[None]:
@@ -384,14 +385,13 @@ class Registrar:
             len(encode(command)) + len(command.checks) * limits.MAX_OUTPUT_LENGTH
         )
         former = catalog.lease(command.service_id)
-        thing = registered(command)
         if former is not None and size_bytes <= former.size_bytes:
-            self._quotas.note(user, thing)
             return nullcontext()
         is_return = catalog.last_holder(command.service_id) is not None or (
             not command.is_separate
             and catalog.count_at((name, canonical_host(command.host), command.port)) > 0
         )
+        thing = registered(command)
         return self._quotas.growing(user, thing, size_bytes, is_return=is_return)
 
     def _without_elected_tag(self, request: RegistrationRequest) -> RegistrationRequest:

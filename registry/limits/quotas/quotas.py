@@ -1,12 +1,10 @@
 """Applies ``budgets.fair_share`` to the replicated state, before a command is proposed.
 
 The catalog does not store who has written a registration or a key. So once a limit is
-reached, a replica estimates what each user holds:
+reached, a write weighs the sum of two shares:
 
-1. It holds the families of names (`census.py`) that it has lately added to, or tried
-   to. A client with a leak keeps trying. This also works for data of older versions.
-2. It holds its part of what the reserve has given out, counted as if the reserve were
-   the whole limit. That stops a leak whose names have nothing in common.
+1. The share of its family of names in the latest growth (`growth.py`).
+2. Its user's share of the reserve (`charges.py`), which stops unrelated names.
 
 The state machine keeps the limits on counts. If it refuses a light user's command, the
 proposer repeats it with ``uses_reserve``. Only proposers keep the limit on memory, so
@@ -14,16 +12,14 @@ any replica applies whatever the log has, and opens any snapshot.
 """
 
 import math
-from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
 
 from registry.errors import MemoryFull
-from registry.limits.budgets.cache import Cache
 from registry.limits.budgets.fair_share import WARNING_SHARE, is_refused
 from registry.limits.quotas import memory_model
-from registry.limits.quotas.census import Census
+from registry.limits.quotas.charges import Charges
+from registry.limits.quotas.growth import Families, Marks
 from registry.limits.quotas.shared_limits import Limit, Measure, Thing, measures
 from registry.ports import Clock
 from registry.state.catalog.limits import RESERVE_PCT
@@ -33,16 +29,11 @@ from registry.state.locks.machine import LocksMachine
 from registry.wire.limits import LimitUse
 
 CENSUS_EACH_S = 5.0
-# A user holds a family for so long after its last write to it.
-HOLDS_FOR_S = 300.0
-# The users and writes that are oldest are forgotten.
-MAX_USERS, MAX_WRITES_OF_USER = 1_000, 32
-# The heaviest user counts as holding at least this share of the limit. If no family is
-# large, the first user to touch the reserve would otherwise be the heaviest.
+# The heaviest write weighs at least this much. If no family stands out, the first user
+# to touch the reserve would otherwise be the heaviest.
 LEAST_HEAVIEST_SHARE = 0.25
 _MAX_SHOWN_CHARS = 100
-_WHO = ". The clients that hold the most are refused first"
-_NOTHING = Thing("", ""), 0.0
+_WHO = ". What has grown the most is refused first"
 # Below this share of a limit, the commands on their way cannot fill the rest.
 TIGHT_SHARE = 0.7
 # A rough size of what such a command adds.
@@ -58,125 +49,41 @@ _OF_FREQUENT_WRITES = (
 )  # fmt: skip
 
 
-class _Writes:
-    """What each user has lately written, or tried to write."""
-
-    def __init__(self, clock: Clock) -> None:
-        self._clock = clock
-        self._by_user: Cache[str, dict[Thing, float]] = Cache(MAX_USERS, unit_bytes=0)
-
-    def note(self, user: str, thing: Thing) -> None:
-        things = self._by_user.get(user) or {}
-        self._by_user.put(user, things, 1)
-        things.pop(thing, None)
-        things[thing] = self._clock.now_s()
-        if len(things) > MAX_WRITES_OF_USER:
-            del things[next(iter(things))]
-
-    def of(self, user: str) -> list[Thing]:
-        since_s, things = self._clock.now_s() - HOLDS_FOR_S, self._by_user.get(user)
-        return [thing for thing, at_s in (things or {}).items() if at_s > since_s]
-
-
-@dataclass(slots=True)
-class _User:
-    """A user that has met a limit since the last census, or has some of its reserve."""
-
-    # Each family's weight, by its kind, pattern and owner.
-    families: dict[Thing, float] = field(default_factory=dict)
-    from_reserve: float = 0.0
-
-
 class _Quota:
-    """One limit, and what is known of its users."""
+    """One limit, what fills it, and who has taken from its reserve."""
 
-    def __init__(self, measure: Measure, writes: _Writes, clock: Clock) -> None:
+    def __init__(self, measure: Measure, clock: Clock) -> None:
         self.measure = measure
-        self._writes = writes
+        self.marks = Marks(measure, clock)
         self._clock = clock
         self._counted_s = -math.inf
-        self._censuses: dict[tuple[str, str], Census] = {}
-        self._users: dict[str, _User] = {}
-        self._largest = _NOTHING
+        self._families = Families([], [], 1)
+        self._charges = Charges()
         self._heaviest = 0.0
-        # What this replica has given out of the reserve. The pair has that amount, and
-        # the use of the limit, at the last census.
-        self._given = 0.0
-        self._counted = 0.0, 0
 
     def admits(
-        self, name: str, thing: Thing, amount: int, used: int, is_return: bool = False
+        self, user: str, thing: Thing, amount: int, used: int, is_return: bool = False
     ) -> bool:
         """True if a user may add ``amount`` although ``used`` is beyond the limit."""
-        self._count()
-        user = self._users.pop(name, None) or _User()
-        user.families |= self._families(
-            [thing] if user.families else self._writes.of(name)
-        )
-        self._users[name] = user
-        if len(self._users) > MAX_USERS:
-            del self._users[next(iter(self._users))]
-        maximum = self.measure.maximum()
-        own = sum(user.families.values()) + user.from_reserve * 100 / RESERVE_PCT
-        self._heaviest = max(self._heaviest, own, LEAST_HEAVIEST_SHARE * maximum)
-        taken = max(0, min(used - maximum, SHARERS * self._given))
-        is_free = is_return and taken < RETURNS_SHARE * maximum * RESERVE_PCT / 100
+        share, maximum = self.families().of(thing).of_growth, self.measure.maximum()
+        reserve = maximum * RESERVE_PCT / 100
+        charge = self._charges.of(user, max(used, self.measure.used()) - maximum)
+        own = share + charge / max(1.0, reserve)
+        self._heaviest = max(self._heaviest, own)
+        taken = max(0, min(used - maximum, SHARERS * self._charges.given))
+        is_free = is_return and taken < RETURNS_SHARE * reserve
         if not is_free and is_refused(own, self._heaviest, maximum + taken, maximum):
             return False
-        user.from_reserve += amount
-        self._given += amount
+        self._charges.add(user, amount)
         return True
 
-    def largest(self) -> tuple[Thing, float]:
-        """Return the largest family, with its pattern as the name, and its weight."""
-        self._count()
-        return self._largest
-
-    def largest_of(self, name: str) -> tuple[Thing, float]:
-        """Like ``largest``, among the families that a user holds."""
-        families = self._users.get(name, _User()).families
-        return max(families.items(), key=_weight_of, default=_NOTHING)
-
-    def _families(self, things: Iterable[Thing]) -> dict[Thing, float]:
-        found = {}
-        for thing in things:
-            census = self._censuses.get((thing.kind, thing.owner))
-            if census and (family := census.family_of(thing.name)):
-                found[thing._replace(name=family.pattern)] = family.weight
-        return found
-
-    def _count(self) -> None:
-        if (now_s := self._clock.now_s()) < self._counted_s + CENSUS_EACH_S:
-            return
-        self._counted_s = now_s
-        names: dict[Thing, list[tuple[str, float]]] = defaultdict(list)
-        for thing, weight in self.measure.sample():
-            names[Thing(thing.kind, "", thing.owner)].append((thing.name, weight))
-        self._censuses, self._largest = {}, _NOTHING
-        for sort, found in names.items():
-            census = self._censuses[sort.kind, sort.owner] = Census(found)
-            for family in census:
-                if family.weight > self._largest[1]:
-                    self._largest = sort._replace(name=family.pattern), family.weight
-        # A user with several families is the heaviest until it has asked again.
-        sums = [sum(user.families.values()) for user in self._users.values()]
-        used = self.measure.used()
-        self._heaviest = min(used, max([self._largest[1], *sums]))
-        # Much of what was given out has been given back, as with short locks.
-        given_then, used_then = self._counted
-        still_out = min(given_then + used - used_then, used - self.measure.maximum())
-        share = min(1.0, max(0.0, still_out) / max(1.0, self._given))
-        self._given *= share
-        self._counted = self._given, used
-        self._users = {
-            name: _User(from_reserve=share * user.from_reserve)
-            for name, user in self._users.items()
-            if share * user.from_reserve
-        }
-
-
-def _weight_of(found: tuple[Thing, float]) -> float:
-    return found[1]
+    def families(self) -> Families:
+        """Return what has grown, by a census of the last seconds."""
+        if (now_s := self._clock.now_s()) >= self._counted_s + CENSUS_EACH_S:
+            self._counted_s, self._families = now_s, self.marks.families()
+            self._heaviest = max(self._families.top.of_growth, LEAST_HEAVIEST_SHARE)
+            self._charges.settle(self.measure.used() - self.measure.maximum())
+        return self._families
 
 
 class Quotas:
@@ -194,10 +101,7 @@ class Quotas:
         self._catalog = catalog
         self.quota_bytes = memory_model.quota_bytes(memory_bytes)
         found = measures(catalog, keys, locks, lambda: self.quota_bytes)
-        self._writes = writes = _Writes(clock)
-        # Records a write that needs no ``growing``.
-        self.note = writes.note
-        self._quotas = {name: _Quota(one, writes, clock) for name, one in found.items()}
+        self._quotas = {name: _Quota(one, clock) for name, one in found.items()}
         self._memory = self._quotas[Limit.MEMORY]
         self._of_frequent = [found[limit] for limit in _OF_FREQUENT_WRITES]
         self._sources: list[Callable[[], Iterable[LimitUse]]] = []
@@ -210,6 +114,11 @@ class Quotas:
         """Let ``uses`` include limits of this replica, such as its connections."""
         self._sources.append(source)
 
+    def follow_growth(self) -> None:
+        """Call this every few seconds, to know later what has filled a limit."""
+        for quota in self._quotas.values():
+            quota.marks.follow()
+
     def uses(self) -> list[LimitUse]:
         """Return how full each limit is. The fillers are not fit for every reader."""
         found = []
@@ -218,9 +127,9 @@ class Quotas:
             if used < WARNING_SHARE * maximum or not used:
                 found.append(LimitUse(limit, used, maximum))
                 continue
-            thing, weight = quota.largest()
-            share = round(min(1.0, weight / used), 2)
-            found.append(LimitUse(limit, used, maximum, thing.kind, thing.name, share))
+            (kind, name, _), of_growth, of_use = quota.families().top
+            shares = round(of_use, 2), round(min(1.0, of_growth), 2)
+            found.append(LimitUse(limit, used, maximum, kind, name, *shares))
         return found + [use for source in self._sources for use in source()]
 
     def is_tight(self) -> bool:
@@ -240,7 +149,6 @@ class Quotas:
 
         ``is_return``: it replaces something, or was there before.
         """
-        self._writes.note(user, thing)
         used, quota = (
             self._memory.measure.used() + self._pending_bytes,
             self.quota_bytes,
@@ -251,7 +159,7 @@ class Quotas:
         ):
             raise MemoryFull(
                 f"the catalog has reached the {quota >> 20} MiB that fit into a"
-                f" replica's memory{self.advice(Limit.MEMORY, user)}"
+                f" replica's memory{self.advice(Limit.MEMORY, thing)}"
             )
         self._pending_bytes += size_bytes
         try:
@@ -266,19 +174,19 @@ class Quotas:
 
         ``spare``: so much beyond the limit lies before the reserve.
         """
-        self._writes.note(user, thing)
         quota = self._quotas[limit]
         return quota.admits(user, thing, amount, quota.measure.used() - spare)
 
-    def advice(self, limit: Limit, user: str) -> str:
-        """Return the end of a refusal. It names only what this user has added to."""
-        quota = self._quotas[limit]
-        thing, weight = quota.largest_of(user)
-        share = min(1.0, weight / max(1, quota.measure.used()))
-        if share < 0.01:
-            return f"{_WHO}. `registry doctor` says what fills this limit"
-        name = thing.name[:_MAX_SHOWN_CHARS]
+    def advice(self, limit: Limit, thing: Thing) -> str:
+        """Return the end of a refusal. It names only the refused thing's own family."""
+        family, of_growth, of_use = self._quotas[limit].families().of(thing)
+        if of_growth < 0.01:
+            return (
+                f"{_WHO}, and then the clients that have taken the most from the"
+                " reserve. `registry doctor` says what fills this limit"
+            )
         return (
-            f"{_WHO}. The {thing.kind} {name!r} take about {share:.0%} of this limit;"
-            " `registry doctor` says how to remove them"
+            f"{_WHO}. The {family.kind} {family.name[:_MAX_SHOWN_CHARS]!r} take about"
+            f" {of_use:.0%} of this limit, and {min(1, of_growth):.0%} of its latest"
+            " growth; `registry doctor` says what to do"
         )

@@ -1,16 +1,19 @@
 """The shared limits of the replicated state: their size, use and content."""
 
-from collections.abc import Callable, Collection, Iterable
+from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
+from operator import attrgetter
 from random import Random
-from typing import NamedTuple, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from registry.limits.quotas import memory_model as model
-from registry.model import InstanceDescription
+from registry.model import InstanceDescription, ServiceName, Status
+from registry.state.catalog.commands import Key
+from registry.state.catalog.records import Lease, StoredService
 from registry.state.catalog.views import Catalog
 from registry.state.keys.machine import KeysMachine
-from registry.state.keys.records import Terms
+from registry.state.keys.records import Pair, Session, Terms
 from registry.state.locks.machine import LocksMachine
 from registry.wire.limits import FillerKind
 
@@ -67,7 +70,17 @@ def session(terms: Terms) -> Thing:
     return Thing("sessions", terms.name or terms.node, terms.owner)
 
 
-Sample = list[tuple[Thing, float]]
+class Entry(NamedTuple):
+    """A sampled thing. ``created_at`` is a position in the log."""
+
+    thing: Thing
+    weight: float
+    created_at: int
+    # A registration that is renewed or synced, or passes its checks.
+    is_alive: bool = False
+
+
+Sample = list[Entry]
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,45 +100,87 @@ def measures(
 ) -> dict[Limit, Measure]:
     """Each function looks its store up again, as a snapshot replaces the stores."""
 
-    def registrations(total: int, weigh: Callable[..., int] = _one) -> Sample:
-        leases = _some(catalog.instances.leases.values())
-        return _scaled(((registered(e.registration), weigh(e)) for e in leases), total)
+    def registrations(
+        total: int, weigh: Callable[..., int] = _one, count: int = SAMPLE_SIZE
+    ) -> Sample:
+        def entry(lease: Lease) -> Entry:
+            r = lease.registration
+            instance = catalog.instance(r.service_id)
+            has_proof = r.copy or r.has_any_check or lease.renewed_at > r.generation
+            is_alive = has_proof and instance and instance.status is Status.HEALTHY
+            return Entry(registered(r), weigh(lease), r.generation, bool(is_alive))
 
-    def pairs(total: int, weigh: Callable[..., int] = _one) -> Sample:
-        found = _some(keys.store.pairs.values())
-        return _scaled(((Thing("keys", one.key), weigh(one)) for one in found), total)
+        return _sample(catalog.instances.leases.values(), entry, total, count)
 
-    def sessions(total: int, weigh: Callable[..., int] = _one) -> Sample:
-        found = _some(keys.store.sessions.values())
-        return _scaled(((session(one.terms), weigh(one)) for one in found), total)
+    def pairs(
+        total: int, weigh: Callable[..., int] = _one, count: int = SAMPLE_SIZE
+    ) -> Sample:
+        def entry(pair: Pair) -> Entry:
+            return Entry(Thing("keys", pair.key), weigh(pair), pair.created_at)
 
-    def policies(total: int) -> Sample:
-        found = _some(catalog.policies.entries.items(), POLICIES_SAMPLE_SIZE)
-        return _scaled(
-            ((policy_of(name), model.policy_bytes(one)) for name, one in found), total
+        return _sample(keys.store.pairs.values(), entry, total, count)
+
+    def sessions(
+        total: int, weigh: Callable[..., int] = _one, count: int = SAMPLE_SIZE
+    ) -> Sample:
+        def entry(one: Session) -> Entry:
+            return Entry(session(one.terms), weigh(one), one.created_at)
+
+        return _sample(keys.store.sessions.values(), entry, total, count)
+
+    def policies(total: int, weigh: Callable[..., int], count: int) -> Sample:
+        def entry(name: ServiceName) -> Entry:
+            record = catalog.policies.entries[name]
+            return Entry(policy_of(name), weigh(record), record.position)
+
+        count = min(count, POLICIES_SAMPLE_SIZE)
+        return _sample(catalog.policies.entries, entry, total, count)
+
+    def held_locks(
+        total: int, weigh: Callable[..., int] = _one, count: int = SAMPLE_SIZE
+    ) -> Sample:
+        def entry(name: str) -> Entry:
+            held = locks.store.sessions.get(name)
+            position = held.created_at if held else locks.store.delays[name].ended_at
+            return Entry(Thing("locks", name), weigh(name), position)
+
+        return _sample(
+            [*locks.store.delays, *locks.store.sessions], entry, total, count
         )
 
-    def lock_names() -> list[str]:
-        return [*locks.store.sessions, *locks.store.delays]
-
     def memory() -> Sample:
-        return [
-            *registrations(
-                model.registrations_bytes(catalog), model.registration_bytes
+        parts = (
+            (
+                registrations,
+                model.registrations_bytes(catalog),
+                model.registration_bytes,
             ),
-            *pairs(model.keys_bytes(keys.store), model.key_bytes),
-            *sessions(model.sessions_bytes(keys.store), model.session_bytes),
-            *policies(model.policies_bytes(catalog)),
-            *_named("locks", lock_names(), model.sessions_bytes(locks.store)),
+            (pairs, model.keys_bytes(keys.store), model.key_bytes),
+            (sessions, model.sessions_bytes(keys.store), model.session_bytes),
+            (policies, model.policies_bytes(catalog), model.policy_bytes),
+            (held_locks, model.sessions_bytes(locks.store), _one),
+        )
+        each_bytes = max(1, sum([total for _, total, _ in parts]) // SAMPLE_SIZE)
+        return [
+            entry
+            for sample, total, weigh in parts
+            for entry in sample(total, weigh, 1 + total // each_bytes)
         ]
 
     def count_of(
-        kind: FillerKind, names: Callable[[], Collection[str]], limit: str
+        kind: FillerKind,
+        records: Callable[[], Mapping[Any, Any]],
+        limit: str,
+        position_of: Callable[[Any], int] = attrgetter("position"),
     ) -> Measure:
+        def entry(key: str | Key) -> Entry:
+            name = key if isinstance(key, str) else key[0]
+            return Entry(Thing(kind, name), 1, position_of(records()[key]))
+
         return Measure(
-            lambda: len(names()),
+            lambda: len(records()),
             lambda: getattr(catalog.limits, limit),
-            lambda: _named(kind, names(), len(names())),
+            lambda: _sample(records(), entry, len(records()), SAMPLE_SIZE),
         )
 
     def leases() -> int:
@@ -146,7 +201,10 @@ def measures(
             lambda: registrations(leases()),
         ),
         Limit.SERVICES: count_of(
-            "services", lambda: catalog.instances.services, "services"
+            "services",
+            lambda: catalog.instances.services,
+            "services",
+            _first_generation,
         ),
         Limit.REGISTRATION_BYTES: Measure(
             lambda: catalog.instances.bytes,
@@ -171,22 +229,18 @@ def measures(
         Limit.LOCKS: Measure(
             lambda: len(locks.store.sessions) + len(locks.store.delays),
             lambda: locks.max_locks,
-            lambda: _named("locks", (names := lock_names()), len(names)),
+            lambda: held_locks(len(locks.store.sessions) + len(locks.store.delays)),
         ),
-        Limit.DRAINS: Measure(
-            lambda: len(catalog.drains.entries),
-            lambda: catalog.limits.drains,
-            lambda: _named(
-                "services", (n := [k[0] for k in catalog.drains.entries]), len(n)
-            ),
-        ),
+        Limit.DRAINS: count_of("services", lambda: catalog.drains.entries, "drains"),
         Limit.POLICIES: count_of(
             "policies", lambda: catalog.policies.entries, "policies"
         ),
         Limit.EXPECTATIONS: count_of(
             "services", lambda: catalog.expectations.by_operator, "expectations"
         ),
-        Limit.SYNCS: count_of("syncs", lambda: catalog.syncs.records, "syncs"),
+        Limit.SYNCS: count_of(
+            "syncs", lambda: catalog.syncs.records, "syncs", attrgetter("term")
+        ),
     }
 
 
@@ -194,16 +248,21 @@ def _one(_: object) -> int:
     return 1
 
 
-def _some(items: Collection[T], count: int = SAMPLE_SIZE) -> list[T]:
-    """A seed keeps the estimates steady while nothing changes."""
-    return Random(0).sample(list(items), min(len(items), count))
+def _first_generation(one: StoredService) -> int:
+    return next((i.registration.generation for i in one.shown.values()), 0)
 
 
-def _named(kind: FillerKind, names: Collection[str], total: int) -> Sample:
-    return _scaled(((Thing(kind, name), 1) for name in _some(names)), total)
+def _sample(
+    items: Collection[T], entry_of: Callable[[T], Entry], total: int, count: int
+) -> Sample:
+    """Draw one item from each of ``count`` equal stretches.
 
-
-def _scaled(weighed: Iterable[tuple[Thing, int]], total: int) -> Sample:
-    found = list(weighed)
-    factor = total / max(1, sum([weight for _, weight in found]))
-    return [(thing, factor * weight) for thing, weight in found]
+    Items that were created together stand together, so their share is nearly exact. A
+    seed keeps the estimates steady while nothing changes.
+    """
+    found, random = list(items), Random(0).random
+    if (step := len(found) / count) > 1:
+        found = [found[int((n + random()) * step)] for n in range(count)]
+    entries = [entry_of(item) for item in found]
+    factor = total / max(1, sum([entry.weight for entry in entries]))
+    return [entry._replace(weight=factor * entry.weight) for entry in entries]

@@ -5,10 +5,12 @@ Three replicas have tokens and TLS, and the kernel enforces their memory limit. 
 """
 
 import os
+import re
 import resource
 import shutil
 import socket
 import sys
+import time
 from contextlib import ExitStack, contextmanager
 from functools import partial
 from itertools import count, takewhile
@@ -18,6 +20,7 @@ import pytest
 from bench.launchers.http import ask
 from bench.launchers.waiting import wait_until
 from registry.client import Registry
+from registry.limits.quotas.quotas import CENSUS_EACH_S
 from tests.integration.registry.commands.own_replica import run
 from tests.programs import churn, leaking_connections
 from tests.support.machine.memory_limit import memory_limit, memory_mib
@@ -285,6 +288,39 @@ def test_a_small_cluster_survives_all_kinds_of_leaks_together(limited):
                 lambda _: leak_all_kinds(cluster, team, checks=100, connections=100)
             )
         restart_and_wipe(cluster)
+
+
+def test_a_large_store_that_replaces_its_keys_is_not_blamed_for_a_leak(limited):
+    """The team's keys take 55 % of the store, and are all newer than the leak's."""
+
+    async def own_key(client, n):
+        await client.ask("PUT", f"/v1/kv/shop/{n}", b"secret")
+
+    async def replacement(client, n):
+        await own_key(client, n + owned)
+        await client.ask("DELETE", f"/v1/kv/shop/{n}")
+
+    async def small_key(client, n):
+        await client.ask("PUT", f"/v1/kv/leak/{n}", b"x")
+
+    with limited(192) as cluster:
+        limits = ask(as_user("ops", cluster["a"]), "/limits").json["limits"]
+        room = next(one["maximum"] for one in limits if one["limit"] == "keys")
+        owned, team = room * 55 // 100, as_user("shop", cluster["a"])
+        churn.play(own_key, range(owned), team)
+        assert "45% of this limit" in leak_until_refused(cluster["b"], [small_key])[0]
+
+        churn.play(replacement, range(owned), team)
+
+        time.sleep(CENSUS_EACH_S)  # No older census may answer.
+        said = as_operator(cluster, "doctor").output
+        assert re.search(r"registry purge keys 'leak/\d*\*' --dry-run", said), said
+        show(said)
+        assert "shop/" not in said
+        for replica in cluster:
+            for name, status in (("leak", 507), ("shop", 200)):
+                url, path = as_user(name, replica), f"/v1/kv/{name}/9{next(_numbers)}"
+                assert ask(url, path, method="PUT", body="x").status == status
 
 
 @pytest.mark.soak

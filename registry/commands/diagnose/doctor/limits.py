@@ -13,7 +13,7 @@ from registry.limits.budgets.fair_share import WARNING_SHARE
 from registry.wire.advice import ADVICE
 from registry.wire.cluster import Cluster
 from registry.wire.findings import Finding
-from registry.wire.leaks import LEAK_SHARE, Limits
+from registry.wire.leaks import Limits
 from registry.wire.limits import LimitUse
 
 # These findings are notes. Only a limit that is reached is a problem.
@@ -85,25 +85,35 @@ def _finding(where: str, use: LimitUse, degraded: Sequence[str]) -> Finding:
     state = "nearly reached"
     if is_full:
         fate = "has to wait" if use.limit == "checks" else "is refused"
-        state = f"reached, so its heaviest user {fate}"
+        who = "its heaviest user" if use.growth_share is None else "what grows most"
+        state = f"reached, so {who} {fate}"
     subject = "the catalog's memory" if use.limit == "memory" else name
     text = f"{where}the limit on {subject} is {state}: {amount}"
     share = f"about {use.filler_share:.0%}"
-    if use.filler_share >= LEAK_SHARE:
-        return Finding(code, f"{text}. {_filler(use)}: {share}", _remedy(use))
-    if use.filler_kind:
+    if use.looks_like_leak:
+        part = "The largest part"
+        if use.growth_share is not None:
+            part = f"About {use.growth_share:.0%} of the latest growth"
+            share = f"they now take {share} of what is used"
+        return Finding(
+            code, f"{text}. {part} goes to {_filler(use)}: {share}", _remedy(use)
+        )
+    if use.growth_share is not None:
+        text = f"{text}. No name or prefix stands out in its latest growth"
+    elif use.filler_kind:
         text = f"{text}. No name or prefix takes more than {share}"
-    # Without a filler, this may be an older replica with a leak.
-    is_grown = use.limit in ("memory", "keys", "key_bytes") and use.filler_kind
+    # A replica before 0.6.0 names no filler, and may have a leak.
+    is_known = use.filler_kind or use.growth_share is not None
+    is_grown = use.limit in ("memory", "keys", "key_bytes") and is_known
     return Finding(code, text, ADVICE["limit_outgrown" if is_grown else code])
 
 
 def _filler(use: LimitUse) -> str:
     if not use.filler:
-        return f"The largest part goes to {use.filler_kind} that your token may not see"
+        return f"{use.filler_kind} that your token may not see"
     if use.filler == "*":
-        return f"The largest part goes to {use.filler_kind} with random names"
-    return f"The largest part goes to the {use.filler_kind} {use.filler!r}"
+        return f"{use.filler_kind} with random names"
+    return f"the {use.filler_kind} {use.filler!r}"
 
 
 def _remedy(use: LimitUse) -> str:
@@ -116,8 +126,12 @@ def _remedy(use: LimitUse) -> str:
     if use.filler in ("", "*"):
         return ADVICE["leak_unnamed" if use.filler else "leak_hidden"]
     kind = use.limit if use.limit in _SETTINGS else use.filler_kind
-    command = command_line("purge", kind, use.filler)
+    # Nothing says whether a key is still needed.
+    options = ["--dry-run"] if kind == "keys" else []
+    command = command_line("purge", kind, use.filler, *options)
     if use.filler.startswith("-"):
-        command = f"{command_line('purge', kind)} -- {shlex.quote(use.filler)}"
-    advice = ADVICE["leak_of_locks" if kind == "locks" else "leak"]
+        command = (
+            f"{command_line('purge', kind, *options)} -- {shlex.quote(use.filler)}"
+        )
+    advice = ADVICE.get(f"leak_of_{kind}", ADVICE["leak"])
     return advice.format(command=command)

@@ -15,7 +15,7 @@ from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.endpoints.keys import readable_keys
 from registry.state.locks.limits import elected_service
 from registry.support.names.prefix_patterns import matches_tree, prefix_of
-from registry.wire.leaks import LEAK_SHARE, Limits
+from registry.wire.leaks import Limits
 from registry.wire.limits import LimitUse
 
 # How much of a filler a metric's label may show.
@@ -59,7 +59,7 @@ class LimitsApi(Endpoints):
             "registry_limit_filler_ratio": {
                 (use.limit, use.filler_kind, self._label(use)): use.filler_share
                 for use in uses
-                if use.filler_kind and use.filler_share >= LEAK_SHARE
+                if use.filler_kind and use.looks_like_leak
             },
         }
 

@@ -19,7 +19,7 @@ async def findings(api: Harness) -> list[Any]:
     return [one for one in found["findings"] if "the limit on" in one["text"]]
 
 
-async def test_the_doctor_prints_a_quoted_command_for_a_leak() -> None:
+async def test_the_doctor_prints_only_a_quoted_preview_for_keys() -> None:
     async with serving() as api:
         await put(api, *(f"-it's/{n}" for n in range(20)))
         limit(api, keys=20)
@@ -27,14 +27,19 @@ async def test_the_doctor_prints_a_quoted_command_for_a_leak() -> None:
         (found,) = await findings(api)
 
     assert (found["code"], found["severity"]) == ("keys_full", "problem")
-    assert "heaviest user is refused: 20 of 20 keys" in found["text"]
-    assert """the keys "-it's/*": about 100%""" in found["text"]
-    assert """`registry purge keys -- '-it'"'"'s/*'`""" in found["advice"]
+    assert "what grows most is refused: 20 of 20 keys" in found["text"]
+    assert (
+        """growth goes to the keys "-it's/*": they now take about 100%"""
+        in found["text"]
+    )
+    assert """`registry purge keys --dry-run -- '-it'"'"'s/*'`""" in found["advice"]
 
 
 async def test_the_advice_depends_on_what_fills_the_limit() -> None:
     advice = {
         LimitUse("memory", 2**61, 2**61, "services", "shop", 0.05): "not like a leak",
+        LimitUse("key_bytes", 8, 10, "keys", "vault/*", 0.6, 0.1): "not like a leak",
+        LimitUse("sessions", 8, 10, "sessions", "a-*", 0.1, 0.9): "purge sessions",
         LimitUse("drains", 8, 10, "services", "a-*", 1): "purge drains 'a-*'",
         LimitUse("services", 9, 10, "services", "*", 1): "No prefix",
         LimitUse("novel", 9, 10, "address", "10.0.0.1", 1): "restart that client",
@@ -44,9 +49,11 @@ async def test_the_advice_depends_on_what_fills_the_limit() -> None:
 
         found = await findings(api)
 
-    assert [one["severity"] for one in found] == ["problem", "note", "note", "note"]
+    assert [one["severity"] for one in found] == ["problem", *["note"] * 5]
     for words in advice.values():
-        assert sum(words in one["advice"] for one in found) == 1
+        assert sum(words in one["advice"] for one in found) == [*advice.values()].count(
+            words
+        )
 
 
 async def test_a_filler_is_shown_only_to_those_who_may_see_it() -> None:

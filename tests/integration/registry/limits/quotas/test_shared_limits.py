@@ -1,4 +1,4 @@
-"""At each shared limit, the heaviest user is refused, and the others go on."""
+"""At each shared limit, what has grown the most is refused, and the rest goes on."""
 
 import hashlib
 from contextlib import asynccontextmanager
@@ -68,6 +68,9 @@ class Site:
             }[kind],
         )
 
+    def use_of(self, limit):
+        return next(one for one in self.api.context.quotas.uses() if one.limit == limit)
+
     async def leak(self, user, kind):
         """Return how many were accepted, and the refusal."""
         for accepted in range(1_000):
@@ -116,19 +119,96 @@ async def test_one_user_gets_the_whole_limit_and_others_a_reserve(kind):
         assert accepted == LIMIT
         assert "leaky" in refusal
         assert "100%" in refusal
-        (use,) = [one for one in site.api.context.quotas.uses() if one.limit == kind]
-        assert "leaky" in use.filler
+        assert "leaky" in site.use_of(kind).filler
 
         assert 0 < (await site.leak("second", kind))[0] <= LIMIT / 10
         assert (await site.add("leaky", kind)).status == 507
 
 
-async def test_without_tokens_an_address_is_a_user():
-    async with site_with("registrations", has_tokens=False) as site:
+async def test_a_write_is_judged_by_its_name_whoever_sends_it():
+    async with site_with("registrations") as site:
         await site.leak("leaky", "registrations")
 
-        assert (await site.start("leaky", "another", 9_000)).status == 507
-        assert (await site.start("sound", "another", 9_000)).status == 200
+        assert (await site.start("sound", "leaky", 9_000)).status == 507
+        assert (await site.start("leaky", "another", 9_000)).status == 200
+
+
+@pytest.mark.parametrize("kind", ["keys", "registrations", "sessions", "locks"])
+async def test_what_grows_is_refused_and_named_and_not_what_is_largest(kind):
+    async with site_with(kind) as site:
+        for _ in range(24):
+            await site.add("sound", kind)
+
+        assert (await site.leak("leaky", kind))[0] == 16
+        assert (await site.add("sound", kind)).status == 200
+        use = site.use_of(kind)
+        assert "leaky" in use.filler
+        assert use.filler_share == 0.39
+        assert use.growth_share > 0.8
+
+
+async def roll_out(site, old, new, *, all_at_once=False):
+    """Replace the instances of the service "sound"; return the statuses."""
+    stops = [("DELETE", f"/deregister/sound{number}") for number in old]
+    statuses = set()
+    for number in new:
+        while stops:
+            statuses.add((await site.send("sound", *stops.pop())).status)
+            site.api.context.quotas.follow_growth()
+            if not all_at_once:
+                break
+        statuses.add((await site.start("sound", "sound", number)).status)
+        site.api.context.quotas.follow_growth()
+    return statuses
+
+
+@pytest.mark.parametrize("all_at_once", [False, True])
+async def test_a_rollout_is_no_growth(all_at_once):
+    async with site_with("registrations") as site:
+        for number in range(100, 124):
+            await site.start("sound", "sound", number)
+        await site.leak("leaky", "registrations")
+
+        done = await roll_out(
+            site, range(100, 124), range(200, 224), all_at_once=all_at_once
+        )
+
+        assert done == {200}
+        assert site.use_of("registrations").filler == "leaky"
+        assert (await site.add("leaky", "registrations")).status == 507
+        assert (await site.add("sound", "registrations")).status == 200
+
+
+async def test_after_a_restart_a_slow_leak_is_found_behind_newer_living_instances():
+    async with site_with("registrations") as site:
+        for number in range(1, 17):
+            await site.start("leaky", "leaky", number)
+        for number in range(100, 124):
+            await site.start("sound", "sound", number)
+            await site.send("sound", "POST", f"/heartbeat/sound{number}")
+
+        # Nothing has followed the growth up to here.
+        assert site.use_of("registrations").filler == "leaky"
+
+
+async def test_the_named_prefix_also_covers_the_older_names_of_a_leak():
+    async with site_with("services") as site:
+        for number in range(80, 120):
+            await site.start("leaky", f"job-{number}", number)
+
+        assert site.use_of("services").filler == "job-*"
+
+
+async def test_a_store_that_is_only_large_has_no_leak():
+    async with site_with("registrations") as site:
+        for number in range(100, 124):
+            await site.start("sound", "sound", number)
+        for number, letter in enumerate("abcdefghijkl", 1):
+            await site.start("second", f"{letter}pi", number)
+            site.api.context.quotas.follow_growth()
+        await roll_out(site, range(100, 124), range(200, 224))
+
+        assert not site.use_of("registrations").looks_like_leak
 
 
 async def test_a_second_leak_leaves_a_part_of_the_reserve():
@@ -151,7 +231,7 @@ async def test_there_is_no_reserve_before_the_upgrade_is_finalized():
 @pytest.mark.parametrize(
     "leaked", ["services", "machines", "policies", "keys", "sessions", "locks"]
 )
-async def test_a_full_memory_refuses_only_the_growth_of_its_heaviest_user(leaked):
+async def test_a_full_memory_refuses_only_what_has_grown(leaked):
     async with site_with(quota_bytes=300_000) as site:
         await site.start("leaky", "shop", 9_000, metadata={"a": "b"})
         await site.send("leaky", "PUT", "/v1/kv/old", "12")
@@ -159,8 +239,8 @@ async def test_a_full_memory_refuses_only_the_growth_of_its_heaviest_user(leaked
         assert "memory" in refusal
         assert f"The {leaked} 'leaky" in refusal.replace("shared/", "")
 
+        assert (await site.add("leaky", leaked)).status == 507
         for kind in ("registrations", "keys", "sessions", "locks", "policies"):
-            assert (await site.add("leaky", kind)).status == 507, kind
             assert (await site.add("sound", kind)).status == 200, kind
         going_on = [
             await site.send("leaky", "POST", "/heartbeat/leaky9000"),
@@ -174,8 +254,9 @@ async def test_a_full_memory_refuses_only_the_growth_of_its_heaviest_user(leaked
         assert [answer.status for answer in going_on] == [200] * len(going_on)
 
 
-async def test_a_leak_without_a_common_prefix_cannot_use_up_the_reserve():
-    async with site_with(quota_bytes=600_000) as site:
+@pytest.mark.parametrize("has_tokens", [True, False])
+async def test_a_leak_without_a_common_prefix_cannot_use_up_the_reserve(has_tokens):
+    async with site_with(quota_bytes=600_000, has_tokens=has_tokens) as site:
         for number in count(1):
             digest = hashlib.sha256(b"%d" % number).hexdigest()
             name = digest.translate(str.maketrans("0123456789", "ghijklmnop"))

@@ -55,8 +55,8 @@ async def test_each_bound_has_its_refusal_and_its_count(
     async with serving() as api:
         holder = await session(api, "private/a", "private/b")
         limit(api, **limits)
-        # A replica notes who writes what only near a limit.
-        await put(api, "private/a", "private/b", "private/a")
+        if code in ("too_many_keys", "too_many_key_bytes"):
+            await api.request("PUT", "/v1/kv/reserve", raw=body)
         raw = body if isinstance(body, bytes) else json.dumps(body).encode()
 
         answer = await api.request("PUT", f"/v1/{path.replace('ID', holder)}", raw=raw)
