@@ -222,6 +222,7 @@ async def test_without_a_leader_a_write_waits_and_says_so() -> None:
 async def test_the_number_of_policies_is_bounded() -> None:
     async with served(machine=AgreedMachine(Limits(policies=1))) as at:
         first = await at.request("PUT", PATH, FAST)
+        await at.request("PUT", "/services/reserve/policy", FAST)
         second = await at.request("PUT", "/services/api/policy", FAST)
         again = await at.request("PUT", PATH, {})
 

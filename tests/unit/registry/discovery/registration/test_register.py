@@ -74,15 +74,15 @@ async def test_an_id_of_another_service_is_refused() -> None:
     [
         (Limits(registrations=1), TooManyRegistrations),
         (Limits(services=1), TooManyServices),
-        (Limits(bytes=150), TooManyBytes),
+        (Limits(bytes=250), TooManyBytes),
     ],
 )
 async def test_a_full_catalog_is_told_by_its_own_code(
     limits: Limits, error: type[Exception]
 ) -> None:
     cases = UseCases(machine=AgreedMachine(limits))
-    for _ in range(2):  # A replica notes who writes what only near a limit.
-        await cases.register("web", service_id="web-1")
+    await cases.register("web", service_id="web-1")
+    await cases.register("reserve", port=82)
 
     with pytest.raises(error):
         await cases.register("api", port=81)

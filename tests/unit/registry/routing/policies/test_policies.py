@@ -66,6 +66,7 @@ async def test_too_many_policies_are_refused() -> None:
     cases = UseCases(machine=AgreedMachine(Limits(policies=1)))
     of = policies(cases)
     await of.put(WEB, FAST, deadline_s=cases.now_s)
+    await of.put(ServiceName("reserve"), FAST, deadline_s=cases.now_s)
 
     with pytest.raises(TooManyPolicies):
         await of.put(API, FAST, deadline_s=cases.now_s)

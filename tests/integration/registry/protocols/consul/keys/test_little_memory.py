@@ -10,10 +10,11 @@ async def test_the_store_is_full_at_its_share_of_the_limits() -> None:
         value = bytes(MAX_VALUE_BYTES)
 
         answers = [
-            await api.request("PUT", f"/v1/kv/{n}", raw=value) for n in range(11)
+            await api.request("PUT", f"/v1/kv/{n}", raw=value) for n in range(12)
         ]
 
-        assert [answer.status for answer in answers] == [200] * 10 + [507]
+        # The eleventh fills the reserve.
+        assert [answer.status for answer in answers] == [200] * 11 + [507]
         assert b"give the replicas more memory" in answers[-1].body
         usage = (await api.get("/cluster")).json["key_store"]
         assert (usage["max_keys"], usage["max_size_bytes"] // MIB) == (5_000, 5)
