@@ -30,6 +30,11 @@ _NOT_IN_ANSWERS = _HOP_BY_HOP | {b"transfer-encoding", ERROR_HEADER.lower().enco
 # Without these, the receiver would read a body as the next message.
 _FRAMING = frozenset((b"content-length", b"transfer-encoding"))
 _COOKIE_PATH = re.compile(rb"(?i)(.*;\s*path\s*=\s*)(/[^;]*)(.*)")
+_SECURE = re.compile(rb"(?i);\s*secure\s*(=[^;]*)?(?=;|$)")
+# Strict clients, such as curl, refuse these cookies without `Secure`.
+_NEEDS_SECURE = re.compile(
+    rb"(?i)__(secure|host|http)-|.*;\s*(samesite\s*=\s*none|partitioned)"
+)
 _URL = re.compile(r"(?:(https?:)?//([^/?#]*))?(.*)", re.IGNORECASE | re.DOTALL)
 
 
@@ -84,6 +89,8 @@ def answer_head(
     request: web.BaseRequest,
     target: Target,
     instance: Instance,
+    *,
+    rewrites_cookies: bool,
 ) -> bytes:
     """Return the head for the caller, without its framing and its empty last line."""
     head = _raw(f"HTTP/1.1 {answer.code} {answer.reason}\r\n")
@@ -97,9 +104,12 @@ def answer_head(
             location = re.sub(own, "http", location)
         head += _raw(f"Location: {location}\r\n")
     headers: Iterable[tuple[bytes, bytes]] = answer.raw_headers
-    # A cookie's path cannot hold the semicolon of a tag.
-    if "Set-Cookie" in answer.headers and target.prefix and ";" not in target.prefix:
-        headers = _with_cookie_prefix(headers, _raw(target.prefix), request)
+    if rewrites_cookies and "Set-Cookie" in answer.headers:
+        # A cookie's path cannot hold the semicolon of a tag.
+        if target.prefix and ";" not in target.prefix:
+            headers = _with_cookie_prefix(headers, _raw(target.prefix), request)
+        if instance.scheme == "https" and not _may_be_relayed(request):
+            headers = _without_secure(headers)
     return head + _lines(headers, dropped)
 
 
@@ -137,10 +147,26 @@ def _with_cookie_prefix(
         yield name, value
 
 
+def _without_secure(
+    headers: Iterable[tuple[bytes, bytes]],
+) -> Iterator[tuple[bytes, bytes]]:
+    """Remove `Secure` from cookies, so that the caller sends them to our http port.
+
+    A cookie that needs it is sent twice. A strict client keeps the original and refuses
+    the copy; any other client replaces the original with the copy.
+    """
+    for name, value in headers:
+        plain = _SECURE.sub(b"", value) if name.lower() == b"set-cookie" else value
+        if plain != value and _NEEDS_SECURE.match(value):
+            yield name, value
+        yield name, plain
+
+
 def _may_be_relayed(request: web.BaseRequest) -> bool:
     """nginx adds no header by default, so its HTTP/1.0 and browsers count, too."""
     is_browser = request.headers.get("User-Agent", "").startswith("Mozilla/")
-    return is_browser or request.version < (1, 1) or is_forwarded(request)
+    says_so = is_forwarded(request) or "X-Forwarded-Proto" in request.headers
+    return is_browser or request.version < (1, 1) or says_so
 
 
 def _through_proxy(location: str, host: str, prefix: str, instance: Instance) -> str:

@@ -90,6 +90,7 @@ class HttpRelay:
     counters: ProxyCounters
     options: Options
     timeout_s: float
+    rewrites_cookies: bool
     # If True, each answer is the last one of its connection.
     is_stopping: bool = False
 
@@ -213,7 +214,13 @@ class HttpRelay:
             raise ProxyError("bad_request", "its Transfer-Encoding needs HTTP/1.1")
         self.counters.answers[answer.code // 100] += 1
         record.responded(answer.code)
-        head = answer_head(answer, request, target, call.instance)
+        head = answer_head(
+            answer,
+            request,
+            target,
+            call.instance,
+            rewrites_cookies=self.rewrites_cookies,
+        )
         kind = answer.headers.get("Content-Type", "")
         attempts.expect_body(answer.headers)
         trial = None

@@ -52,6 +52,7 @@ class ProxySettings:
     max_connections: int
     offered: Sequence[str] = ()
     by_host: bool = False
+    rewrites_cookies: bool = True
     zone: str = ""
     instance_tls: ssl.SSLContext | None = None
     status_listener: socket.socket | None = None
@@ -78,7 +79,9 @@ async def serve(
     status = ProxyStatus(services, connections, by_service, lines)
     pool = InstancePool(settings.instance_tls)
     options = Options(zone=settings.zone)
-    relay = HttpRelay(services, pool, counters, options, settings.timeout_s)
+    relay = HttpRelay(
+        services, pool, counters, options, settings.timeout_s, settings.rewrites_cookies
+    )
     tcp = TcpRelay(services, connections, options, recorder)
 
     async def handle(

@@ -111,6 +111,12 @@ def _setting(option: str, *names: str, **details: Any) -> Callable[[F], F]:
     " Unsafe if your program passes on its clients' Host.",
 )
 @_setting(
+    "--no-cookie-rewrite",
+    is_flag=True,
+    help="Leave the Path and Secure of cookies unchanged. Use it if your program passes"
+    " them on to its own clients.",
+)
+@_setting(
     "--timeout",
     "timeout_s",
     type=Seconds(0.01, 86_400),
@@ -175,6 +181,7 @@ def proxy(
     status_listen: str,
     caller: str,
     services: tuple[str, ...],
+    no_cookie_rewrite: bool,
     max_connections: int,
     instance_ca_file: str,
     cache_dir: str,
@@ -245,6 +252,7 @@ def proxy(
         tcp_ports=tcp_ports,
         status_listener=_bound(*status) if status else None,
         offered=offered,
+        rewrites_cookies=not no_cookie_rewrite,
         max_connections=min(max_connections, _possible_connections()),
         instance_tls=tls,
         **given,

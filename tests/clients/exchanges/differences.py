@@ -205,6 +205,13 @@ DIFFERENCES = {
             "cookie: path*",
         ),
     ],
+    "a cookie's `Secure`": [
+        (
+            HTTPS,
+            {"<set-cookie": lambda one: f"{one}\n{one.removesuffix('; Secure')}"},
+            "cookie: root",
+        )
+    ],
     "header names": [
         (ENVOY, {">spelling": "soapaction"}, "request header: spelling"),
         (ENVOY, {"<spelling": "soapaction"}, "response header: spelling"),

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import aiohttp
 import pytest
+from aiohttp import web
 
 from bench.launchers.ports import LOOPBACK, ReservedPorts
 from tests.support.fakes.scripted_registry import scripted_registry
@@ -81,6 +82,18 @@ async def test_access_log_can_go_to_the_output_of_run():
 
     (call,) = [json.loads(one) for one in output.splitlines() if b'"tries"' in one]
     assert (call["caller"], call["path"], call["status"]) == ("checkout", "/last", 200)
+
+
+@pytest.mark.parametrize(("switch", "path"), [("", "/shop/app"), ("true", "/app")])
+async def test_variable_leaves_cookies_alone(switch, path):
+    settings = {"SERVICE_REGISTRY_PROXY_NO_COOKIE_REWRITE": switch}
+    async with checkout(SERVICE_REGISTRY_REGISTER="false", **settings) as started:
+        run, _, near = started
+        near.answer = lambda _: web.Response(headers={"Set-Cookie": "a=1; Path=/app"})
+        async with aiohttp.request("GET", f"{await said(run)}/shop/") as answer:
+            assert answer.headers.getall("Set-Cookie") == [f"a=1; Path={path}"]
+        os.killpg(run.pid, signal.SIGINT)
+        await run.communicate()
 
 
 async def test_proxy_is_started_again_and_ends_after_the_program():
