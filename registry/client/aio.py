@@ -26,6 +26,7 @@ from registry.client.asking.queries import (
 )
 from registry.client.asking.transport import HttpTransport
 from registry.client.authorities import tls_context
+from registry.client.background import in_background
 from registry.client.calling.calls import Call, Calls, Choice
 from registry.client.calling.reporter import Reporter, name_of
 from registry.client.calling.trials import Trials
@@ -178,7 +179,7 @@ class AsyncRegistry:
 
     async def _close_views_and_reporter(self) -> None:
         """Close both concurrently, as each may wait for a registry that is down."""
-        last_report = asyncio.create_task(self._reporter.close())
+        last_report = in_background(self._reporter.close(), name="registry last report")
         try:
             await self._views.close()
         finally:
@@ -270,7 +271,7 @@ class AsyncRegistry:
                 entered.set_result(registration)
                 await asyncio.Future()
 
-        holder = asyncio.create_task(hold(), name=f"hold {name}")
+        holder = in_background(hold(), name=f"hold {name}")
         _holders[holder] = self
         holder.add_done_callback(_holders.pop)
         either: list[asyncio.Future[Any]] = [entered, holder]

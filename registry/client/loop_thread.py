@@ -20,6 +20,7 @@ from typing import Any, TypeVar
 
 from registry.client import uwsgi
 from registry.client.aio import AsyncRegistry
+from registry.client.background import in_background
 from registry.client.errors import ClientClosed
 from registry.client.forks import PerProcess
 from registry.client.lookups import Lookups
@@ -97,7 +98,9 @@ class LoopThread:
         # already holds the lock.
         if self._running is not None and client in self._clients:
             loop = self._running[0]
-            loop.call_soon_threadsafe(lambda: loop.create_task(self._close(client)))
+            loop.call_soon_threadsafe(
+                lambda: in_background(self._close(client), name="registry close")
+            )
 
     def end(self) -> None:
         """Close the clients that are still open, at the end of the process."""

@@ -23,6 +23,7 @@ import threading
 import time
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
+from contextvars import Context
 from dataclasses import dataclass
 from types import FrameType
 
@@ -171,7 +172,10 @@ class Departures:
     def _begin_all(self, departures: dict[Leave, _Departure]) -> None:
         for leave, departure in departures.items():
             try:
-                departure.loop.call_soon_threadsafe(self._begin, leave)
+                # The signal may have interrupted a request that has a trace.
+                departure.loop.call_soon_threadsafe(
+                    self._begin, leave, context=Context()
+                )
             except RuntimeError:
                 # Its loop is closed, so there is nothing to wait for.
                 self._has_left(leave)

@@ -68,7 +68,7 @@ ORDERS = {
         ("authorities", "listing", "lookups", "options", "signals", "unentered"),
         ("credentials", "errors", "instance"),
         ("decoding",),
-        ("file_options", "forks", "private_apis", "switches", "uwsgi"),
+        ("background", "file_options", "forks", "private_apis", "switches", "uwsgi"),
     ),
     "registry.http": (
         ("server",),

@@ -25,6 +25,7 @@ from typing import Protocol
 
 from registry.client.asking.addresses import MAX_REPLICAS, URL_SETTING, replica_urls
 from registry.client.asking.replicas import Replicas
+from registry.client.background import in_background
 from registry.support.names.member_list import MEMBERS_HEADER, tag_of
 
 LEARN_SETTING = "SERVICE_REGISTRY_LEARN_REPLICAS"
@@ -170,7 +171,7 @@ class Learning:
         if self.is_on and (self._learned or self._memory):
             self._has_failed.set()
             if self._task is None or self._task.done():
-                self._task = asyncio.create_task(self._run(), name="registry members")
+                self._task = in_background(self._run(), name="registry members")
 
     async def _run(self) -> None:
         if self._memory is not None and not self._learned:

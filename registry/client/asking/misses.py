@@ -10,6 +10,7 @@ from contextlib import suppress
 
 from registry.client.asking.asker import Asker
 from registry.client.asking.queries import service_path
+from registry.client.background import in_background
 from registry.client.errors import RegistryError
 
 # The wait before each read that reports a failed lookup. These reads spend the retry
@@ -43,7 +44,7 @@ class Misses:
     def start(self) -> None:
         """Start sending, on the running loop."""
         if self._task is None:
-            self._task = asyncio.create_task(self._run(), name="registry misses")
+            self._task = in_background(self._run(), name="registry misses")
 
     def add(self, name: str, tags: tuple[str, ...] = (), zone: str = "") -> None:
         """Queue a report that a lookup found no instance. Any thread may call this."""

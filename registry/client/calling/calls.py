@@ -11,6 +11,7 @@ import math
 import time
 from collections.abc import Callable, Collection, Coroutine, Iterator, Mapping
 from contextlib import contextmanager, nullcontext
+from contextvars import Context
 from functools import partial
 from typing import Any, TypedDict, TypeVar, Unpack
 
@@ -265,7 +266,9 @@ class Calls:
         overdue call also makes the client read the list again.
         """
         loop, now_s = asyncio.get_running_loop(), time.monotonic()
-        self._overdue_timer = loop.call_later(OVERDUE_EVERY_S, self._find_overdue)
+        self._overdue_timer = loop.call_later(
+            OVERDUE_EVERY_S, self._find_overdue, context=Context()
+        )
         for call in self._running.copy():
             if call.waited_s(now_s) >= OVERDUE_S:
                 if not call.was_overdue:

@@ -20,6 +20,7 @@ from dataclasses import dataclass, field
 import msgspec
 
 from registry.client.asking.asker import Asker
+from registry.client.background import in_background
 from registry.client.errors import Refused, RegistryError
 from registry.client.instance import Instance
 from registry.client.picking.outcomes import (
@@ -316,7 +317,7 @@ class Reporter:
         """Start sending reports, on the running loop."""
         if self._task is None:
             self._loop = asyncio.get_running_loop()
-            self._task = asyncio.create_task(self._run(), name="registry reports")
+            self._task = in_background(self._run(), name="registry reports")
 
     def count(
         self,

@@ -30,6 +30,7 @@ from weakref import WeakKeyDictionary
 import msgspec
 
 from registry.client.asking.asker import Asker, decoded
+from registry.client.background import in_background
 from registry.client.calling.reporter import FirstTry, Reporter
 from registry.client.errors import Refused, RegistryError
 from registry.client.instance import Instance
@@ -129,7 +130,7 @@ class Trials:
         """Start asking and reporting, on the running loop."""
         if self._task is None:
             self._loop = asyncio.get_running_loop()
-            self._task = asyncio.create_task(self._run(), name="registry trial calls")
+            self._task = in_background(self._run(), name="registry trial calls")
 
     async def close(self) -> None:
         """Stop the task, and hand the unsent outcomes to the regular reporter."""

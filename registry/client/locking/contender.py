@@ -21,6 +21,7 @@ from typing import Any
 from urllib.parse import quote
 
 from registry.client.asking.asker import TRY_S
+from registry.client.background import in_background
 from registry.client.credentials import Rotation
 from registry.client.errors import (
     ClientClosed,
@@ -265,7 +266,7 @@ class Contender:
     def _keep(self, lock: Lock) -> None:
         self._lock = lock
         self._tasks = [
-            asyncio.create_task(self._safely(work, lock), name=f"keep {self._name}")
+            in_background(self._safely(work, lock), name=f"keep {self._name}")
             for work in (self._renew, self._watch)
         ]
         self._look_later(lock)

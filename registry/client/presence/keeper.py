@@ -30,6 +30,7 @@ import msgspec
 
 from registry.client.asking.asker import Asker, now_s
 from registry.client.asking.caller import unnoted
+from registry.client.background import in_background
 from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import (
     ClientClosed,
@@ -303,7 +304,7 @@ class Keeper:
             if not self._first.cancelled():
                 self._first.result()
         if self._leaving is None:
-            self._keeper = asyncio.create_task(self._keep(), name=name)
+            self._keeper = in_background(self._keep(), name=name)
         else:
             # ``leave`` was called meanwhile. Wait for it to finish before returning,
             # because the program might block the event loop afterwards.

@@ -22,6 +22,7 @@ from msgspec.structs import replace
 
 from registry.client import credentials, file_options
 from registry.client.asking.caller import CALLER_SETTING
+from registry.client.background import in_background
 from registry.client.lookups import Lookups, has_lookups
 from registry.client.watching.list_files import NO_FILE, Cluster, ListFiles, SavedList
 
@@ -241,7 +242,7 @@ class DiskCache:
     def _wake(self) -> None:
         self._has_work.set()
         if self._task is None and self._files and not self._closing.is_set():
-            self._task = asyncio.create_task(self._run(), name="registry cache")
+            self._task = in_background(self._run(), name="registry cache")
 
     async def _run(self) -> None:
         await self.recall()

@@ -9,6 +9,7 @@ import logging
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 
+from registry.client.background import in_background
 from registry.client.errors import ClientClosed, Refused, RegistryError
 from registry.client.watching.view import View
 
@@ -70,9 +71,7 @@ class Failovers:
         if names:
             view.holds_policy = True
             self._loading.setdefault(view, asyncio.Event())
-            task = asyncio.create_task(
-                self._load(view, names), name="registry failover"
-            )
+            task = in_background(self._load(view, names), name="registry failover")
             self._loaders[view] = task
             self._running.add(task)
             task.add_done_callback(self._running.discard)

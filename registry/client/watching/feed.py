@@ -29,6 +29,7 @@ from registry.client.asking.asker import BUSY, STALE_MS, Asker, now_s
 from registry.client.asking.caller import FOLLOWS_POLICIES, unnoted
 from registry.client.asking.reasons import reason
 from registry.client.asking.transport import FAILURES, HttpTransport
+from registry.client.background import in_background
 from registry.client.errors import ClientClosed, Refused, problem_of
 from registry.client.listing import Listing, listed_in
 from registry.client.watching.disk_cache import DiskCache
@@ -288,7 +289,7 @@ class Feed:
         self._mirror.restart()
         self._is_outdated = True
         if self._task is None:
-            self._task = asyncio.create_task(self._run(), name="registry events")
+            self._task = in_background(self._run(), name="registry events")
         else:
             self._end_stream()
 

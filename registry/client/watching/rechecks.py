@@ -9,6 +9,7 @@ import logging
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
+from registry.client.background import in_background
 from registry.client.errors import RegistryError
 
 # A client begins at most one recheck in this time, however many calls fail.
@@ -33,7 +34,7 @@ class Rechecks:
     def start(self) -> None:
         """Start on the running loop."""
         if self._task is None:
-            self._task = asyncio.create_task(self._run(), name="registry rechecks")
+            self._task = in_background(self._run(), name="registry rechecks")
 
     def add(self, name: str) -> None:
         """Request a recheck of a service, without blocking. Any thread may call it."""
