@@ -9,7 +9,8 @@ import os
 import threading
 from importlib.metadata import entry_points
 
-from opentelemetry import context, propagate, trace
+from opentelemetry import context, trace
+from opentelemetry.propagators.composite import CompositePropagator
 from opentelemetry.sdk.resources import SERVICE_NAME, Resource
 from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import BatchSpanProcessor, SpanExporter
@@ -29,7 +30,8 @@ class Tracing:
     """The SDK, set up by its standard variables."""
 
     def __init__(self, caller: str) -> None:
-        """Raises ValueError if a variable is wrong."""
+        """A wrong variable may raise any error."""
+        self._propagator = _propagator()
         resource = Resource.create({"registry.caller": caller} if caller else {})
         if str(resource.attributes[SERVICE_NAME]).startswith("unknown_service"):
             name = f"{caller or 'registry'}-proxy"
@@ -47,15 +49,15 @@ class Tracing:
         headers = request.headers
         carrier = {
             name: [one for one in headers.getall(name) if one.isascii()]
-            for name in propagate.get_global_textmap().fields
+            for name in self._propagator.fields
             if name in headers
         }
-        parent = propagate.extract(carrier, context.Context())
+        parent = self._propagator.extract(carrier, context.Context())
         method = safe_text(request.method, 32)
         span = self._tracer.start_span(
             method, parent, trace.SpanKind.SERVER, {"http.request.method": method}
         )
-        return ProxySpan(span, method)
+        return ProxySpan(span, method, self._propagator)
 
     def close(self) -> None:
         """Send the last spans. The SDK alone would wait 30 s for a dead collector."""
@@ -67,8 +69,10 @@ class Tracing:
 class ProxySpan:
     """The span of one call."""
 
-    def __init__(self, span: trace.Span, method: str) -> None:
-        self._span, self._verb = span, method
+    def __init__(
+        self, span: trace.Span, method: str, propagator: CompositePropagator
+    ) -> None:
+        self._span, self._verb, self._propagator = span, method, propagator
         self._token = context.attach(trace.set_span_in_context(span))
 
     @property
@@ -81,7 +85,7 @@ class ProxySpan:
         """Return a try's headers. They have no baggage, so the caller's stays as is."""
         headers: dict[str, str] = {}
         own = trace.set_span_in_context(call.span or self._span, context.Context())
-        propagate.inject(headers, own)
+        self._propagator.inject(headers, own)
         return headers
 
     def end(self, service: str, path: str, status: int, error: str) -> None:
@@ -100,19 +104,36 @@ class ProxySpan:
         span.end()
 
 
+def _propagator() -> CompositePropagator:
+    """Like OpenTelemetry's own, which fails as a whole if one format is missing."""
+    installed = entry_points(group="opentelemetry_propagator")
+    names = _words("OTEL_PROPAGATORS", "tracecontext,baggage")
+    if missing := [one for one in names if one not in (*installed.names, "none")]:
+        logging.getLogger("registry.proxy").warning(
+            "OTEL_PROPAGATORS names %s, which the proxy lacks."
+            " Such headers pass unchanged",
+            ", ".join(missing),
+        )
+    found = [installed[one].load()() for one in names if one in installed.names]
+    return CompositePropagator([] if "none" in names else found)
+
+
+def _words(variable: str, default: str = "") -> list[str]:
+    return (os.environ.get(variable) or default).replace(",", " ").split()
+
+
 def _exporters() -> list[SpanExporter]:
     """OTLP over HTTP is sent as JSON, which goes to the same URL as protobuf."""
     installed = entry_points(group="opentelemetry_traces_exporter")
     protocol = os.environ.get("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL") or os.environ.get(
         "OTEL_EXPORTER_OTLP_PROTOCOL", ""
     )
-    names = (os.environ.get("OTEL_TRACES_EXPORTER") or "otlp").replace(",", " ").split()
     exporters = []
-    for name in names:
+    for name in _words("OTEL_TRACES_EXPORTER", "otlp"):
         if name == "otlp" and protocol.strip() == "grpc":
             raise ValueError(
-                "it sends OTLP only over HTTP: set OTEL_EXPORTER_OTLP_PROTOCOL to"
-                " http/protobuf or http/json, and use the collector's HTTP port"
+                "the proxy sends OTLP only over HTTP: set OTEL_EXPORTER_OTLP_PROTOCOL"
+                " to http/protobuf or http/json, and use the collector's HTTP port"
             )
         if (entry := _JSON_EXPORTER if name == "otlp" else name) in installed.names:
             exporters.append(installed[entry].load()())

@@ -3,9 +3,12 @@
 This module never imports OpenTelemetry, and starts no trace: a try gets a span only
 inside a span that is being recorded. The try's span does not become the current span,
 because a try may end in another task or thread, and after the next try has begun.
+
+A failure of OpenTelemetry or of its plugins loses the span, but never fails the call.
 """
 
 import sys
+from contextlib import suppress
 from functools import cache
 from typing import Any
 
@@ -28,9 +31,10 @@ def begin_span(call: CallState, service: str, kind: str) -> None:
             "server.address": call.instance.host,
             "server.port": call.instance.port,
         }
-        call.span = _tracer().start_span(
-            f"try {service}", kind=trace.SpanKind[kind], attributes=attributes
-        )
+        with suppress(Exception):
+            call.span = _tracer().start_span(
+                f"try {service}", kind=trace.SpanKind[kind], attributes=attributes
+            )
 
 
 def end_span(call: CallState) -> None:
@@ -42,7 +46,8 @@ def end_span(call: CallState) -> None:
     if call.status >= 400 or call.outcome not in ("", SUCCESS):
         span.set_attribute("error.type", call.result)
         span.set_status(sys.modules[_API].StatusCode.ERROR)
-    span.end()
+    with suppress(Exception):
+        span.end()
 
 
 @cache

@@ -9,6 +9,7 @@ import socket
 import sys
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
+from dataclasses import replace
 from importlib import import_module
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -236,7 +237,6 @@ def proxy(
     status = listen_address(status_listen, "--status-listen") if status_listen else None
     caller = (caller or os.environ.get(CALLER_SETTING, "")).strip()
     given["access_log"] = _access_log(access_log, caller) if access_log else None
-    given["tracing"] = _tracing(caller) if trace else None
     tcp_ports = dict(_own_port("--tcp", text) for text in tcp)
     http_ports = dict(_own_port("--http", text) for text in http)
     listener = None
@@ -258,6 +258,8 @@ def proxy(
         **given,
     )
     logs.configure(log_format="json" if output == "json" else "auto", stream=sys.stderr)
+    if trace:
+        settings = replace(settings, tracing=_tracing(caller))
     if not (cache_dir or no_cache):
         logging.getLogger("registry.client").warning(
             "Lists cannot be kept on disk: there is no home folder, so set --cache-dir"
@@ -280,7 +282,8 @@ def _access_log(path: str, caller: str) -> "AccessLog":
         raise WrongSetting(f"--access-log {path}: {error.strerror}") from None
 
 
-def _tracing(caller: str) -> "Tracing":
+def _tracing(caller: str) -> "Tracing | None":
+    """Only warn of a failure: the variables OTEL_* may be meant for another program."""
     try:
         from registry.proxy.tracing import Tracing
 
@@ -288,10 +291,11 @@ def _tracing(caller: str) -> "Tracing":
     except ImportError:
         from registry.support.wording.extras import install_advice
 
-        advice = install_advice("server,otel")
-        raise WrongSetting(f"--trace needs OpenTelemetry; {advice}") from None
-    except (OSError, ValueError) as error:
-        raise WrongSetting(f"--trace: {error}") from None
+        cause = f"--trace needs OpenTelemetry; {install_advice('server,otel')}"
+    except Exception as error:  # The SDK and its plugins raise errors of any kind.
+        cause = str(error) or f"a variable OTEL_* has caused {error!r}"
+    logging.getLogger("registry.proxy").warning("Tracing is off: %s", cause)
+    return None
 
 
 def import_modules() -> None:

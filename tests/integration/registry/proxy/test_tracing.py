@@ -54,6 +54,25 @@ with Registry(sys.argv[1]) as registry:
         with registry.call("shop", zone="2"):
             pass
 """
+WITH_BROKEN_PROCESSOR = """
+import sys
+from opentelemetry import trace
+from opentelemetry.sdk.trace import SpanProcessor, TracerProvider
+from registry.client import Registry
+
+def fail(span, **_):
+    if span.name == "try shop":
+        print("failing")
+        raise RuntimeError
+
+provider, processor = TracerProvider(), SpanProcessor()
+setattr(processor, sys.argv[2], fail)
+provider.add_span_processor(processor)
+trace.set_tracer_provider(provider)
+with Registry(sys.argv[1]) as registry:
+    with trace.get_tracer("app").start_as_current_span("order"), registry.call("shop"):
+        pass
+"""
 
 
 @asynccontextmanager
@@ -72,6 +91,17 @@ async def python(*words, collector_url, **settings):
         await process.communicate()
 
 
+async def started(process):
+    """Return a proxy's URL, and the lines that it has logged before it listened."""
+    before = []
+    while "Proxy is listening" not in (
+        line := (await process.stderr.readline()).decode()
+    ):
+        assert line, before
+        before.append(line)
+    return json.loads(line)["url"], before
+
+
 @asynccontextmanager
 async def running_proxy(collector, *instances, options=(), **settings):
     """Yield the process, and a session whose calls go to it."""
@@ -80,7 +110,7 @@ async def running_proxy(collector, *instances, options=(), **settings):
         options = ("--url", registry.url, "--zone", "1", "--trace", *options)
         settings["collector_url"] = f"http://{collector.address}"
         async with python(*PROXY, *options, **settings) as process:
-            url = json.loads(await process.stderr.readline())["url"]
+            url, _ = await started(process)
             async with aiohttp.ClientSession(url) as session:
                 yield process, session
 
@@ -167,17 +197,52 @@ async def test_proxy_without_the_option_loads_nothing_of_opentelemetry():
 @pytest.mark.parametrize(
     ("before", "settings", "advice"),
     [
-        ("sys.modules['opentelemetry'] = None", {}, b"[server,otel]"),
-        ("", {"OTEL_EXPORTER_OTLP_PROTOCOL": "grpc"}, b"the collector's HTTP port"),
+        ("sys.modules['opentelemetry'] = None", {}, "[server,otel]"),
+        ("", {"OTEL_EXPORTER_OTLP_PROTOCOL": "grpc"}, "the collector's HTTP port"),
+        ("", {"OTEL_TRACES_EXPORTER": "zipkin"}, "zipkin"),
+        ("", {"OTEL_BSP_MAX_QUEUE_SIZE": "1"}, "max_queue_size"),
+        ("", {"OTEL_SPAN_EVENT_COUNT_LIMIT": "x"}, "OTEL_SPAN_EVENT_COUNT_LIMIT"),
     ],
 )
-async def test_refusal_names_the_fix(before, settings, advice):
+async def test_proxy_that_cannot_trace_warns_and_serves(before, settings, advice):
     code = f"import sys\n{before}\nfrom registry.cli import main\nmain()"
-    words = ("-c", code, *PROXY[2:], "--url", unused_url(), "--trace")
-    async with python(*words, collector_url=unused_url(), **settings) as process:
-        _, errors = await process.communicate()
+    async with scripted_registry() as registry, service() as shop:
+        publish(registry, "shop", shop)
+        words = ("-c", code, *PROXY[2:], "--url", registry.url, "--trace")
+        async with python(*words, collector_url=unused_url(), **settings) as process:
+            url, (warning,) = await started(process)
+            async with aiohttp.request("GET", f"{url}/shop/", headers=TRACED) as answer:
+                assert answer.status == 200
 
-    assert (process.returncode, advice in errors) == (2, True), errors
+    assert "Tracing is off" in warning
+    assert advice in warning
+    assert {name: shop.seen[0].headers[name] for name in TRACED} == TRACED
+
+
+async def test_missing_propagator_leaves_the_others_working():
+    settings = {"OTEL_PROPAGATORS": "tracecontext,baggage,b3"}
+    async with (
+        service() as collector,
+        service() as shop,
+        running_proxy(collector, shop, **settings) as (_, session),
+        session.get("/shop/", headers=TRACED | {"b3": "1"}),
+    ):
+        got = shop.seen[0].headers
+
+    _, trace_id, parent_id, _ = got["traceparent"].split("-")
+    assert (trace_id, got["b3"]) == (TRACE_ID, "1")
+    assert parent_id != PARENT_ID
+
+
+@pytest.mark.parametrize("hook", ["on_start", "on_end"])
+async def test_span_processor_that_fails_does_not_fail_a_call(hook):
+    async with scripted_registry() as registry, service() as shop:
+        publish(registry, "shop", shop)
+        words = ("-c", WITH_BROKEN_PROCESSOR, registry.url, hook)
+        async with python(*words, collector_url=unused_url()) as app:
+            output, errors = await app.communicate()
+
+    assert (app.returncode, output) == (0, b"failing\n"), errors
 
 
 async def test_librarys_tries_are_children_of_the_applications_span():

@@ -14,6 +14,7 @@ import pytest
 from aiohttp import web
 
 from bench.launchers.ports import LOOPBACK, ReservedPorts
+from tests.support.command_line import unused_url
 from tests.support.fakes.scripted_registry import scripted_registry
 from tests.support.processes.signals import heard
 from tests.support.programs import line, program
@@ -94,6 +95,29 @@ async def test_variable_leaves_cookies_alone(switch, path):
             assert answer.headers.getall("Set-Cookie") == [f"a=1; Path={path}"]
         os.killpg(run.pid, signal.SIGINT)
         await run.communicate()
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "warning"),
+    [
+        ("OTEL_PROPAGATORS", "tracecontext,baggage,b3", "names b3"),
+        ("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc", "Tracing is off"),
+    ],
+)
+async def test_tracing_does_not_keep_the_program_from_starting(name, value, warning):
+    settings = {"SERVICE_REGISTRY_PROXY_TRACE": "true", name: value}
+    settings["OTEL_EXPORTER_OTLP_ENDPOINT"] = unused_url()
+    async with checkout(SERVICE_REGISTRY_REGISTER="false", **settings) as started:
+        run, _, near = started
+        lines = []
+        while not any(one.startswith("> ") for one in lines):
+            lines.append(await line(run))
+            assert lines[-1], lines
+        os.killpg(run.pid, signal.SIGINT)
+        output, _ = await run.communicate()
+
+    assert (run.returncode, near.lines) == (0, ["GET /last"])
+    assert warning in "".join(lines) + output.decode()
 
 
 async def test_proxy_is_started_again_and_ends_after_the_program():
