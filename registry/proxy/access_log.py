@@ -1,13 +1,13 @@
 """Writes one JSON line for each call, in a thread, so that no call waits for a disk."""
 
 import os
-import re
 import sys
 import time
 from contextlib import suppress
 
 import orjson
 
+from registry.proxy.heads import trace_id_in
 from registry.proxy.records import CallRecord
 from registry.telemetry.log_format import safe_text, timestamp
 from registry.telemetry.log_writer import LineWriter, write_all, writing_to
@@ -16,7 +16,6 @@ MAX_WORD_CHARS = 320
 # How long a stopping proxy waits for its last lines.
 FLUSH_S = 1.0
 _GATHER_S = 0.01
-_TRACEPARENT = re.compile(r"[0-9a-f]{2}-([0-9a-f]{32})-")
 
 
 class AccessLog:
@@ -40,8 +39,7 @@ class AccessLog:
         method = request_id = trace_id = ""
         if request is not None:
             method, request_id = request.method, request.headers.get("X-Request-Id", "")
-            parent = _TRACEPARENT.match(request.headers.get("traceparent", ""))
-            trace_id = parent[1] if parent else ""
+            trace_id = trace_id_in(request.headers)
         if record.span is not None:
             trace_id = record.span.trace_id or trace_id
         line = {

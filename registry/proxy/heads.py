@@ -35,6 +35,11 @@ _SECURE = re.compile(rb"(?i);\s*secure\s*(=[^;]*)?(?=;|$)")
 _NEEDS_SECURE = re.compile(
     rb"(?i)__(secure|host|http)-|.*;\s*(samesite\s*=\s*none|partitioned)"
 )
+# W3C Trace Context. Only a later version than 00 may have more fields.
+_TRACEPARENT = re.compile(
+    r"(?!ff|00.{53}-)[0-9a-f]{2}-(?!0{32})([0-9a-f]{32})"
+    r"-(?!0{16})[0-9a-f]{16}-[0-9a-f]{2}(-.*)?"
+)
 _URL = re.compile(r"(?:(https?:)?//([^/?#]*))?(.*)", re.IGNORECASE | re.DOTALL)
 
 
@@ -56,6 +61,13 @@ def is_websocket(request: web.BaseRequest) -> bool:
     )
 
 
+def trace_id_in(headers: CIMultiDictProxy[str]) -> str:
+    """Return the caller's trace id; empty without exactly one valid `traceparent`."""
+    values = headers.getall("traceparent", ())
+    found = len(values) == 1 and _TRACEPARENT.fullmatch(values[0].strip(" \t"))
+    return found[1] if found else ""
+
+
 def request_head(
     request: web.BaseRequest,
     target: Target,
@@ -64,7 +76,10 @@ def request_head(
     has_stream: bool,
     replaced: Mapping[str, str] | None = None,
 ) -> bytes:
-    """Return the head for an instance. ``has_stream``: the body is not read yet."""
+    """Return the head for an instance. ``has_stream``: the body is not read yet.
+
+    An empty value in ``replaced`` removes that header.
+    """
     headers, host = request.headers, host_header(instance.netloc)
     if target.has_port:
         host = headers.get("Host", host)
@@ -74,7 +89,7 @@ def request_head(
         dropped |= {b"expect"}
     if replaced:
         dropped |= {_raw(name.lower()) for name in replaced}
-        head += _raw("".join(f"{k}: {v}\r\n" for k, v in replaced.items()))
+        head += _raw("".join(f"{k}: {v}\r\n" for k, v in replaced.items() if v))
     if is_websocket(request):
         head += UPGRADE
         # Many servers take a WebSocket only if its origin is their `Host`.

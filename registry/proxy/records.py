@@ -70,8 +70,10 @@ class CallRecord:
         self.began_s = time.monotonic()
 
     def __enter__(self) -> Self:
-        if self._recorder.tracing and self.request is not None:
-            self.span = self._recorder.tracing.begin(self.request)
+        if self._recorder.tracing and isinstance(self.request, web.BaseRequest):
+            # The whole path includes the name, so leave it out if ``service`` does.
+            path = self.request.rel_url.raw_path if self.service else self.path
+            self.span = self._recorder.tracing.begin(self.request, path)
         return self
 
     def __exit__(self, _kind: object, error: BaseException | None, _at: object) -> None:
@@ -93,7 +95,7 @@ class CallRecord:
         """Write the span and the log line. ``with`` does this."""
         if self.span is not None:
             known = self._recorder.services.known(self.view, self.name)
-            self.span.end(known, self.path, self.status, self.error)
+            self.span.end(known, self.status, self.error)
         if self._recorder.log is not None:
             self._recorder.log.write(self)
 
@@ -111,8 +113,9 @@ class CallRecord:
         return safe_text(self._path.partition("?")[0].partition("#")[0], MAX_PATH_CHARS)
 
     def trace_headers(self, call: Call) -> Mapping[str, str] | None:
-        """Return the headers that pass the trace on to a try's instance."""
-        return None if self.span is None else self.span.headers(call)
+        """Return the headers that pass the trace on to the latest try's instance."""
+        resend_count = len(self.tries) - 1
+        return None if self.span is None else self.span.begin_try(call, resend_count)
 
     def responded(self, status: int) -> None:
         """Count the call now, as its body may last for days. 0: a TCP connection."""

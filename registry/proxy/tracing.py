@@ -9,6 +9,7 @@ import os
 import threading
 from importlib.metadata import entry_points
 
+from aiohttp import web
 from opentelemetry import context, trace
 from opentelemetry.propagators.composite import CompositePropagator
 from opentelemetry.sdk.resources import SERVICE_NAME, Resource
@@ -16,8 +17,8 @@ from opentelemetry.sdk.trace import TracerProvider
 from opentelemetry.sdk.trace.export import BatchSpanProcessor, SpanExporter
 
 from registry.client.calling.calls import Call
-from registry.proxy.heads import Request
-from registry.telemetry.log_format import safe_text
+from registry.proxy.heads import trace_id_in
+from registry.proxy.span_attributes import KNOWN_METHODS, of_method, of_request, of_try
 
 # How long a stopping proxy waits for the collector.
 FLUSH_S = 2.0
@@ -31,7 +32,11 @@ class Tracing:
 
     def __init__(self, caller: str) -> None:
         """A wrong variable may raise any error."""
-        self._propagator = _propagator()
+        self.propagator = _propagator()
+        self.methods = _words("OTEL_INSTRUMENTATION_HTTP_KNOWN_METHODS", KNOWN_METHODS)
+        # Queries and dashboards may rely on the released name, `try SERVICE`.
+        opted_in = _words("OTEL_SEMCONV_STABILITY_OPT_IN")
+        self.renames_tries = "http" in opted_in or "http/dup" in opted_in
         resource = Resource.create({"registry.caller": caller} if caller else {})
         if str(resource.attributes[SERVICE_NAME]).startswith("unknown_service"):
             name = f"{caller or 'registry'}-proxy"
@@ -40,24 +45,13 @@ class Tracing:
         for exporter in _exporters():
             self._provider.add_span_processor(BatchSpanProcessor(exporter))
         trace.set_tracer_provider(self._provider)
-        self._tracer = self._provider.get_tracer("registry")
+        self.tracer = self._provider.get_tracer("registry")
         for name in _NOISY_LOGGERS:
             logging.getLogger(name).setLevel(logging.ERROR)
 
-    def begin(self, request: Request) -> "ProxySpan":
+    def begin(self, request: web.BaseRequest, path: str) -> "ProxySpan":
         """Continue the caller's trace in the running task, or begin one."""
-        headers = request.headers
-        carrier = {
-            name: [one for one in headers.getall(name) if one.isascii()]
-            for name in self._propagator.fields
-            if name in headers
-        }
-        parent = self._propagator.extract(carrier, context.Context())
-        method = safe_text(request.method, 32)
-        span = self._tracer.start_span(
-            method, parent, trace.SpanKind.SERVER, {"http.request.method": method}
-        )
-        return ProxySpan(span, method, self._propagator)
+        return ProxySpan(self, request, path)
 
     def close(self) -> None:
         """Send the last spans. The SDK alone would wait 30 s for a dead collector."""
@@ -69,11 +63,25 @@ class Tracing:
 class ProxySpan:
     """The span of one call."""
 
-    def __init__(
-        self, span: trace.Span, method: str, propagator: CompositePropagator
-    ) -> None:
-        self._span, self._verb, self._propagator = span, method, propagator
-        self._token = context.attach(trace.set_span_in_context(span))
+    def __init__(self, tracing: Tracing, request: web.BaseRequest, path: str) -> None:
+        self._tracing, headers = tracing, request.headers
+        carrier = {
+            name: [one for one in headers.getall(name) if one.isascii()]
+            for name in tracing.propagator.fields
+            if name in headers
+        }
+        self._callers_trace_id = trace_id_in(headers)
+        if not self._callers_trace_id:  # The SDK would take the first of several.
+            carrier.pop("traceparent", None)
+        self._method = of_method(request.method, tracing.methods)
+        self._verb = request.method if request.method in tracing.methods else "HTTP"
+        self._span = tracing.tracer.start_span(
+            self._verb,
+            tracing.propagator.extract(carrier, context.Context()),
+            trace.SpanKind.SERVER,
+            self._method | of_request(request, path),
+        )
+        self._token = context.attach(trace.set_span_in_context(self._span))
 
     @property
     def trace_id(self) -> str:
@@ -81,24 +89,36 @@ class ProxySpan:
         number = self._span.get_span_context().trace_id
         return trace.format_trace_id(number) if number else ""
 
-    def headers(self, call: Call) -> dict[str, str]:
-        """Return a try's headers. They have no baggage, so the caller's stays as is."""
+    def begin_try(self, call: Call, resend_count: int) -> dict[str, str]:
+        """Make a try's span an HTTP client span, and return the headers to replace.
+
+        They have no baggage, so the caller's stays as is.
+        """
+        if call.span is not None:
+            call.span.set_attributes(self._method | of_try(call, resend_count))
+            if self._tracing.renames_tries:
+                call.span.update_name(f"{self._verb} {call.service}")
         headers: dict[str, str] = {}
-        own = trace.set_span_in_context(call.span or self._span, context.Context())
-        self._propagator.inject(headers, own)
+        span = call.span or self._span
+        # An SDK that is turned off gives the caller's own span: change nothing then.
+        if not span.get_span_context().is_remote:
+            own = trace.set_span_in_context(span, context.Context())
+            self._tracing.propagator.inject(headers, own)
+        if "traceparent" in headers and self.trace_id != self._callers_trace_id:
+            headers.setdefault("tracestate", "")  # It belongs to another trace.
         return headers
 
-    def end(self, service: str, path: str, status: int, error: str) -> None:
+    def end(self, service: str, status: int, error: str) -> None:
         """``service``: only a registered name, as backends index the names of spans."""
         span = self._span
         context.detach(self._token)
-        span.set_attribute("url.path", path)
         if service:
             span.update_name(f"{self._verb} {service}")
             span.set_attribute("registry.service", service)
         if status:
             span.set_attribute("http.response.status_code", status)
-        if error or status >= 500:
+        # A 4xx is no error of the server, even if the proxy itself has refused.
+        if status >= 500 or (error and status < 400):
             span.set_attribute("error.type", error or str(status))
             span.set_status(trace.StatusCode.ERROR)
         span.end()

@@ -13,7 +13,7 @@ from functools import cache
 from typing import Any
 
 from registry.client.picking.call_state import CallState
-from registry.client.picking.outcomes import SUCCESS
+from registry.client.picking.outcomes import CANCELLED, SUCCESS
 
 _API = "opentelemetry.trace"
 
@@ -43,7 +43,9 @@ def end_span(call: CallState) -> None:
     span.set_attribute("registry.result", call.result)
     if call.status:
         span.set_attribute("http.response.status_code", call.status)
-    if call.status >= 400 or call.outcome not in ("", SUCCESS):
+    # A try that its caller has cancelled is no error. It has no ``failure``.
+    has_failed = call.failure or call.outcome not in ("", SUCCESS, CANCELLED)
+    if call.status >= 400 or has_failed:
         span.set_attribute("error.type", call.result)
         span.set_status(sys.modules[_API].StatusCode.ERROR)
     with suppress(Exception):

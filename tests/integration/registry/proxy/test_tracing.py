@@ -13,7 +13,7 @@ import aiohttp
 import pytest
 
 from registry.proxy.tracing import FLUSH_S
-from tests.integration.registry.proxy.bed import raw_instance, says
+from tests.integration.registry.proxy.bed import END_OF_HEAD, raw_instance, says
 from tests.support.command_line import unused_url
 from tests.support.fakes.scripted_registry import scripted_registry
 from tests.support.otlp import spans_at
@@ -136,7 +136,10 @@ async def test_proxy_continues_the_trace_with_a_span_for_each_try():
     ]
     assert (call.name, call.kind) == ("GET shop", SERVER)
     assert call.parent_span_id.hex() == PARENT_ID
-    assert (of_call["service.name"], of_call["url.path"]) == ("checkout-proxy", "/cart")
+    assert (of_call["service.name"], of_call["url.path"]) == (
+        "checkout-proxy",
+        "/shop/cart",
+    )
     assert [
         (span.kind, span.parent_span_id, its["server.port"], its["registry.result"])
         for span, its in (first, second)
@@ -157,6 +160,193 @@ async def test_proxy_continues_the_trace_with_a_span_for_each_try():
     assert {span.trace_id.hex() for span, _ in spans} == {TRACE_ID, new_id}
     logged = [json.loads(line)["trace_id"] for line in output.splitlines()]
     assert logged == [TRACE_ID, "1" * 32, new_id]
+
+
+async def traced(*requests, instances=(), **settings):
+    """Send requests as bytes; return the spans, the requests at `shop` and the log."""
+    async with (
+        service() as collector,
+        service() as shop,
+        running_proxy(
+            collector, *instances, shop, options=("--access-log", "-"), **settings
+        ) as (process, session),
+    ):
+        for line, *headers in requests:
+            reader, writer = await connection_to(session)
+            head = [f"{line} HTTP/1.1", "Host: localhost:81", "Connection: close"]
+            writer.write("\r\n".join([*head, *headers]).encode() + END_OF_HEAD)
+            await reader.read()
+            writer.close()
+        process.terminate()
+        output, _ = await process.communicate()
+    logged = [json.loads(one) for one in output.splitlines()]
+    return list(spans_at(collector)), shop, logged
+
+
+def connection_to(session):
+    return asyncio.open_connection(session._base_url.host, session._base_url.port)
+
+
+async def test_spans_have_the_attributes_of_the_http_conventions():
+    async with raw_instance(says(b"")) as broken:
+        request = ("GET /shop/cart?a=hush&hush&hush==", "User-Agent: till/1")
+        spans, shop, _ = await traced(request, instances=[broken])
+
+    (_, first), (try_span, second), (_, call) = spans
+    query = "a=REDACTED&REDACTED&REDACTED"
+    assert (
+        call.items()
+        >= {
+            "http.request.method": "GET",
+            "url.scheme": "http",
+            "url.path": "/shop/cart",
+            "url.query": query,
+            "server.address": "localhost",
+            "server.port": 81,
+            "client.address": "127.0.0.1",
+            "network.peer.address": "127.0.0.1",
+            "network.protocol.version": "1.1",
+            "user_agent.original": "till/1",
+        }.items()
+    )
+    assert (
+        second.items()
+        >= {
+            "http.request.method": "GET",
+            "url.full": f"http://{shop.address}/cart?{query}",
+            "http.request.resend_count": 1,
+        }.items()
+    )
+    assert "http.request.resend_count" not in first
+    assert try_span.name == "try shop"
+
+
+async def test_server_span_describes_the_request_to_a_front_server():
+    spans, *_ = await traced(
+        (
+            "GET /shop/",
+            'Forwarded: for="[2001:db8::1]:7";proto=https;host=a.test, for=b',
+        ),
+        (
+            "GET /shop/",
+            "X-Forwarded-For: 2001:db8::1, b",
+            "X-Forwarded-Proto: https",
+            "X-Forwarded-Host: a.test",
+        ),
+    )
+
+    names = ("url.scheme", "server.address", "server.port", "client.address")
+    assert [
+        [its[name] for name in names] for span, its in spans if span.kind == SERVER
+    ] == [["https", "a.test", 443, "2001:db8::1"]] * 2
+
+
+@pytest.mark.parametrize(
+    ("known", "expected"),
+    [
+        ("", ("HTTP shop", "_OTHER", "PURGE")),
+        ("GET,PURGE", ("PURGE shop", "PURGE", None)),
+    ],
+)
+async def test_unknown_method_is_other(known, expected):
+    spans, *_ = await traced(
+        ("PURGE /shop/",),
+        OTEL_INSTRUMENTATION_HTTP_KNOWN_METHODS=known,
+        OTEL_SEMCONV_STABILITY_OPT_IN="database,http",
+    )
+
+    assert [
+        (span.name, its["http.request.method"], its.get("http.request.method_original"))
+        for span, its in spans
+    ] == [expected] * 2
+
+
+async def test_own_refusal_is_an_error_only_from_500_on():
+    spans, *_ = await traced(
+        ("GET /shop/", "Origin: http://foreign.test"),
+        ("GET /me:hush@shop/",),
+        ("GET /nowhere/",),
+    )
+
+    refused, _, failed = [
+        (its["http.response.status_code"], span.status.code, its.get("error.type"))
+        for span, its in spans
+    ]
+    assert (refused, failed) == ((403, 0, None), (503, ERROR, "no_instance"))
+    assert "hush" not in str([its for _, its in spans])
+
+
+async def test_try_that_its_caller_cancels_is_no_error():
+    asked = asyncio.Event()
+
+    async def hang(reader, _writer):
+        await reader.readuntil(END_OF_HEAD)
+        asked.set()
+        await reader.read()
+
+    async with (
+        service() as collector,
+        raw_instance(hang) as shop,
+        running_proxy(collector, shop, OTEL_BSP_SCHEDULE_DELAY="1") as (_, session),
+    ):
+        _, writer = await connection_to(session)
+        writer.write(b"GET /shop/ HTTP/1.1\r\nHost: localhost" + END_OF_HEAD)
+        await asked.wait()
+        writer.close()
+        await until(lambda: len(list(spans_at(collector))) == 2)
+
+    assert [
+        (span.kind, span.status.code, its.get("error.type"))
+        for span, its in spans_at(collector)
+    ] == [(CLIENT, 0, None), (SERVER, ERROR, "cancelled")]
+
+
+async def test_trace_is_continued_only_from_one_valid_traceparent():
+    ids = f"{TRACE_ID}-{PARENT_ID}"
+    valid = {f"00-{ids}-03": "03", f"00-{ids}-fd": "01", f"cc-{ids}-00-more": "00"}
+    invalid = [
+        [],
+        [f"00-{ids}-01"] * 2,
+        [f"cc-{ids}-01-more"] * 2,
+        [f"00-{ids}-01-more"],
+        [f"cc-{ids}-01.more"],
+        [f"ff-{ids}-01"],
+        [f"00-{ids.upper()}-01"],
+        [f"00-{TRACE_ID}-{'0' * 16}-01"],
+        [f"00-{'0' * 32}-{PARENT_ID}-01"],
+        [f"00-{ids}"],
+    ]
+    state = ("tracestate: a=1", "TraceState: b=2")
+    _, shop, _ = await traced(
+        *[
+            ("GET /shop/", *state, *[f"TraceParent: {one}" for one in values])
+            for values in [*([one] for one in valid), *invalid]
+        ]
+    )
+
+    got = []
+    for seen in shop.seen:
+        (parent,) = seen.headers.getall("traceparent")
+        version, trace_id, _, flags = parent.split("-")
+        assert (version, trace_id != "0" * 32) == ("00", True)
+        got.append(
+            (trace_id == TRACE_ID and flags, seen.headers.getall("tracestate", []))
+        )
+    continued = [(flags, ["a=1,b=2"]) for flags in valid.values()]
+    assert got == continued + [(False, [])] * len(invalid)
+
+
+async def test_sdk_that_is_turned_off_changes_no_header():
+    parent = f"cc-{TRACE_ID}-{PARENT_ID}-ff-more"
+    spans, shop, logged = await traced(
+        ("GET /shop/", f"traceparent: {parent}", "tracestate: a=1 , b=2"),
+        ("GET /shop/", f"traceparent: ff-{TRACE_ID}-{PARENT_ID}-01"),
+        OTEL_SDK_DISABLED="true",
+    )
+
+    got = shop.seen[0].headers
+    assert (spans, got["traceparent"], got["tracestate"]) == ([], parent, "a=1 , b=2")
+    assert [line["trace_id"] for line in logged] == [TRACE_ID, None]
 
 
 async def test_collector_that_hangs_delays_neither_calls_nor_the_stop():
