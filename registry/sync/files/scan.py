@@ -19,6 +19,8 @@ _HIDDEN_OR_BACKUP = re.compile(
     r"|\.(bak|backup|old|orig|swp|tmp|disabled)$",
     re.IGNORECASE,
 )
+# Git keeps no empty folder, so people put such a file into one that they want to keep.
+_PLACEHOLDERS = (".gitkeep", ".keep", ".gitignore")
 
 
 class Unusable(Exception):
@@ -67,7 +69,7 @@ class Scan:
         self.stamps: dict[str, Stamp] = {}
         # The files with other endings.
         self.ignored: list[str] = []
-        # The folders that have at most hidden files and backups.
+        # The folders that have at most hidden files and backups, and no placeholder.
         self.empty: set[str] = set()
         try:
             self._walk("", (os.stat(path),))
@@ -90,6 +92,8 @@ class Scan:
                 self._entries += 1
                 if self._entries > MAX_ENTRIES:
                     raise self._too_large(f"files (over {MAX_ENTRIES:,})")
+                if entry.name in _PLACEHOLDERS:
+                    self.empty.discard(folder)
                 if _HIDDEN_OR_BACKUP.search(entry.name):
                     continue
                 self.empty.discard(folder)

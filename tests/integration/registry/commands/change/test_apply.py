@@ -387,6 +387,19 @@ def test_an_empty_part_of_a_folder_removes_nothing(site, name, content):
     assert len(site.state) == 3
 
 
+@pytest.mark.slow
+@pytest.mark.parametrize("placeholder", [".gitkeep", ".keep", ".gitignore"])
+def test_a_placeholder_says_that_a_folder_is_meant_to_be_empty(site, placeholder):
+    site.apply(SHOP)
+    (site.folder / "team").mkdir()
+    assert "no settings in" in site.apply("keys: {}", "--prune /*", 2).stderr
+
+    (site.folder / "team" / placeholder).touch()
+    site.apply("keys: {}", "--prune * --prune /*")
+
+    assert site.state == {}
+
+
 def test_a_folder_of_other_files_and_an_empty_section_allow_pruning(site):
     site.apply(SHOP)
     (site.folder / "docs/more").mkdir(parents=True)
