@@ -102,6 +102,10 @@ class Authorization:
                 raise
             self._last = former._last
         self._is_for_https = any(url.lower().startswith(_SAFE) for url in urls)
+        # The first addresses have got the token already, so withholding it from them
+        # protects nothing once an https address has been added.
+        plain = () if self._is_for_https else tuple(self.urls)
+        self._first_plain: tuple[str, ...] = former._first_plain if former else plain
 
     @property
     def has_token(self) -> bool:
@@ -116,6 +120,7 @@ class Authorization:
     def is_withheld_from(self, url: str) -> bool:
         """Tell if there is a token, but this address does not get it."""
         is_safe = url.lower().startswith(_SAFE) or url in self._logins
+        is_safe = is_safe or url in self._first_plain
         return self._is_for_https and not is_safe and bool(self._last)
 
     def header(self, url: str) -> dict[str, str]:

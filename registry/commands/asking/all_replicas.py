@@ -7,6 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from http import HTTPStatus
+from http.client import HTTPResponse
 from ssl import SSLCertVerificationError, SSLError
 from typing import NamedTuple, TypeVar
 from urllib.parse import urlsplit
@@ -15,7 +16,7 @@ import msgspec
 from msgspec import UNSET
 
 from registry.client.asking.addresses import DEFAULT_URL, MAX_REPLICAS, URL_SETTING
-from registry.client.asking.plain_http import CONNECT_TIMEOUT_S, FAILURES
+from registry.client.asking.plain_http import CONNECT_TIMEOUT_S, FAILURES, read_answer
 from registry.client.asking.reasons import (
     NO_KEY_USAGE,
     NOT_LISTENING,
@@ -49,6 +50,9 @@ from registry.wire.cluster import Cluster, Member
 CERTIFICATE_SETTING = "SERVICE_REGISTRY_TLS_CERT_FILE"
 # A replica that hangs must not hold up the command for long.
 EACH_TIMEOUT_S = 3.0
+# How often a member is asked for at an address that may be a load balancer's.
+MAX_BALANCED_TRIES = 30
+NODE_HEADER = "X-Registry-Node"
 NO_REGISTRY = "it is not a service registry"
 NO_ADDRESS = "its address is not known"
 # Without these fields of `GET /cluster`, the doctor would misjudge a replica.
@@ -71,6 +75,8 @@ class Place(NamedTuple):
     ip_address: str = ""
     # True if only that address has answered, so the name is not worth another wait.
     is_name_outdated: bool = False
+    # Where to ask if this place fails.
+    fallback: "Place | None" = None
 
 
 def _place_of(member: Member) -> Place:
@@ -266,18 +272,27 @@ def _members_of(replicas: Iterable[Replica]) -> list[Member]:
 def member_places(urls: list[str]) -> tuple[dict[str, Place], Authorization]:
     """Return where to ask each member from here, by node id, and the token for them.
 
+    A member that answers at one of the user's ``urls`` is asked there first: from
+    another network, the address that it advertises may lead nowhere.
     Raises Unavailable if no replica names the members.
     """
-    cluster = ask(urls, "GET", "/cluster", has="members").read(Cluster)
+    answer = ask(urls, "GET", "/cluster", has="members")
+    cluster = answer.read(Cluster)
     members = cluster.members[:MAX_REPLICAS]
     for member in members:
         member.http = _known_url(member.http)
-    token = authorization_for([*urls, *(one.http for one in members)])
+    advertised = [one.http for one in members]
+    token = authorization_for([*urls, *advertised])
+    unknown = {url: Place(url) for url in urls if url not in (answer.url, *advertised)}
+    given = {
+        one.node_id: one.url
+        for one in _at_once(partial(replica_at, token=token), unknown).values()
+        if one.status and one.status.cluster_id == cluster.cluster_id
+    } | {cluster.node_id: answer.url}
 
     def locate(member: Member) -> Place:
-        if urls == [DEFAULT_URL] and member.node_id == cluster.node_id:
-            # The replica on this machine, perhaps by its socket.
-            return Place(DEFAULT_URL)
+        if (url := given.get(member.node_id, member.http)) != member.http:
+            return Place(url, fallback=_place_of(member) if member.http else None)
         if not _second_url(member):
             return _place_of(member)
         return _ask_member(member, partial(replica_at, token=token)).place
@@ -322,18 +337,28 @@ def _read_each(
 ) -> tuple[dict[str, T], dict[str, str]]:
     """``read`` parses the content of an answer, or returns why it is of no use."""
 
-    def ask_one(place: Place) -> T | str:
+    def ask_at(node_id: str, place: Place) -> T | str:
         if not place.url:
             return NO_ADDRESS
         try:
-            status, content, _ = _get(place, path, token, EACH_TIMEOUT_S)
+            found = _get_from(node_id, place, path, token)
         except FAILURES as error:
             return reason(error)
-        if status != HTTPStatus.OK:
-            return JsonAnswer.of(status, content).problem()
-        return read(content)
+        if found.is_from_other(node_id):
+            return f"{found.node_id} answers there"
+        if found.status != HTTPStatus.OK:
+            return JsonAnswer.of(found.status, found.content).problem()
+        return read(found.content)
 
-    results = _at_once(ask_one, places)
+    def ask_one(node_id: str) -> T | str:
+        place = places[node_id]
+        first = ask_at(node_id, place)
+        if not (isinstance(first, str) and place.fallback):
+            return first
+        second = ask_at(node_id, place.fallback)
+        return first if isinstance(second, str) else second
+
+    results = _at_once(ask_one, {node_id: node_id for node_id in places})
     answers = {n: r for n, r in results.items() if not isinstance(r, str)}
     return answers, {n: r for n, r in results.items() if isinstance(r, str)}
 
@@ -373,9 +398,9 @@ def replica_at(
         return Replica("", "", None, NO_ADDRESS)
     began_s, at_s = time.monotonic(), time.time()
     try:
-        status, content, ip_address = _get(place, "/cluster", token, timeout_s)
-        answer = JsonAnswer.of(status, content)
-        if status != HTTPStatus.OK:
+        response = _get(place, "/cluster", token, timeout_s)
+        answer = JsonAnswer.of(response.status, response.content)
+        if response.status != HTTPStatus.OK:
             return _refused(url, answer, token)
         if not all(name in answer.fields() for name in JUDGED_FIELDS):
             return Replica("", url, None, NO_REGISTRY)
@@ -398,7 +423,7 @@ def replica_at(
         found,
         clock_ahead_s=ahead_s,
         clock_error_s=half_s,
-        ip_address=ip_address,
+        ip_address=response.ip_address,
     )
 
 
@@ -460,26 +485,61 @@ def _known_url(reported: str) -> str:
         return ""
 
 
-def _get(
-    place: Place, path: str, token: Authorization, timeout_s: float
-) -> tuple[int, bytes, str]:
+class _Response(NamedTuple):
+    status: int
+    content: bytes
+    # The replica that has sent it; empty if it does not say.
+    node_id: str
+    # Set if the URL gave no connection, and this address did.
+    ip_address: str
+
+    def is_from_other(self, node_id: str) -> bool:
+        return self.node_id not in ("", node_id)
+
+
+def _get_from(node_id: str, place: Place, path: str, token: Authorization) -> _Response:
+    """Ask again while another replica answers, as it does behind a load balancer.
+
+    All tries share the time. Returns the last response. Raises one of FAILURES.
+    """
+    left_s, give_up_at_s = EACH_TIMEOUT_S, time.monotonic() + EACH_TIMEOUT_S
+    for _ in range(MAX_BALANCED_TRIES):
+        response = _get(place, path, token, left_s)
+        left_s = give_up_at_s - time.monotonic()
+        if not response.is_from_other(node_id) or left_s <= 0:
+            break
+    return response
+
+
+def _get(place: Place, path: str, token: Authorization, timeout_s: float) -> _Response:
     """Ask by the URL; if that gets no answer, at the IP address.
 
-    Returns the status, the content, and the IP address if that was needed. Both
-    attempts share the time. Raises one of FAILURES.
+    Both attempts share the time. Raises one of FAILURES.
     """
-    ip_address = place.ip_address
-    get = partial(request, place.url, "GET", path, token=token)
+    ip_address, node_id = place.ip_address, ""
+
+    def read(response: HTTPResponse) -> bytes:
+        nonlocal node_id
+        node_id = response.getheader(NODE_HEADER, "")
+        return read_answer(response)
+
+    def get(timeout_s: float, connect_timeout_s: float, at: str) -> _Response:
+        status, content = request(
+            place.url, "GET", path,
+            token=token, read=read, ip_address=at,
+            timeout_s=timeout_s, connect_timeout_s=connect_timeout_s,
+        )  # fmt: skip
+        return _Response(status, content, node_id, at)
+
     if place.is_name_outdated:
-        return *get(timeout_s=timeout_s, ip_address=ip_address), ip_address
+        return get(timeout_s, CONNECT_TIMEOUT_S, ip_address)
     give_up_at_s = time.monotonic() + timeout_s
-    connect_timeout_s = timeout_s / 3 if ip_address else CONNECT_TIMEOUT_S
     try:
-        return *get(timeout_s=timeout_s, connect_timeout_s=connect_timeout_s), ""
+        return get(timeout_s, timeout_s / 3 if ip_address else CONNECT_TIMEOUT_S, "")
     except OSError as error:
         left_s = give_up_at_s - time.monotonic()
         if not ip_address or isinstance(error, SSLError) or left_s <= 0:
             raise
         with suppress(*FAILURES):
-            return *get(timeout_s=left_s, ip_address=ip_address), ip_address
+            return get(left_s, CONNECT_TIMEOUT_S, ip_address)
         raise

@@ -192,7 +192,8 @@ def authorization_for(urls: Iterable[str]) -> Authorization:
     """Read the token for these replicas. Raises WrongSetting if it cannot be used.
 
     Pass the addresses of the members that they name, too: if any address has https, the
-    token is never sent by http. An empty address stands for an unknown one.
+    token goes by http only to those that got it with the command's first request. An
+    empty address stands for an unknown one.
     """
     memory = _command_memory()
     try:
