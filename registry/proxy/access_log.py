@@ -5,11 +5,9 @@ import sys
 import time
 from contextlib import suppress
 
-import orjson
-
 from registry.proxy.heads import trace_id_in
 from registry.proxy.records import CallRecord
-from registry.telemetry.log_format import safe_text, timestamp
+from registry.telemetry.log_format import json_line, safe_text, timestamp
 from registry.telemetry.log_writer import LineWriter, write_all, writing_to
 
 MAX_WORD_CHARS = 320
@@ -66,7 +64,7 @@ class AccessLog:
             "request_id": _word(request_id),
             "trace_id": trace_id or None,
         }
-        self.lines.put(orjson.dumps(line).decode())
+        self.lines.put(json_line(line))
 
 
 class _RotatedFile:
@@ -105,4 +103,4 @@ def _ms(seconds: float) -> float:
 
 def _loss(lines: int) -> str:
     now = timestamp(int(time.time() * 1_000))
-    return orjson.dumps({"timestamp": now, "dropped_lines": lines}).decode()
+    return json_line({"timestamp": now, "dropped_lines": lines})

@@ -15,7 +15,7 @@ from registry.client.watching.view import View
 from registry.proxy.counters import ServiceCounters
 from registry.proxy.errors import STATUSES, ProxyError
 from registry.proxy.heads import Request
-from registry.support.names.remote_names import is_remote
+from registry.support.names.remote_names import may_be_login
 from registry.telemetry.log_format import safe_text
 
 if TYPE_CHECKING:
@@ -104,8 +104,7 @@ class CallRecord:
         """The registered name; else the caller's, unless that may hold a password."""
         if self.view is not None:
             return self.view.name
-        # The host of http://user:password@host/ looks like a remote service's name.
-        return "" if ":" in self.name and is_remote(self.name) else self.name
+        return "" if may_be_login(self.name) else self.name
 
     @property
     def path(self) -> str:

@@ -16,7 +16,7 @@ import structlog
 from structlog.typing import EventDict
 
 from registry.support.wording.redaction import redact
-from registry.support.wording.visible import visible
+from registry.support.wording.visible import visible, visible_json
 
 SERVICE = "service-registry"
 MAX_TEXT_CHARS = 2048
@@ -75,7 +75,7 @@ class LineRenderer:
         """Render a line's fields."""
         if self._console is not None:
             return self._for_people(line)
-        return orjson.dumps(line).decode()
+        return json_line(line)
 
     def line(self, event: EventDict) -> dict[str, object]:
         """Return the fields of an event's line, in order."""
@@ -122,6 +122,11 @@ class LineRenderer:
         if exception:
             shown["exception"] = "\n".join(map(visible, exception.split("\n")))
         return str(self._console(None, "", shown))
+
+
+def json_line(line: Mapping[str, object]) -> str:
+    """Return the fields as JSON that is safe to show in a terminal."""
+    return visible_json(orjson.dumps(line).decode())
 
 
 def bounded(value: object, depth: int = 0) -> object:

@@ -21,11 +21,10 @@ from itertools import count
 from typing import TextIO
 from uuid import uuid4
 
-import orjson
 import structlog
 from structlog.typing import EventDict
 
-from registry.telemetry.log_format import LineRenderer, loss
+from registry.telemetry.log_format import LineRenderer, json_line, loss
 from registry.telemetry.log_writer import LineWriter, writing_to
 
 _LEVELS = {
@@ -172,13 +171,13 @@ class LineSink:
         if self.copy is None:
             self._put(self._renderer.text(line))
             return
-        text = orjson.dumps(self._number(line)).decode()
+        text = json_line(self._number(line))
         self._put(text if self._renderer.is_json else self._renderer.text(line))
         self.copy(text)
 
     def numbered(self, event: EventDict) -> str:
         """Return an event as a numbered JSON line, like the copies."""
-        return orjson.dumps(self._number(self._renderer.line(event))).decode()
+        return json_line(self._number(self._renderer.line(event)))
 
     def _number(self, line: dict[str, object]) -> dict[str, object]:
         number = next(self._numbers)

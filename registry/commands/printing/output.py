@@ -18,7 +18,7 @@ from typing import Protocol, TextIO
 import click
 
 from registry.support.names.addresses import host_port
-from registry.support.wording.visible import visible
+from registry.support.wording.visible import visible, visible_json
 
 INDENT = 2
 # Without backticks, a command is taken to go on to the end of the line.
@@ -124,11 +124,7 @@ def print_result(output: str, document: object, *lines: str) -> None:
 def json_text(value: object, indent: int | None = 2) -> str:
     """Return a value as JSON, with JSON's own escapes for invisible characters."""
     text = json.dumps(value, indent=indent, ensure_ascii=False)
-    return "\n".join(visible(line, _json_escape) for line in text.split("\n"))
-
-
-def _json_escape(hidden: str) -> str:
-    return json.dumps(hidden)[1:-1]
+    return "\n".join(map(visible_json, text.split("\n")))
 
 
 def print_table(

@@ -45,6 +45,7 @@ from registry.state.catalog.outages.callers import EVERYTHING, OTHERS, all_ways
 from registry.state.catalog.outages.outage_kinds import Reason, ServiceState
 from registry.state.catalog.outages.outages import Outage
 from registry.state.catalog.records import POSITION_BITS
+from registry.support.names.remote_names import datacenter_of, may_be_login
 from registry.wire.fields import ANY_NAME
 
 EACH_S = 1.0
@@ -177,8 +178,12 @@ class CallerReporter:
         naming, empty = Naming(self._catalog), set()
         lacks = LackingTags(self._catalog).lacks
         has_stamps = self._catalog.rules.version_traffic
+        has_link = self._catalog.failovers.has_link
         async for part in self._spreader.steps(taken):
             for ((service, asked, said, token), address), index in part:
+                # Without such a link, this is no remote service, but a URL's password.
+                if may_be_login(service) and not has_link(datacenter_of(service)):
+                    continue
                 how, *tags = asked.split(TAG)
                 way, _, protocol = how.partition("/")
                 may_miss = tags and not way.startswith(FOUND)

@@ -30,6 +30,11 @@ def is_remote(name: str) -> bool:
     return MARK in name
 
 
+def may_be_login(name: str) -> bool:
+    """True if a name reads like ``user:password@host``, as ``orders:eu@west`` does."""
+    return ":" in name.rpartition(MARK)[0]
+
+
 def remote_name(name: str, datacenter: str) -> ServiceName:
     """Return what a service of another datacenter is called here."""
     return ServiceName(f"{name}{MARK}{datacenter}")

@@ -8,6 +8,7 @@ joiners that Persian, Indic scripts and emoji need between two characters.
 ``registry/console/assets/page/dom.js`` does the same in the browser.
 """
 
+import json
 import re
 from collections.abc import Callable
 
@@ -35,3 +36,12 @@ def visible(text: str, escape: Callable[[str], str] = _escape) -> str:
     if text.isascii() and text.isprintable():
         return text
     return _PATTERN.sub(lambda found: found[1] or escape(found[0]), text)
+
+
+def visible_json(line: str) -> str:
+    """Like ``visible``, for a line of JSON. A parser still gets the same values."""
+    return visible(line, _json_escape)
+
+
+def _json_escape(hidden: str) -> str:
+    return json.dumps(hidden)[1:-1]

@@ -100,7 +100,7 @@ async def test_calls_without_a_try_have_lines_but_probes_have_none(file):
             "GET /shop/a",
             "GET /vault/b",
             "GET /?secret",
-            "GET http://me:secret@west/c",
+            "GET /me:secret@west/c",
             "GET /two words?secret",
         ):
             await proxy.ask(asked)
@@ -114,6 +114,32 @@ async def test_calls_without_a_try_have_lines_but_probes_have_none(file):
         (None, None, 400, "bad_request"),
     ]
     assert "secret" not in file.read_text()
+
+
+@pytest.mark.parametrize(
+    ("asked", "headers"),
+    [
+        ("GET http://me:secret@shop/", {}),
+        ("GET http://me:secret!@shop:80/", {}),
+        ("GET /", {"Host": "me:secret@shop"}),
+    ],
+)
+async def test_a_login_in_the_host_is_refused_and_not_repeated(file, asked, headers):
+    async with logging_to(file, by_host=True) as proxy:
+        answer = await proxy.ask(asked, headers)
+        (line,) = await lines_in(file, 1)
+
+    assert (line["status"], line["error"]) == (400, "invalid_name")
+    assert "secret" not in f"{answer} {line}"
+
+
+async def test_hidden_characters_are_written_as_escapes(file):
+    async with logging_to(file) as proxy:
+        await proxy.ask("GET /%E2%80%AEa%C2%9B%7F/")
+        (line,) = await lines_in(file, 1)
+
+    assert line["service"] == "\u202ea\x9b\x7f"
+    assert file.read_text().strip().isprintable()
 
 
 async def test_refused_connection_has_a_line(file):

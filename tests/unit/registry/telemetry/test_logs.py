@@ -145,6 +145,18 @@ def test_the_console_shows_control_characters_instead_of_sending_them() -> None:
     assert r"a\nb\x07" in line
 
 
+@pytest.mark.parametrize("is_copied", [False, True])
+def test_json_has_escapes_for_hidden_characters(is_copied: bool) -> None:
+    lines: list[str] = []
+    sink = LineSink(LineRenderer(console=False), lines.append)
+    sink.copy = lines.append if is_copied else None
+
+    sink.write({"event": "ü\u202e\x9b\x7f"})
+
+    assert {json.loads(line)["message"] for line in lines} == {"ü\u202e\x9b\x7f"}
+    assert all(line.isprintable() and "ü" in line for line in lines)
+
+
 def test_library_logs_come_through_even_when_they_are_wrong() -> None:
     lines: list[str] = []
     handler = LibraryHandler(LineSink(LineRenderer(console=False), lines.append))

@@ -11,7 +11,7 @@ from registry.routing.callers.protocols import PERIOD_MS
 from registry.routing.callers.reporter import COMMAND_BYTES, RESTS_S
 from registry.routing.callers.spreading import STEP
 from registry.routing.canaries.versions import Versions
-from registry.state.catalog.commands import Forget, decode
+from registry.state.catalog.commands import Forget, ReportSync, SyncReport, decode
 from registry.state.catalog.rules import SchemaOf
 from tests.unit.registry.routing.callers.world import World
 
@@ -35,6 +35,21 @@ async def test_nothing_is_written_once_the_callers_have_stopped():
 
     assert await world.run(60) == []
     assert world.ages_s() == {"shop": 90}
+
+
+async def test_a_name_that_may_hold_a_password_is_written_only_if_it_has_a_link():
+    world = await with_web()
+    report = SyncReport(kind="datacenter", holder="link", ttl_seconds=3_600)
+    link = ReportSync(name="@west", report=report, expected=0, at_ms=1)
+    await world.a.context.propose(link)
+    names = ["orders:eu", "orders:eu@west", "shop@east"]
+    for name in (*names, "user:password@shop"):
+        world.a.ask("cart", name=name)
+
+    written = await world.run(20)
+
+    assert sorted(world.catalog.callers.of_service) == names
+    assert b"password" not in b"".join(written)
 
 
 async def test_nothing_is_written_before_the_upgrade_is_finalized():
