@@ -223,6 +223,12 @@ def _getaddrinfo(original, host, port, family=0, *rest):
     return [found for one in hosts for found in original(one, port, family, *rest)]
 
 
+@replaces(socket, "gethostbyaddr")
+def _gethostbyaddr(original, address):
+    """On GitHub's runners, this takes 35 s. Here it fails, so that a test notices."""
+    raise AssertionError(f"the reverse lookup of {address} takes 35 s on some Macs")
+
+
 @replaces(_socket, "socketpair")
 def _socketpair(original, *given):
     """The buffers are small (unpst_sendspace). Linux doubles what it is given."""
