@@ -27,7 +27,6 @@ from registry.support.names.addresses import (
     is_loopback,
     split_host_port,
 )
-from registry.support.names.remote_names import may_be_login
 from registry.support.private_apis.request_handler import target_as_sent
 
 # The proxy's own routes. No service's name begins with a dash.
@@ -97,9 +96,6 @@ def _target(path: str, host: _Host, is_own: bool, only: UrlName | None) -> Targe
     if only:
         return Target(only, "", path if path[:1] == "/" else f"/{path}", has_port=True)
     if not is_own:
-        if may_be_login(host.name.partition(";")[0]):  # RFC 9110, 4.2.4
-            detail = "the host must have no login: send an Authorization header instead"
-            raise ProxyError("invalid_name", detail)
         name, prefix = host.name.removesuffix(".localhost"), ""
     elif (parts := _PREFIXED.fullmatch(path)) and parts[1]:
         name, prefix, path = parts[1], f"/{parts[1]}", parts[2]

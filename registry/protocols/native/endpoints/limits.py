@@ -15,6 +15,7 @@ from registry.protocols.native.endpoints import Endpoint, Endpoints
 from registry.protocols.native.endpoints.keys import readable_keys
 from registry.state.locks.limits import elected_service
 from registry.support.names.prefix_patterns import matches_tree, prefix_of
+from registry.support.wording.visible import visible
 from registry.wire.leaks import Limits
 from registry.wire.limits import LimitUse
 
@@ -77,6 +78,7 @@ class LimitsApi(Endpoints):
             # Without its last character, not even a key that ends with `/` is whole.
             folders = name[:-1].split("/")[:-1][:MAX_LABEL_FOLDERS]
             name = "/".join((*folders, "*")) if folders else ""
+        name = visible(name)
         return name if len(name) <= MAX_LABEL_CHARS else f"{name[:MAX_LABEL_CHARS]}*"
 
 

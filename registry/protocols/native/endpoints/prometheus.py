@@ -34,7 +34,6 @@ from registry.protocols.native.rules import watched
 from registry.support.names.addresses import host_port
 from registry.support.names.labels import labels_of
 from registry.support.names.remote_names import is_remote
-from registry.support.wording.visible import visible
 from registry.wire.instances import Targets
 
 # Far more than one Prometheus can scrape.
@@ -157,4 +156,4 @@ def _labels(instance: Instance) -> Iterator[tuple[str, str]]:
         # With commas at both ends, so that the pattern ",web," matches only this tag.
         yield "tags", f",{','.join(r.tags)},"
     for key, value in r.metadata.items():
-        yield f"metadata_{_NO_LABEL.sub('_', key)}", visible(as_text(value))
+        yield f"metadata_{_NO_LABEL.sub('_', key)}", as_text(value)

@@ -124,13 +124,14 @@ async def test_calls_without_a_try_have_lines_but_probes_have_none(file):
         ("GET /", {"Host": "me:secret@shop"}),
     ],
 )
-async def test_a_login_in_the_host_is_refused_and_not_repeated(file, asked, headers):
+async def test_a_login_in_the_host_is_in_no_log_or_metric(file, asked, headers):
     async with logging_to(file, by_host=True) as proxy:
-        answer = await proxy.ask(asked, headers)
+        await proxy.ask(asked, headers)
         (line,) = await lines_in(file, 1)
+        own = [await proxy.ask(f"GET /-/{page}") for page in ("metrics", "ready")]
 
-    assert (line["status"], line["error"]) == (400, "invalid_name")
-    assert "secret" not in f"{answer} {line}"
+    assert [answer.status for answer in own] == [200, 200]
+    assert "secret" not in f"{own} {line}"
 
 
 async def test_hidden_characters_are_written_as_escapes(file):

@@ -56,6 +56,18 @@ async def test_the_advice_depends_on_what_fills_the_limit() -> None:
         )
 
 
+async def test_hidden_characters_of_a_filler_are_shown_as_escapes() -> None:
+    async with serving() as api:
+        await put(api, *(f"a\u202e\x1b/{n}" for n in range(20)))
+        limit(api, keys=20)
+
+        metrics = (await api.get("/metrics")).body.decode()
+        said = (await run(api, "doctor")).output
+
+    assert r'filler="a\\u202e\\x1b/*"' in metrics
+    assert not {"\u202e", "\x1b"} & {*metrics, *said}
+
+
 async def test_a_filler_is_shown_only_to_those_who_may_see_it() -> None:
     fillers = {
         ("services", "job-*"): "job-*", ("services", "job*"): "",

@@ -55,14 +55,6 @@ async def test_a_target_has_labels_for_relabelling() -> None:
     ]
 
 
-async def test_a_label_shows_hidden_characters_as_escapes() -> None:
-    async with running() as harness:
-        await harness.register(FULL | {"metadata": {"owner": "Zoë\u202e\x1b"}})
-        (group,) = orjson.loads((await harness.get("/sd/prometheus")).body)
-
-    assert group["labels"]["__meta_registry_metadata_owner"] == r"Zoë\u202e\x1b"
-
-
 async def test_without_services_there_is_an_empty_list() -> None:
     async with running() as harness:
         assert await _targets(harness) == []
