@@ -22,6 +22,7 @@ from registry.model import Instance
 from registry.selection.balancing import POLICIES
 from registry.selection.balancing.policy import BalancingPolicy, Candidate, Pool
 from registry.selection.destinations import Callee, Group
+from registry.selection.results import Meaning
 from registry.selection.routes import is_releasing, points_of
 from registry.state.catalog.commands import InstanceKey, Key
 from registry.state.catalog.policies.policy import DEFAULT
@@ -228,11 +229,11 @@ class ServicePools:
             balancer.released(address)
 
     def measured(
-        self, address: str, took_s: float, now_s: float, *, is_good: bool | None
+        self, address: str, took_s: float, now_s: float, meaning: Meaning
     ) -> None:
         """Give the result of a call to the balancers."""
         for balancer in self._balancers.values():
-            balancer.measured(address, took_s, now_s, is_good=is_good)
+            balancer.measured(address, took_s, now_s, meaning)
 
     def pool(self, group: Group, now_s: float) -> PickPool:
         """Return the pool for a group of this service."""

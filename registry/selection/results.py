@@ -13,13 +13,12 @@ For error ratios and pages, only "failed" is an error.
 """
 
 from functools import lru_cache
-from typing import Literal
 
+from registry.selection.balancing.policy import Meaning as Meaning
 from registry.selection.routes import points_of
 from registry.state.catalog.commands import Counts
 from registry.state.catalog.policies.policy import BreakerSettings
 
-Meaning = Literal["ok", "failed", "client_error", "rejected", "given_up", "ignored"]
 PASSED = ("ok", "client_error")
 
 FIRST_ERROR_STATUS, TOO_MANY_REQUESTS = 400, 429
@@ -58,9 +57,10 @@ def meaning_of(
     return "client_error" if status >= FIRST_ERROR_STATUS else "ok"
 
 
-def is_good(meaning: Meaning) -> bool | None:
-    """Tell if more calls should go where this one went; None if it does not show."""
-    return None if meaning in ("given_up", "ignored") else meaning in PASSED
+def for_balancers(meaning: Meaning, status: int) -> Meaning:
+    """An error status that the policy ignores is no failure, but still a refusal."""
+    is_refusal = meaning == "ignored" and status >= FIRST_ERROR_STATUS
+    return "client_error" if is_refusal else meaning
 
 
 def key_hash_of(key: object) -> int:

@@ -50,7 +50,7 @@ from registry.selection.destinations import (
     TagFilter,
 )
 from registry.selection.pools import WEIGHED_EACH_S, PickPool, ServicePools, address_of
-from registry.selection.results import is_good
+from registry.selection.results import for_balancers
 from registry.selection.routes import UNROUTED, Split
 from registry.state.catalog.policies.policy import (
     DEFAULT,
@@ -344,10 +344,12 @@ class Router:
     def _learn(self, key: str, call: CallState) -> None:
         now_s = time.monotonic()
         self._avoidance.ended(key, call, now_s)
-        if self._pools.is_adaptive and call.meaning != "ignored":
-            good = False if call.has_hung else is_good(call.meaning)
-            for pools in (self._pools, self._retry_pools):
-                pools.measured(key, call.took_s, now_s, is_good=good)
+        if self._pools.is_adaptive:
+            meaning = for_balancers(call.meaning, call.status)
+            if meaning != "ignored":
+                meaning = "failed" if call.has_hung else meaning
+                for pools in (self._pools, self._retry_pools):
+                    pools.measured(key, call.took_s, now_s, meaning)
         has_failed = call.has_hung or call.meaning == "failed"
         if has_failed and self._avoidance.begins_row(key):
             self._skip_turn(key)

@@ -52,7 +52,7 @@ from registry.selection.results import (
     FIRST_ERROR_STATUS,
     OK,
     Meaning,
-    is_good,
+    for_balancers,
     meaning_of,
 )
 from registry.state.catalog.commands import Counts, InstanceKey, Key, PickReport
@@ -197,9 +197,7 @@ class Reports(Listener):
         self._service_keys: Cache[str, ServiceKeys] = Cache(MAX_KEYED, unit_bytes=0)
         # Called for each report of a single call, to pass its latency and result to the
         # adaptive load balancers (``Pools.measured``).
-        self.measured: Callable[[Key, float, float, bool | None], None] = lambda *_: (
-            None
-        )
+        self.measured: Callable[[Key, float, float, Meaning], None] = lambda *_: None
         gatherer.settle = self.settle
         context.listen(self)
         context.listen(self._stand_ins)
@@ -344,7 +342,7 @@ class Reports(Listener):
         count = self._counter.add_success
         for at_s, target, reporter, add, latency_ms, status in waiting:
             self._gatherer.add_at(at_s, target, reporter, OK)
-            self.measured(target.key, latency_ms, at_s, True)
+            self.measured(target.key, latency_ms, at_s, "ok")
             if add is not None:
                 groups[add, target.key[0], latency_ms > 0].append(latency_ms)
                 count(target.key, target.version, latency_ms, status > 0)
@@ -542,7 +540,7 @@ class Reports(Listener):
         if report.outcome:
             latency_ms = report.latency_ms
             meaning = meaning_of(report.outcome, report.status, latency_ms, settings)
-            self.measured(key, latency_ms, now_s, is_good(meaning))
+            self.measured(key, latency_ms, now_s, for_balancers(meaning, report.status))
         if (keys := self._keys.get(key)) is None and key_hash:
             if (shared := self._service_keys.get(key[0])) is None:
                 self._service_keys.put(key[0], shared := ServiceKeys(), 1)

@@ -8,6 +8,7 @@ from registry.limits.budgets.memory_budget import Worth
 from registry.routing.picks.slow_start import SlowStart
 from registry.selection.destinations import Callee
 from registry.selection.pools import ServicePools, address_of
+from registry.selection.results import Meaning
 from registry.state.catalog.commands import Key
 from registry.state.catalog.views import Catalog
 
@@ -115,14 +116,12 @@ class Pools:
             service.released(address_of(key))
 
     def measured(
-        self, key: Key, latency_ms: float, now_s: float, is_good: bool | None
+        self, key: Key, latency_ms: float, now_s: float, meaning: Meaning
     ) -> None:
         """Give the result of a call to the balancers of its service."""
         service = self._services.get(key[0])
         if service is not None and service.is_adaptive:
-            service.measured(
-                address_of(key), latency_ms / 1_000, now_s, is_good=is_good
-            )
+            service.measured(address_of(key), latency_ms / 1_000, now_s, meaning)
 
     def _resize(self, pools: int, candidates: int) -> None:
         self.pools += pools

@@ -5,15 +5,30 @@
 The latency is Finagle's peak EWMA: it jumps to a higher value, and fades slowly. The
 cube is from Suresh et al., "C3: cutting tail latency in cloud data stores", 2015.
 
+The first draw follows the weights, and another instance takes its call only if it is
+much cheaper. Two kinds of instances look cheap without being better, so ``_rivals``
+leaves them out:
+
+- One that refuses calls at once has a low latency, and no calls in flight. A 404 may
+  be a normal response, so only the other instances show if there are too many.
+- A light one has had few calls. So it is idle, and has seen neither peaks nor errors.
+
 Rejected: two draws, with which two slow instances of five keep a tenth of the calls;
 and a fixed penalty for errors, which hides a slow instance if all have some errors.
 """
 
 from bisect import bisect_right
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from math import exp, inf
 
-from registry.selection.balancing.policy import BalancingPolicy, Load, Pool, Random
+from registry.selection.balancing.policy import (
+    BalancingPolicy,
+    Load,
+    Meaning,
+    Pool,
+    Random,
+)
 
 DRAWS = 3
 # Latencies and bad calls fade by the factor e in this time.
@@ -22,13 +37,19 @@ FADE_S = 10.0
 TOLERANCE = 2.0
 # It is added to each latency, since shorter differences are noise.
 NOISE_S = 0.005
-# An instance gets a trial call after this time, and so many calls to the others.
+# The first draw wins for a trial after this time, and so many calls to the others.
 TRIAL_AFTER_S, TRIAL_AFTER_CALLS = 12.0, 30
 # A pick without a lease is no known load. So up to this many picks count as calls in
 # flight, until the result of a later one. Their own results may never be reported.
 MAX_UNREPORTED = 32
 # Without results nothing fades, so all is forgotten after so many further picks.
 FORGOTTEN_AFTER = 100
+# The success rate is a moving average over about so many calls.
+RATE_CALLS = 16
+# A smaller difference between two success rates is noise.
+RATE_NOISE = 0.2
+# So many slow or bad calls in a row are no chance.
+STREAK = 8
 
 
 @dataclass(slots=True)
@@ -39,6 +60,11 @@ class _Record:
     at_s: float = 0.0
     at_call: int = 0
     is_on_trial: bool = False
+    # The share of the calls that were "ok", and the number of calls that it stands for.
+    success_rate: float = 1.0
+    rated: int = 0
+    # The latencies of the last calls; infinite for a bad call.
+    last_s: tuple[float, ...] = (0.0,)
     # The times of the unreported picks.
     picked_s: list[float] = field(default_factory=list)
 
@@ -63,11 +89,8 @@ class Adaptive(BalancingPolicy):
             self._records = {k: v for k, v in self._records.items() if k in pool.ranks}
         mean_weight = pool.sums[-1] / len(pool.ids)
         best, least, factor = 0, inf, 1.0
-        for rank in self._draw(pool):
+        for rank in self._rivals(pool, load):
             record, calls = self._record(pool.ids[rank]), load(pool.ids[rank])
-            if not calls and self._begins_trial(record):
-                best = rank
-                break
             kept = exp((record.at_s - self._now_s) / FADE_S)
             recent = record.bad if calls else record.bad + len(record.picked_s)
             queue = 1 + calls * mean_weight / pool.weights[rank] + recent * kept
@@ -84,13 +107,13 @@ class Adaptive(BalancingPolicy):
                 self._records.clear()
         return pool.places[best]
 
-    def measured(
-        self, id: str, took_s: float, now_s: float, *, is_good: bool | None
-    ) -> None:
+    def measured(self, id: str, took_s: float, now_s: float, meaning: Meaning) -> None:
         if self._pool is None or id not in self._pool.ranks:
             return
         self._now_s, self._calls = max(self._now_s, now_s), self._calls + 1
         self._unheard = 0
+        is_good = meaning in ("ok", "client_error")
+        is_bad = meaning in ("failed", "rejected")
         if is_good:
             self._usual_s = took_s
         record = self._record(id)
@@ -100,7 +123,10 @@ class Adaptive(BalancingPolicy):
         if is_good:  # A quick failure must not attract more calls.
             record.latency_s = kept * record.latency_s + (1 - kept) * took_s
         record.latency_s = max(record.latency_s, took_s)
-        record.bad = kept * record.bad + (is_good is False)
+        record.bad = kept * record.bad + is_bad
+        record.rated = min(record.rated + 1, RATE_CALLS)
+        record.success_rate += ((meaning == "ok") - record.success_rate) / record.rated
+        record.last_s = (inf if is_bad else took_s, *record.last_s[: STREAK - 1])
         record.at_s, record.at_call = self._now_s, self._calls
         record.is_on_trial = False
         del record.picked_s[: bisect_right(record.picked_s, now_s - took_s) or 1]
@@ -109,6 +135,27 @@ class Adaptive(BalancingPolicy):
         if (record := self._records.get(id)) is None:
             record = self._records[id] = _Record(self._usual_s, at_s=self._now_s)
         return record
+
+    def _rivals(self, pool: Pool, load: Load) -> Iterator[int]:
+        """Yield the rank of the first draw, then those that may take its call."""
+        ranks = self._draw(pool)
+        yield ranks[0]
+        first, *others = [self._record(pool.ids[rank]) for rank in ranks]
+        calls = load(pool.ids[ranks[0]])
+        if not calls and self._begins_trial(first):
+            return
+        least_rate = max([one.success_rate for one in (first, *others)]) - RATE_NOISE
+        for rank, record in zip(ranks[1:], others, strict=True):
+            size = pool.weights[rank] / pool.weights[ranks[0]]
+            if record.success_rate >= least_rate and (
+                size >= 1
+                # The first keeps being worse, or has too much load for its weight.
+                or min(first.last_s) > TOLERANCE * (record.latency_s + NOISE_S)
+                or (calls + first.bad) * size > load(pool.ids[rank]) + record.bad + 1
+                # Nearly equal weights must act like equal ones.
+                or self._random() < size**3
+            ):
+                yield rank
 
     def _begins_trial(self, record: _Record) -> bool:
         """A high cost would need minutes to fade. A good trial call replaces it."""

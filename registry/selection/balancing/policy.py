@@ -22,7 +22,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import cached_property
 from itertools import accumulate
-from typing import ClassVar
+from typing import ClassVar, Literal
 
 from registry.selection.balancing.ring import Ring
 
@@ -30,6 +30,8 @@ from registry.selection.balancing.ring import Ring
 Load = Callable[[str], int]
 # Uniform in [0, 1).
 Random = Callable[[], float]
+# What the result of a call means; see ``selection.results``.
+Meaning = Literal["ok", "failed", "client_error", "rejected", "given_up", "ignored"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,9 +119,9 @@ class BalancingPolicy(ABC):
         """Take note that a call to a candidate has ended."""
 
     def measured(  # noqa: B027  # Most policies need not know.
-        self, id: str, took_s: float, now_s: float, *, is_good: bool | None
+        self, id: str, took_s: float, now_s: float, meaning: Meaning
     ) -> None:
-        """Take the result of a call. ``is_good`` is None if the caller gave up."""
+        """Take the result of a call."""
 
     def _any_rank(self, pool: Pool) -> int:
         """Return a random rank to start with, so that replicas start differently."""

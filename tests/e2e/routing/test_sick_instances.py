@@ -314,3 +314,22 @@ async def test_callers_follow_the_default_strategy_and_need_no_registry_to_avoid
         for pid in site.cluster.pids:
             os.kill(pid, signal.SIGKILL)
         await together({one.name: avoids_the_failing_one(one) for one in services})
+
+
+async def test_adaptive_sends_no_extra_calls_to_an_instance_that_refuses(tmp_path):
+    async def gets_its_share(service, **policy):
+        async def calls():
+            for _ in range(75):
+                await service.caller.call(service.name, give_up_s=MAX_WAIT_S)
+
+        empty, *_ = await service.start(3, balancing={"policy": "adaptive"}, **policy)
+        empty.behaviour, empty.calls = Behaviour(404, delay_s=0), 0
+        await asyncio.gather(*(calls() for _ in range(8)))
+        # Its share is 200, and chance adds about 12.
+        assert empty.calls < 300
+
+    async with sick_site(tmp_path) as site:
+        for way, by in {"proxy": site.proxy(), "library": await site.library()}.items():
+            await gets_its_share(Service(site, way, by))
+            ignoring = Service(site, f"{way}-ignoring", by)
+            await gets_its_share(ignoring, breaker={"ignore_statuses": ["404"]})
