@@ -14,9 +14,12 @@ import msgspec
 
 from registry.diagnosis.client_troubles import ClientTroubles
 from registry.diagnosis.refused_tokens import TokenRefusals
+from registry.state.catalog.records import POSITION_BITS
+from registry.state.catalog.views import Catalog
 from registry.support.bounded_map import BoundedMap
 from registry.support.names.addresses import canonical_host
 from registry.support.wording.redaction import redact
+from registry.wire.explanations import IgnoredCheck
 
 KEPT = 1_000
 MAX_TEXT_CHARS = 300
@@ -62,6 +65,8 @@ class Refusals:
         self._kept: deque[Refusal] = deque(maxlen=KEPT)
         # The time when each warning was last seen; the newest is at the end.
         self._warned = BoundedMap[Warned, int](KEPT)
+        # By id: the index of a registration that lacks a check, and the reason.
+        self._ignored = BoundedMap[str, tuple[int, IgnoredCheck]](KEPT)
         self.troubles = ClientTroubles()
         self.tokens = TokenRefusals()
 
@@ -113,6 +118,19 @@ class Refusals:
             or warned.peer in subjects
         )
         return list(islice(of_subject, limit))
+
+    def note_ignored(self, check: IgnoredCheck, index: int) -> None:
+        """Keep why the registration that was made at ``index`` lacks a check."""
+        self._ignored.put(check.service_id, (index, cut(check)))
+
+    def ignored_checks(self, catalog: Catalog) -> list[IgnoredCheck]:
+        """Return those whose registrations have neither ended nor been replaced."""
+        return [
+            check
+            for service_id, (index, check) in self._ignored.items()
+            if (found := catalog.registration(service_id))
+            and found.generation >> POSITION_BITS <= index
+        ]
 
 
 def cut(entry: _Entry) -> _Entry:

@@ -568,6 +568,8 @@ ADVICE = {
     "ended_by_other": "if each machine expects a Consul agent of its own, as Nomad"
     " does, set SERVICE_REGISTRY_CONSUL_AGENT_PER_MACHINE=true on all replicas. Do not"
     " set it if a deploy job ends these services on purpose",
+    "invalid_check": "correct the check, and register the instance again:"
+    " docs/reference/health.md#named-checks",
     "not_replicated": "send it again",
     "overloaded": "send it again a little later",
     "outcome_unknown": "send it again, with the same service_id",

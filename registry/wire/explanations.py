@@ -198,11 +198,20 @@ class ClientTrouble(Struct, frozen=True, gc=False):
     count: int
 
 
+class IgnoredCheck(Struct, frozen=True, gc=False):
+    """A present registration that lacks a check, and the warnings that it got."""
+
+    name: str
+    service_id: str
+    text: str
+
+
 class Refusals(Struct):
-    """Refused writes, newest first. `client_troubles` is for `registry doctor`."""
+    """Refused writes, newest first. The other lists are for `registry doctor`."""
 
     refusals: list[Refusal]
     client_troubles: list[ClientTrouble] | UnsetType = UNSET
+    ignored_checks: list[IgnoredCheck] | UnsetType = UNSET
 
 
 class RefusedToken(Struct):

@@ -447,6 +447,7 @@ BOUNDS = {
     "names and tags": f"{limits.MAX_LEFT_CLAIMS:,}, for a day",
     "reserved tags of one service": f"{limits.MAX_LEFT_TAGS_OF_SERVICE}",
     "refused writes, and warnings": f"{refusals.KEPT:,}",
+    "registrations with an invalid check": f"{refusals.KEPT:,}",
     "problems of Consul's": f"{client_troubles.KEPT} of each kind",
     "log lines that wait": f"{log_writer.MAX_LINES:,} or {_size(log_writer.MAX_BYTES)}",
     "audit records of one kind": _size(audit.MAX_KIND_BYTES),

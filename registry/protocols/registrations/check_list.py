@@ -1,9 +1,10 @@
 """The field ``checks`` of a registration: several checks, each with its own result.
 
 People also send the lists of Consul or Docker under this name, and earlier versions
-ignored the field. So a list counts only if it is in our form: each check has a ``kind``
-or a ``path``, and no field that is unknown. Any other is ignored with a warning. In our
-form a time or a threshold is brought within its limits, with a warning.
+ignored the field. So a check counts only if it is in our form: it has a ``kind`` or a
+``path``, no unknown field and no wrong value. Any other is left out with a warning, and
+the rest of the list still counts. A time or a threshold is brought within its limits,
+with a warning.
 
 A read shows only the result of each check. If a client writes that result back, it
 stands for the stored check.
@@ -17,6 +18,7 @@ from typing import Any
 import msgspec
 
 from registry.discovery.registration.registrar import DEFAULT_KIND
+from registry.errors import InvalidField
 from registry.http.reading.hosts import HOST_RULE, is_endpoint, is_host
 from registry.http.reading.json_body import Fields
 from registry.http.reading.known_fields import MAX_SHOWN_CHARS
@@ -52,6 +54,11 @@ from registry.wire.fields import (
 MAX_TEXT_LENGTH = 512
 MAX_HEADERS = 64
 EXAMPLE = '[{"id": "db", "kind": "http", "path": "/health/db"}]'
+
+# The warnings which say that a registration lacks a check that its client has meant.
+LOST_CHECK = re.compile(
+    r"^checks\S* does not count|did you mean (checks?|health_endpoint)\?$"
+)
 
 _HTTP = (DEFAULT_KIND,)
 _PROBED = (DEFAULT_KIND, "tcp", "grpc")
@@ -207,10 +214,6 @@ SCHEMA = list_schema(
 )
 
 
-class _OtherForm(Exception):
-    """The list is not ours. The text says what shows that."""
-
-
 def may_have_results(body: bytes) -> bool:
     """True if parsing this registration may need the stored checks."""
     return b'"checks"' in body and b'"state"' in body
@@ -219,29 +222,33 @@ def may_have_results(body: bytes) -> bool:
 def parse_checks(
     value: object, own: checks.Checked, warn: Warn, stored: Sequence[NamedCheck] = ()
 ) -> tuple[NamedCheck, ...]:
-    """Parse the field; empty if it is not in our form. Raises InvalidField."""
-    try:
-        if not isinstance(value, list):
-            raise _OtherForm("it is no list")
-        sent = [
-            _check_of_result(one, stored) or _in_our_form(one, f"checks[{n}]")
-            for n, one in enumerate(value)
-        ]
-    except _OtherForm as why:
-        warn(f"checks does not count, as {why}. Its form is {EXAMPLE}")
+    """Return the valid checks that fit the limits, and warn of the others."""
+    if not isinstance(value, list):
+        warn(f"checks does not count, as it is no list. Its form is {EXAMPLE}")
         return ()
-    if len(sent) > limits.MAX_CHECKS:
-        raise invalid("checks", f"may hold at most {limits.MAX_CHECKS}")
     found: dict[str, NamedCheck] = {}
-    for place, one in enumerate(sent):
-        check = one if isinstance(one, NamedCheck) else _parse(one, place, own, warn)
-        if found.setdefault(check.id, check) is not check:
-            raise invalid(f"checks[{place}].id", "is already used by another check")
-    parsed = tuple(found.values())
-    if len(msgspec.msgpack.encode(parsed)) > limits.MAX_CHECKS_BYTES:
-        rule = f"may have at most {limits.MAX_CHECKS_BYTES} bytes together"
-        raise invalid("checks", rule)
-    return parsed
+    for place, sent in enumerate(value[: limits.MAX_CHECKS]):
+        field = f"checks[{place}]"
+        try:
+            check = _check_of_result(sent, stored) or _parse(
+                _in_our_form(sent, field), place, own, warn
+            )
+            _check_fit(check, found, field)
+            found[check.id] = check
+        except InvalidField as error:
+            warn(f"{field} does not count: {error.detail}")
+    if len(value) > limits.MAX_CHECKS:
+        most = limits.MAX_CHECKS
+        warn(f"checks[{most}:] does not count: checks may hold at most {most}")
+    return tuple(found.values())
+
+
+def _check_fit(check: NamedCheck, earlier: dict[str, NamedCheck], field: str) -> None:
+    if check.id in earlier:
+        raise invalid(f"{field}.id", "is already used by another check")
+    most = limits.MAX_CHECKS_BYTES
+    if len(msgspec.msgpack.encode((*earlier.values(), check))) > most:
+        raise invalid(field, f"exceeds the limit of {most} bytes for all checks")
 
 
 def _check_of_result(sent: object, stored: Sequence[NamedCheck]) -> NamedCheck | None:
@@ -255,7 +262,7 @@ def _check_of_result(sent: object, stored: Sequence[NamedCheck]) -> NamedCheck |
 def _in_our_form(sent: object, field: str) -> Fields:
     """Return the fields of a check under their documented names."""
     if not isinstance(sent, dict):
-        raise _OtherForm(f"{field} is no object")
+        raise invalid(field, "is no object")
     fields: Fields = {}
     for name, value in sent.items():
         if value is None:
@@ -264,12 +271,12 @@ def _in_our_form(sent: object, field: str) -> Fields:
         if meant is None:
             likely = _NAMES.nearest(name)
             hint = f" (did you mean {likely}?)" if likely else ""
-            raise _OtherForm(f"{shown} is unknown{hint}")
+            raise invalid(shown, f"is unknown{hint}")
         if fields.setdefault(meant, value) != value:
-            raise _OtherForm(f"{shown} was sent twice")
+            raise invalid(shown, "was sent twice")
     kind = fields.get("kind") or (fields.get("path") and DEFAULT_KIND)
     if not isinstance(kind, str) or any_case(kind) not in _KINDS:
-        raise _OtherForm(f"{field}.kind is none of {', '.join(_KINDS)}")
+        raise invalid(f"{field}.kind", f"is none of {', '.join(_KINDS)}")
     return fields
 
 

@@ -384,13 +384,9 @@ def _checks(value: object, field: str, reading: Registering) -> tuple[NamedCheck
         reading.warn(f"{field} {_NOT_YET}")
         return ()
     own = checks.Checked(reading.parsed["host"], reading.parsed["port"], "")
-    try:
-        return check_list.parse_checks(
-            value, own, reading.warn, reading.terms.stored_checks
-        )
-    except InvalidField as error:  # Earlier versions accepted any value.
-        reading.warn(f"{field} does not count: {error.detail}")
-        return ()
+    return check_list.parse_checks(
+        value, own, reading.warn, reading.terms.stored_checks
+    )
 
 
 def _new_flag(value: object, field: str, reading: Registering) -> bool | None:
@@ -519,7 +515,7 @@ _ROWS: Table = (
     Field(
         "checks",
         Kind(_checks, check_list.SCHEMA),
-        "Several checks, all of which must pass. A list in another form is ignored",
+        "Several checks, all of which must pass. An invalid check is left out",
         unset=([], {}),
     ),
     Field(

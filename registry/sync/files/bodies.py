@@ -33,7 +33,7 @@ _IN_CHECKS = Names(check_list.SCHEMA["items"]["properties"])
 # The server's warnings after which all of a body counts. Any other one is a mistake.
 _HARMLESS = re.compile(r"check was read as .*\}$|weight 0 means|\S+ was changed to its")
 _FIELD_IN_WARNING = re.compile(
-    r"(?:checks does not count(?::|, as) (?=checks))?(\S+) (.*)"
+    r"(?:checks\S* does not count(?::|, as) (?=checks))?(\S+) (.*)"
 )
 
 

@@ -7,9 +7,13 @@ from registry.commands.asking.all_replicas import ClusterState, ask_each
 from registry.commands.asking.replicas import authorization_for
 from registry.commands.failures import Unavailable
 from registry.diagnosis import refused_tokens
-from registry.diagnosis.client_troubles import findings_about
+from registry.diagnosis.client_troubles import MAX_NAMED, findings_about
+from registry.support.wording.enumerations import listed
+from registry.wire.advice import finding
 from registry.wire.explanations import ClientTrouble, Refusals, RefusedTokens
 from registry.wire.findings import Finding
+
+INVALID_CHECK = "invalid_check"
 
 
 def client_troubles(state: ClusterState, named: Sequence[str]) -> Iterator[Finding]:
@@ -17,10 +21,16 @@ def client_troubles(state: ClusterState, named: Sequence[str]) -> Iterator[Findi
     token = authorization_for([*named, *(one.url for one in state.replicas)])
     answers, _ = ask_each(state.answering, "/refusals?limit=1", token)
     troubles: list[ClientTrouble] = []
+    ignored: set[str] = set()
     for answer in answers.values():
         with suppress(Unavailable):
-            troubles += answer.read(Refusals).client_troubles or ()
+            seen = answer.read(Refusals)
+            troubles += seen.client_troubles or ()
+            ignored.update(f"{c.name} ({c.text})" for c in seen.ignored_checks or ())
     yield from findings_about(troubles)
+    if ignored:
+        text = "services have registered checks that do not run"
+        yield finding(INVALID_CHECK, f"{text}: {listed(sorted(ignored), MAX_NAMED)}")
     answers, _ = ask_each(state.answering, "/refusals/tokens", token)
     refused: list[RefusedTokens] = []
     for answer in answers.values():

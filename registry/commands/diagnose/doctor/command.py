@@ -58,6 +58,7 @@ ALL_SILENT = (
 NOTES = frozenset(
     {
         *CODES,
+        clients.INVALID_CHECK,
         *keys.CODES,
         *limits.CODES,
         *locks.CODES,
@@ -103,6 +104,7 @@ def doctor(context: click.Context, url: str, output: str, *, permitted: bool) ->
     - unknown names that callers ask for
     - a host or zone that has most of the failures
     - Consul clients that keep making a mistake
+    - registered checks that do not run, because of a mistake in them
     - clients whose token was removed, or has expired
     - shared limits from 80 % on, and what fills them
     - sessions that can never expire
@@ -170,7 +172,7 @@ def _lines(
     leader = f"{state.leader} leads" if state.leader else no_leader
     verdict = plain(_verdict(state, findings))
     of_clients = (*CODES, TOKEN_REFUSED, *syncs.CODES, *locks.CODES)
-    beyond = (*of_clients, keys.ENDLESS, *limits.CODES)
+    beyond = (*of_clients, clients.INVALID_CHECK, keys.ENDLESS, *limits.CODES)
     first, last = list(report.notes()), list(services.notes)
     # Without a count, a note says already that the services' state is unknown.
     if report.unknown and services.count is not None:

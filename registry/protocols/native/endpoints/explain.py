@@ -239,7 +239,9 @@ class ExplainApi(Endpoints):
         shown = [_refusal(one, if_empty=UNSET) for one in latest]
         troubles = self._context.refusals.troubles.recent(self._context.clock.now_s())
         named = [one for one in troubles if name in ("", one.subject, one.client)]
-        return struct_response(wire.Refusals(shown, named or UNSET))
+        ignored = self._context.refusals.ignored_checks(self._context.catalog)
+        ignored = [one for one in ignored if name in ("", one.name, one.service_id)]
+        return struct_response(wire.Refusals(shown, named or UNSET, ignored or UNSET))
 
     @Endpoint(
         "GET /refusals/tokens",

@@ -22,7 +22,7 @@ from registry.http.guard import (
 )
 from registry.http.reading.parse import SUBJECT
 from registry.http.request import Request
-from registry.http.warnings import warn
+from registry.http.warnings import warn, warnings_of
 from registry.model import NamedCheck
 from registry.protocols.hidden_values import checks_at_address, is_written_back
 from registry.protocols.native import problems
@@ -33,9 +33,10 @@ from registry.protocols.native.messages import (
 )
 from registry.protocols.native.messages.render import written
 from registry.protocols.registrations import registration
-from registry.protocols.registrations.check_list import may_have_results
+from registry.protocols.registrations.check_list import LOST_CHECK, may_have_results
 from registry.protocols.registrations.registration import Terms
 from registry.protocols.writes import Rights, current_formers, with_secrets
+from registry.wire.explanations import IgnoredCheck
 from registry.wire.fields import SERVICE_ID
 from registry.wire.instances import Written
 
@@ -98,6 +99,10 @@ class RegistrationsApi(Endpoints):
             is_abandoned=partial(connection.has_given_up, context.clock.now_s()),
             user=partial(user_of, request),
         )
+        texts = warnings_of(request)
+        if texts and (lost := "; ".join(filter(LOST_CHECK.search, texts))):
+            ignored = IgnoredCheck(wanted.name, service_id, lost)
+            context.refusals.note_ignored(ignored, index)
         if rights is not None and context.catalog.claims.barred:
             for text in barred_warnings(context.catalog.registration(service_id)):
                 warn(request, text)

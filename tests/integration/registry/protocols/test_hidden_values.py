@@ -115,8 +115,8 @@ async def test_results_stand_for_their_checks_only_at_the_same_address(change, i
         answer = (await write(bed, **shown | change)).json
 
         after = bed.catalog.registration(answer["service_id"]).checks
-        assert after == ((*before, NamedCheck(id="new", kind="tcp")) if is_kept else ())
-        assert ("checks does not count" in str(answer)) != is_kept
+        assert after == (*(before if is_kept else ()), NamedCheck(id="new", kind="tcp"))
+        assert ("checks[0] does not count" in str(answer)) != is_kept
 
 
 @pytest.mark.parametrize(("path", "exposed"), [(PATH, ["shop"]), ("/health", [])])

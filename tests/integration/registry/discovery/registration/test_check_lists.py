@@ -10,6 +10,7 @@ from aiohttp import ClientSession, UnixConnector
 from registry.discovery.registration.registrar import RegistrationDefaults
 from registry.model import FROM_ELSEWHERE, NamedCheck, Registration, Status
 from registry.state.catalog.rules import SchemaOf
+from tests.support.api.crowds import run, serving
 from tests.support.api.harness import LOOPBACK, Answer, Harness, running
 from tests.support.api.tokens import SHOP, by, gate_of
 
@@ -79,7 +80,6 @@ async def test_every_field_of_a_check_is_stored(plain: bool) -> None:
         [{"kind": "script"}],
         [{"kind": ["http"]}],
         [{"name": "db"}],
-        [{"kind": "tcp"}, {"kind": "tcp", "intervall_seconds": 5}],
         [{"id": "db", "kind": "http", "state": "passing", "output": "200"}],
         [{"TTL": "30s"}] * 100,
         ["db", "disk"],
@@ -93,7 +93,7 @@ async def test_list_in_another_form_is_ignored_with_a_warning(
     plain: bool, checks: object
 ) -> None:
     async with running(plain=plain) as api:
-        assert "checks does not count" in warnings(
+        assert "does not count" in warnings(
             await api.register(SHOP | {"checks": checks})
         )
         assert stored(api).checks == ()
@@ -101,29 +101,72 @@ async def test_list_in_another_form_is_ignored_with_a_warning(
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
-    ("checks", "field"),
+    ("wrong", "field"),
     [
-        ([{"kind": "tcp", "interval_seconds": -1}], "checks[0].interval_seconds"),
-        ([{"kind": "tcp", "host": "a/b"}], "checks[0].host"),
-        ([{"path": "http://elsewhere/"}], "checks[0].path"),
-        ([{"path": "http://10.0.0.1/", "tls": True}], "checks[0].path"),
-        ([{"path": "/", "method": "CONNECT"}], "checks[0].method"),
-        ([{"path": "/", "headers": {"A": "1\r\nB: 2"}}], "checks[0].headers"),
-        ([{"path": "/", "headers": {"Content-Length": "1"}}], "checks[0].headers"),
-        ([REPORTED, REPORTED], "checks[1].id"),
-        ([{"kind": "tcp"}] * 17, "checks"),
-        ([{"path": "/", "body": "x" * 9000}] * 2, "checks"),
+        ({"kind": "tcp", "intervall_seconds": 5}, "intervall_seconds"),
+        ({"kind": "tpc"}, "kind"),
+        ({"name": "db"}, "kind"),
+        ({"kind": "tcp", "port": 1, "Port": 2}, "Port"),
+        ({"kind": "tcp", "interval_seconds": -1}, "interval_seconds"),
+        ({"kind": "tcp", "host": "a/b"}, "host"),
+        ({"path": "health"}, "path"),
+        ({"path": "http://elsewhere/"}, "path"),
+        ({"path": "http://10.0.0.1/", "tls": True}, "path"),
+        ({"path": "/", "method": "CONNECT"}, "method"),
+        ({"path": "/", "headers": {"A": "1\r\nB: 2"}}, "headers"),
+        ({"path": "/", "headers": {"Content-Length": "1"}}, "headers"),
+        (REPORTED, "id"),
     ],
 )
 @on_both_paths
-async def test_list_with_a_wrong_value_is_ignored_as_in_earlier_versions(
-    plain: bool, checks: object, field: str
+async def test_only_the_check_with_a_mistake_is_left_out(
+    plain: bool, wrong: object, field: str
 ) -> None:
     async with running(plain=plain) as api:
+        answer = await api.register(
+            SHOP | {"checks": [REPORTED, wrong, {"kind": "tcp"}]}
+        )
+
+        assert f"checks[1] does not count: checks[1].{field} " in warnings(answer)
+        assert [check.id for check in stored(api).checks] == ["db", "check-3"]
+
+
+@pytest.mark.parametrize(
+    ("checks", "kept"),
+    [([{"kind": "tcp"}] * 17, 16), ([{"path": "/", "body": "x" * 9000}] * 2, 1)],
+)
+async def test_checks_within_the_limits_count(checks: object, kept: int) -> None:
+    async with running() as api:
         answer = await api.register(SHOP | {"checks": checks})
 
-        assert f"checks does not count: {field} " in warnings(answer)
-        assert stored(api).checks == ()
+        assert warnings(answer).startswith(f"checks[{kept}")
+        assert len(stored(api).checks) == kept
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_corrected", [True, False])
+@pytest.mark.parametrize(
+    ("fields", "named"),
+    [
+        ({"checks": [REPORTED, {"kind": "tcp", "prot": 1}]}, "checks[1].prot"),
+        ({"checks": REPORTED}, "no list"),
+        ({"checkss": [REPORTED]}, "checkss is unknown"),
+    ],
+)
+async def test_doctor_names_a_check_while_it_is_left_out(
+    fields: dict[str, object], named: str, is_corrected: bool
+) -> None:
+    async with serving() as api:
+        await api.register(SHOP | fields)
+        await beat(api)
+        result = await run(api, "doctor")
+        assert (named in result.output, result.exit_code) == (True, 0), result.output
+
+        if is_corrected:
+            await api.register(SHOP | {"checks": [REPORTED]})
+        else:
+            await api.request("DELETE", "/deregister/shop-1")
+        assert named not in (await run(api, "doctor")).output
 
 
 @on_both_paths
