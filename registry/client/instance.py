@@ -49,16 +49,18 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True):
     # True if the instance's datacenter has rolled back or retired the instance's
     # version.
     held_back: bool = False
-    # The scheme as the replica reports it; empty if the other fields imply it. Read the
-    # property ``scheme`` instead.
-    _scheme: str = msgspec.field(default="", name="scheme")
+    # Reading it gives ``http`` or ``https``; see ``_scheme_of``. The stored value is
+    # what the replica has reported, and is empty if the other fields imply that.
+    scheme: str = ""
+    # Always empty. Pickles of version 0.6.0 give the scheme under this name.
+    _scheme: str = ""
 
     def __post_init__(self) -> None:
-        # Clear ``_scheme`` if the other fields imply the same scheme. Otherwise equal
-        # instances could compare as different, and a copy with another port would keep
-        # the old port's scheme.
-        said = self._scheme
-        if said and said == scheme_at(self.port, self.metadata, self.health_endpoint):
+        # Store no scheme that the other fields imply. Otherwise equal instances could
+        # compare as different, and a copy with another port would keep the old scheme.
+        if said := _STORED_SCHEME.__get__(self) or self._scheme:
+            implied = scheme_at(self.port, self.metadata, self.health_endpoint)
+            _STORED_SCHEME.__set__(self, "" if said == implied else said)
             msgspec.structs.force_setattr(self, "_scheme", "")
 
     @property
@@ -75,23 +77,6 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True):
         """
         return self.address.removesuffix(":0")
 
-    @property
-    def scheme(self) -> str:
-        """``https`` if the instance speaks it, else ``http``.
-
-        Its metadata decides: ``scheme`` or ``protocol`` (``https``), or ``secure``
-        (``true``). Without them it is https if the registry checks that port with TLS,
-        if it is Eureka's secure port, or if it is 443.
-
-        >>> Instance(service_id="x", host="pay", port=443).scheme
-        'https'
-        >>> mine = {"scheme": "https"}
-        >>> Instance(service_id="x", host="pay", port=8443, metadata=mine).scheme
-        'https'
-        """
-        known_url = f"{self._scheme}://" if self._scheme else self.health_endpoint
-        return scheme_at(self.port, self.metadata, known_url)
-
     def url(self, path: str = "/", *, scheme: str = "") -> str:
         """Return the URL of a path on this instance; a query may follow the path.
 
@@ -104,6 +89,30 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True):
             for text in parts[::2]
         ]
         return f"{scheme or self.scheme}://{self.netloc}/{''.join(parts)}"
+
+
+def _scheme_of(instance: Instance) -> str:
+    """``https`` if the instance speaks it, else ``http``.
+
+    Its metadata decides: ``scheme`` or ``protocol`` (``https``), or ``secure``
+    (``true``). Without them it is https if the registry checks that port with TLS, if
+    it is Eureka's secure port, or if it is 443.
+
+    >>> Instance(service_id="x", host="pay", port=443).scheme
+    'https'
+    >>> mine = {"scheme": "https"}
+    >>> Instance(service_id="x", host="pay", port=8443, metadata=mine).scheme
+    'https'
+    """
+    said = _STORED_SCHEME.__get__(instance)
+    known_url = f"{said}://" if said else instance.health_endpoint
+    return scheme_at(instance.port, instance.metadata, known_url)
+
+
+# ``scheme`` is both a field and a property, which a class body cannot declare. msgspec
+# uses the field's slot directly, so its constructor, JSON and ``replace`` still work.
+_STORED_SCHEME = vars(Instance)["scheme"]
+Instance.scheme = property(_scheme_of)  # type: ignore[assignment]
 
 
 class Pick(msgspec.Struct, frozen=True, kw_only=True):

@@ -1,9 +1,15 @@
 """The address and the URLs of an instance, however its host and a path are written."""
 
+import copy
+import json
+import pickle
+from collections.abc import Callable
 from random import Random
 
 import httpx
+import msgspec
 import pytest
+from msgspec.structs import asdict, replace
 from yarl import URL
 
 from registry.client.instance import Instance, MetadataValue
@@ -108,3 +114,40 @@ def test_a_url_can_be_a_template() -> None:
     assert shop.url("/a b/{id}").format(id=7) == "http://shop:9000/a%20b/7"
     assert shop.url("/users/%s?page=%d") % ("x", 2) == "http://shop:9000/users/x?page=2"
     assert shop.url('?q={"a":"5%s"}') == "http://shop:9000/?q=%7B%22a%22:%225%25s%22%7D"
+
+
+@pytest.mark.parametrize(
+    "copied",
+    [
+        lambda one: Instance(**json.loads(msgspec.json.encode(one))),
+        lambda one: Instance(**asdict(one)),
+        lambda one: replace(instance("other"), **msgspec.to_builtins(one)),
+        lambda one: msgspec.convert(asdict(one), Instance),
+        lambda one: pickle.loads(pickle.dumps(one)),
+        copy.deepcopy,
+    ],
+)
+@pytest.mark.parametrize("scheme", ["http", "https"])
+def test_instance_can_be_made_from_its_own_fields(
+    copied: Callable[[Instance], Instance], scheme: str
+) -> None:
+    listed = {"service_id": "x", "host": "shop", "port": 8443, "scheme": scheme}
+    one = msgspec.convert(listed, Instance)
+
+    assert copied(one).url() == f"{scheme}://shop:8443/"
+    assert msgspec.json.encode(copied(one)) == msgspec.json.encode(one)
+
+
+def test_only_a_scheme_that_the_port_does_not_imply_outlasts_a_new_port() -> None:
+    implied = Instance(service_id="x", host="shop", port=443, scheme="https")
+    reported = Instance(service_id="x", host="shop", port=8443, scheme="https")
+
+    assert implied == Instance(service_id="x", host="shop", port=443)
+    assert replace(implied, port=80).scheme == "http"
+    assert replace(reported, port=80).scheme == "https"
+
+
+def test_fields_in_a_pickle_of_version_0_6_are_accepted() -> None:
+    old = Instance(service_id="x", host="shop", port=8443, _scheme="https")
+
+    assert old == Instance(service_id="x", host="shop", port=8443, scheme="https")
