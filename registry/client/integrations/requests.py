@@ -17,6 +17,7 @@ import time
 import weakref
 from collections.abc import Iterator, Mapping
 from contextlib import ExitStack, suppress
+from functools import lru_cache
 from http.cookiejar import DefaultCookiePolicy
 from traceback import walk_tb
 from typing import Any, Unpack
@@ -342,10 +343,10 @@ def _end_with_body(raw: Any, call: Call, end: ExitStack) -> None:
     In each case urllib3 releases the connection. If the body breaks off, urllib3 does
     so while it raises the error.
     """
-    # Use weak references, so that a response that the caller drops is freed at once,
+    # Use a weak reference, so that a response that the caller drops is freed at once,
     # which ends its call.
     release = weakref.WeakMethod(raw.release_conn)
-    response, reader = weakref.ref(raw), 0
+    reader = 0
 
     def watched(parts: Iterator[bytes]) -> Iterator[bytes]:
         nonlocal reader
@@ -355,10 +356,6 @@ def _end_with_body(raw: Any, call: Call, end: ExitStack) -> None:
             call.read_ended()
             yield part
             call.read_began()
-
-    def stream(*args: Any, **options: Any) -> Iterator[bytes]:
-        own: Any = response()
-        return watched(type(own).stream(own, *args, **options))
 
     def release_conn() -> None:
         error = sys.exception()
@@ -373,7 +370,23 @@ def _end_with_body(raw: Any, call: Call, end: ExitStack) -> None:
             if method := release():
                 method()
 
-    raw.release_conn, raw.stream = release_conn, stream
+    raw.release_conn, raw._registry_watched = release_conn, watched
+    raw.__class__ = _with_watched_stream(raw.__class__)
+
+
+@lru_cache
+def _with_watched_stream(base: Any) -> Any:
+    """Subclass a class of responses, to pass its streams through ``watched``.
+
+    It takes a method to keep the response alive in ``get(url).raw.stream()``. A
+    function stored in the response could do that only with a reference cycle.
+    """
+
+    class HTTPResponse(base):  # type: ignore[misc]
+        def stream(self, *args: Any, **options: Any) -> Any:
+            return self._registry_watched(super().stream(*args, **options))
+
+    return HTTPResponse
 
 
 def _prepare_url(self: PreparedRequest, url: Any, params: Any) -> None:

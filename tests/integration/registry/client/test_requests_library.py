@@ -101,6 +101,19 @@ async def test_a_stream_is_reported_when_read_closed_or_dropped() -> None:
     assert reported(replica, shop)["ok"] == 3
 
 
+async def test_raw_stream_outlives_its_response() -> None:
+    def read() -> bytes:
+        return b"".join(session.get(SHOP, stream=True).raw.stream(1024))
+
+    async with (
+        service(lambda _: web.Response(body=b"x" * 200_000)) as shop,
+        mounted(shop.listed()) as (replica, session),
+    ):
+        assert await asyncio.to_thread(read) == b"x" * 200_000
+
+    assert reported(replica, shop)["ok"] == 1
+
+
 async def test_an_upload_keeps_the_whole_time_limit() -> None:
     limits = []
 
