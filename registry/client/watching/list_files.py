@@ -20,6 +20,7 @@ import time
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from pathlib import Path
+from typing import BinaryIO
 
 import msgspec
 from msgspec.structs import replace
@@ -40,6 +41,7 @@ MAX_AHEAD_S = 60.0
 # A temporary file that is older than this was left behind by a process that died.
 ABANDONED_S = 600.0
 _OURS = re.compile(r"[0-9a-f]{32}-[0-9a-f]{32}\.(list|cluster)(\.[0-9a-f]{16})?")
+_OTHERS_WRITE = stat.S_IWGRP | stat.S_IWOTH
 NO_FILE = "there is none for this caller and cluster"
 
 
@@ -174,7 +176,8 @@ class ListFiles:
         """
         folder = os.open(self.folder, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
         try:
-            if not _is_ours(os.fstat(folder), 0o022):
+            _undo_fs_group(folder)
+            if not _is_ours(os.fstat(folder)):
                 raise PermissionError("other users can write to this folder")
             yield folder
         finally:
@@ -205,13 +208,43 @@ class ListFiles:
                 _unlink(name, folder)
 
 
-def _read(name: str, folder: int) -> bytes:
-    """Return the JSON of a file. Raises ValueError if its header does not match."""
+def _undo_fs_group(folder: int) -> None:
+    """Take back the permissions that Kubernetes has given to the pod's ``fsGroup``.
+
+    Before a pod starts, the kubelet gives each file of a volume to that group, and adds
+    0660 to its mode, or 2770 for a folder. It keeps the owner. The pod's processes are
+    in the group, and we must trust them not to have changed a file since.
+
+    Any other folder stays as it is, because its owner may share it on purpose.
+    """
+    found = os.fstat(folder)
+    if not (
+        found.st_mode & (stat.S_ISGID | _OTHERS_WRITE) == stat.S_ISGID | stat.S_IWGRP
+        and found.st_uid == os.geteuid()
+        and found.st_gid in (os.getegid(), *os.getgroups())
+        and all(map(_OURS.fullmatch, os.listdir(folder)))
+    ):
+        return
+    for name in _listed(folder):
+        with suppress(OSError), _reading(name, folder) as file:
+            own = os.fstat(file.fileno())
+            if (stat.S_IMODE(own.st_mode), own.st_gid) == (0o660, found.st_gid):
+                os.fchmod(file.fileno(), 0o600)
+    # The folder comes last, so that no process finds it closed before its files are.
+    os.fchmod(folder, stat.S_IMODE(found.st_mode) & ~stat.S_IRWXG)
+
+
+def _reading(name: str, folder: int) -> BinaryIO:
     # A named pipe must not block the call of ``open``.
     flags = os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK
-    with open(name, "rb", opener=lambda n, _: _open(n, flags, folder)) as file:
+    return open(name, "rb", opener=lambda n, _: _open(n, flags, folder))
+
+
+def _read(name: str, folder: int) -> bytes:
+    """Return the JSON of a file. Raises ValueError if its header does not match."""
+    with _reading(name, folder) as file:
         found = os.fstat(file.fileno())
-        if not (stat.S_ISREG(found.st_mode) and _is_ours(found, 0o077)):
+        if not (stat.S_ISREG(found.st_mode) and _is_ours(found)):
             raise PermissionError(f"{name} is not this user's private file")
         head, _, body = file.read(MAX_FILE_BYTES).partition(b"\n")
     if head != _head(name, body):
@@ -249,8 +282,8 @@ def _head(name: str, body: bytes) -> bytes:
     return f"{FORMAT} {hashlib.sha256(name.encode() + body).hexdigest()}".encode()
 
 
-def _is_ours(found: os.stat_result, forbidden_bits: int) -> bool:
-    return found.st_uid == os.geteuid() and not found.st_mode & forbidden_bits
+def _is_ours(found: os.stat_result) -> bool:
+    return found.st_uid == os.geteuid() and not found.st_mode & _OTHERS_WRITE
 
 
 def _listed(folder: int) -> list[str]:

@@ -65,6 +65,53 @@ def test_what_others_could_have_written_is_refused(tmp_path):
         path.chmod(mode)
 
 
+def apply_fs_group(folder, mask=0o660):
+    """Do what the kubelet does for a new pod (pkg/volume/volume_linux.go)."""
+    for path in (*folder.iterdir(), folder):
+        mode = path.stat().st_mode
+        os.chown(path, -1, os.getegid())
+        path.chmod(mode | mask | (0o2110 if path.is_dir() else 0))
+
+
+def test_lists_are_used_and_private_again_after_fs_group(tmp_path):
+    save(tmp_path, "other")
+    files = save(tmp_path)
+    files.of("one", "def").write({}, prunes=True)
+    apply_fs_group(tmp_path)
+
+    assert files.find_cluster().id == "one"
+    assert {p.stat().st_mode & 0o77 for p in (tmp_path, *tmp_path.iterdir())} == {0}
+    assert files.read("shop").policy == POLICY
+
+
+def test_lists_are_used_on_a_read_only_volume_with_fs_group(tmp_path):
+    files = save(tmp_path)
+    apply_fs_group(tmp_path, mask=0o440)
+
+    assert files.read("shop").policy == POLICY
+
+
+@pytest.mark.parametrize("flaw", ["group", "owner", "shared", "folder", "file"])
+def test_fs_group_excuses_no_other_access(tmp_path, monkeypatch, flaw):
+    files = save(tmp_path)
+    [file] = tmp_path.iterdir()
+    apply_fs_group(tmp_path)
+    if flaw == "group":
+        monkeypatch.setattr(os, "getegid", lambda: -1)
+        monkeypatch.setattr(os, "getgroups", list)
+    elif flaw == "owner":
+        monkeypatch.setattr(os, "geteuid", lambda: -1)
+    elif flaw == "shared":
+        (tmp_path / "notes").touch()
+    else:
+        path = file if flaw == "file" else tmp_path
+        path.chmod(path.stat().st_mode | 0o002)
+
+    with pytest.raises(PermissionError):
+        files.read("shop")
+    assert file.stat().st_mode & 0o020
+
+
 def test_older_list_does_not_replace_that_of_another_process(tmp_path):
     newer = save(tmp_path, age_s=1).read("shop")
 
