@@ -291,7 +291,11 @@ class Resolver:
 
 
 def _name(host: str) -> str:
-    return host.rstrip(".").lower()
+    """Keep a final dot: without it, a search domain could lead to another host."""
+    name = host.rstrip(".").lower()  # Like aiohttp, take several final dots for one.
+    # c-ares takes names under `localhost` for this machine only without the dot.
+    keeps_dot = host.endswith(".") and not f".{name}".endswith(".localhost")
+    return f"{name}." if keeps_dot else name
 
 
 def _put(places: OrderedDict[str, _T], name: str, value: _T, *, max_names: int) -> None:

@@ -97,6 +97,8 @@ class NameTable:
         self._is_hosts_file = not options
 
     async def getaddrinfo(self, name, **_):
+        if not self._is_hosts_file:
+            name = name.removesuffix(".")  # A name server gets the same question.
         if name == "silent.test" and not self._is_hosts_file:
             await asyncio.Future()
         if name not in NAMES:

@@ -36,10 +36,23 @@ async def test_concurrent_checks_share_one_look_up() -> None:
             *(found.addresses("web.example") for _ in range(100))
         )
         clock.advance(59.0)
-        await found.addresses("WEB.example.")
+        await found.addresses("WEB.example")
 
         assert set(answers) == {("127.0.0.1",)}
         assert names.asked_for("web.example") == 1
+        await found.close()
+
+
+async def test_name_with_a_final_dot_gets_no_search_domain(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setenv("LOCALDOMAIN", "corp.example")
+    async with NameServer({"db.corp.example": "127.0.0.2"}) as names:
+        found = Resolver(OPEN, nameservers=names.at)
+        assert await found.addresses("db") == ("127.0.0.2",)
+        with pytest.raises(NotReached):
+            await found.addresses("db.")
+        assert "127.0.0.1" in await found.addresses("shop.localhost.")
         await found.close()
 
 
@@ -124,7 +137,7 @@ async def test_check_with_an_old_answer_does_not_wait_for_the_name_server() -> N
         await found.addresses("web.example")
 
         assert not found.holds_up("web.example")
-        assert found.holds_up("NEW.example.")
+        assert found.holds_up("NEW.example")
         clock.advance(STALE_KEPT_S)
         assert found.holds_up("web.example")
         await found.close()
@@ -233,7 +246,7 @@ async def test_newest_answer_is_learned_and_useless_ones_are_dropped() -> None:
         )
         for answer in (old, new, old):
             found.learn({"a": answer})
-        assert found.known(["A.", "b"]) == {"a": new}
+        assert found.known(["A", "b"]) == {"a": new}
         clock.advance(2 * STALE_KEPT_S)
         found.learn({"b": new})
         assert not found.known(["a"])
