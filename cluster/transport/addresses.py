@@ -2,7 +2,9 @@
 
 import asyncio
 import socket
+import threading
 from collections.abc import Mapping
+from concurrent.futures import Future
 from dataclasses import dataclass
 from typing import Any
 
@@ -160,10 +162,7 @@ class Resolver:
         if known is not None:
             return [known]
         if address not in self._pending:
-            loop = asyncio.get_running_loop()
-            self._pending[address] = asyncio.ensure_future(
-                loop.getaddrinfo(host, port, type=socket.SOCK_STREAM)
-            )
+            self._pending[address] = asyncio.wrap_future(_start_lookup(host, port))
         pending = self._pending[address]
         done, _ = await asyncio.wait((pending,), timeout=self._deadline_s)
         if not done:
@@ -179,3 +178,31 @@ class Resolver:
         for pending in self._pending.values():
             pending.cancel()
         self._pending.clear()
+
+
+def _start_lookup(host: str, port: int) -> Future[list[Any]]:
+    """Ask the system's resolver in a new thread. Raises OSError.
+
+    The loop's threads are too few: libuv runs two lookups at a time, and uvloop queues
+    even a connection to an IP address behind them.
+    """
+    answer: Future[list[Any]] = Future()
+    answer.set_running_or_notify_cancel()
+
+    def look_up() -> None:
+        try:
+            answer.set_result(socket.getaddrinfo(host, port, type=socket.SOCK_STREAM))
+        except (OSError, UnicodeError) as error:
+            # Names under `localhost` mean this machine (RFC 6761), but many systems
+            # know only those in their hosts file.
+            if f".{host.lower()}".endswith((".localhost", ".localhost.")):
+                ipv4, ipv6 = ("127.0.0.1", port), ("::1", port, 0, 0)
+                answer.set_result([(socket.AF_INET, ipv4), (socket.AF_INET6, ipv6)])
+            else:
+                answer.set_exception(error)
+
+    try:
+        threading.Thread(target=look_up, name="cluster-lookup", daemon=True).start()
+    except RuntimeError as error:  # The process may start no more threads.
+        raise OSError(str(error)) from None
+    return answer

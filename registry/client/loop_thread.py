@@ -23,8 +23,8 @@ from registry.client.aio import AsyncRegistry
 from registry.client.background import in_background
 from registry.client.errors import ClientClosed
 from registry.client.forks import PerProcess
-from registry.client.lookups import Lookups
-from registry.client.private_apis.greenlets import are_threads_green, new_event_loop
+from registry.client.private_apis.greenlets import new_event_loop
+from registry.support.outbound.lookups import Lookups, are_threads_green
 
 T = TypeVar("T")
 

@@ -13,6 +13,7 @@ from registry.http.access.accounts import Issuer, is_https
 from registry.support.kubernetes.pod import Pod
 from registry.support.outbound import client_tls
 from registry.support.outbound.bounded_body import read_bounded
+from registry.support.outbound.resolver import SystemResolver
 
 FETCH_WITHIN_S = 10.0
 MAX_DOCUMENT_BYTES = 1024 * 1024
@@ -110,7 +111,7 @@ def _read(file: str) -> bytes:
 
 async def _get(url: str, kind: type[T], token: str, tls: ssl.SSLContext) -> T:
     headers = {"Authorization": f"Bearer {token}"} if token else {}
-    connector = aiohttp.TCPConnector(ssl=tls, resolver=aiohttp.ThreadedResolver())
+    connector = aiohttp.TCPConnector(ssl=tls, resolver=SystemResolver())
     async with (
         aiohttp.ClientSession(connector=connector) as session,
         session.get(url, headers=headers, allow_redirects=False) as response,

@@ -26,6 +26,7 @@ from registry.http.connections.sockets import detect_dead_peers, kernel_unsent_b
 from registry.proxy.buffers import ReadBudget
 from registry.proxy.errors import ProxyError
 from registry.support.outbound import client_tls
+from registry.support.outbound.resolver import SystemResolver
 from registry.support.private_apis.response_handler import (
     Connector,
     RepairedResponseHandler,
@@ -137,6 +138,7 @@ class InstancePool:
         # For each closer's origin, the time of its next probe.
         self._closers: dict[str, float] = {}
         self._connector = Connector(
+            SystemResolver(),
             partial(InstanceProtocol, self._closers, self._keep),
             # The system's authorities take 1 MB, which most proxies never need.
             lambda: tls or client_tls.system_https(),

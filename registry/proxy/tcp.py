@@ -35,6 +35,7 @@ from registry.selection.routes import ordinary_split
 from registry.selection.subsets import has_tags
 from registry.state.catalog.policies.policy import DEFAULT
 from registry.support.names.leader_tag import LEADER
+from registry.support.outbound.resolver import SystemResolver
 
 # How often to look for the error of a side that is not read, as after its half-close.
 LOOK_EVERY_S = 15.0
@@ -60,6 +61,7 @@ class TcpRelay:
         self._connections = connections
         self._counters = connections.counters
         self._options = options
+        self._resolver = SystemResolver()
         self._tasks: set[asyncio.Task[None]] = set()
         # The connections by tag, each with its instance and the tags that it needs.
         self._tagged: dict[View, dict[asyncio.Task[Any], tuple[str, Tags]]] = {}
@@ -114,7 +116,9 @@ class TcpRelay:
         tags = _needed_tags(call, tags)
         with self._while_tagged(call, tags) if tags else nullcontext():
             try:
-                connecting = _open(call.instance, caller, attempts.connect_s)
+                connecting = _open(
+                    self._resolver, call.instance, caller, attempts.connect_s
+                )
                 callee = await connected(attempts, connecting)
             except ProxyError as error:
                 retry_or_raise(attempts, error)
@@ -174,12 +178,14 @@ def _holders(view: View, tags: Tags) -> set[str]:
     return set(map(key_of, found))
 
 
-async def _open(instance: Instance, caller: _Side, limit_s: float | None) -> _Side:
+async def _open(
+    resolver: SystemResolver, instance: Instance, caller: _Side, limit_s: float | None
+) -> _Side:
     address = instance.host, instance.port
     refuse_own_port(instance, caller.writer.get_extra_info("sockname"))
     try:
         async with asyncio.timeout(limit_s):
-            return _Side(*await asyncio.open_connection(*address, limit=BUFFER_BYTES))
+            return _Side(*await resolver.open_connection(*address, limit=BUFFER_BYTES))
     except (OSError, ValueError) as error:
         raise connect_error(error) from None
 

@@ -129,6 +129,7 @@ from registry.state.keys.limits import (
     MAX_VALUE_BYTES,
 )
 from registry.state.locks import limits as lock_limits
+from registry.support.outbound.resolver import MAX_LOOKUPS as MAX_SYSTEM_LOOKUPS
 from registry.sync.datacenter.source import MAX_LOGGED
 from registry.sync.docker.sharing import MAX_OWNERS
 from registry.sync.importing import adapter, eureka
@@ -252,6 +253,7 @@ BOUNDS = {
     "time that the library": f"{HAND_OVER_S:g} s",
     "replicas that a client": f"{MAX_REPLICAS}",
     "one [list on disk]": _size(list_files.MAX_FILE_BYTES),
+    "host names that a client": f"{MAX_SYSTEM_LOOKUPS}",
     "a folder of lists": (
         f"{list_files.MAX_FILES:,} files, {_size(list_files.MAX_FOLDER_BYTES)}"
     ),

@@ -65,7 +65,7 @@ ORDERS = {
         ("calling", "presence"),
         ("locking", "watching"),
         ("asking", "picking"),
-        ("authorities", "listing", "lookups", "options", "signals", "unentered"),
+        ("authorities", "listing", "options", "signals", "unentered"),
         ("credentials", "errors", "instance"),
         ("decoding",),
         ("background", "file_options", "forks", "private_apis", "switches", "uwsgi"),

@@ -14,8 +14,8 @@ from weakref import WeakKeyDictionary
 import aiohttp
 from aiohttp.connector import Connection
 
-from registry.client.lookups import SystemResolver
 from registry.client.private_apis import uvloop_repair
+from registry.support.outbound.resolver import SystemResolver
 
 
 class Connector(aiohttp.TCPConnector):

@@ -32,7 +32,7 @@ from registry.client.integrations.target import SERVICE_URL, host_header, refuse
 from registry.client.picking.outcomes import CANCELLED, outcome_of
 from registry.client.private_apis import uvloop_repair
 from registry.client.private_apis.aiohttp_calls import session_for_calls, watch_body
-from registry.support.outbound.resolver import HostResolver
+from registry.support.outbound.resolver import SystemResolver
 
 _T = TypeVar("_T", aiohttp.ClientResponse, aiohttp.ClientWebSocketResponse)
 
@@ -67,7 +67,7 @@ class ServiceSession:
             # aiohttp would add quotes to some cookie values. Turn that off, also for
             # URLs that name no service, so that cookies go back as they were received.
             jar = aiohttp.CookieJar(quote_cookie=False)
-            connector = aiohttp.TCPConnector(resolver=HostResolver())
+            connector = aiohttp.TCPConnector(resolver=SystemResolver())
             session = aiohttp.ClientSession(connector=connector, cookie_jar=jar)
         uvloop_repair.repair(session.connector)
         if TRACE not in session.trace_configs:

@@ -11,7 +11,6 @@ import socket
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from errno import EADDRNOTAVAIL, EAFNOSUPPORT
-from typing import Any
 from urllib.parse import urlsplit
 
 import msgspec
@@ -20,6 +19,7 @@ from registry.client.asking.asker import Asker, now_s
 from registry.client.decoding import UNREADABLE, decode
 from registry.client.errors import Refused, Unavailable
 from registry.support.names.addresses import canonical_host, is_loopback, is_wildcard
+from registry.support.outbound.resolver import Remote, SystemResolver
 
 LOOKUP_S = 2.0
 # While this machine's chosen address is a loopback or link-local one, replica host
@@ -37,20 +37,15 @@ _HINT = "set its host (host=, or --host of `registry run`)"
 _log = logging.getLogger("registry.client")
 
 
-# A socket address: address and port, and for IPv6 also flow and scope.
-Remote = tuple[Any, ...]
-
-
 class Network:
     """Asks the system about this machine's addresses, without sending anything."""
 
+    def __init__(self) -> None:
+        self._resolver = SystemResolver()
+
     async def resolve(self, host: str, port: int) -> list[Remote]:
         """Return all addresses of a host. Raises OSError."""
-        loop = asyncio.get_running_loop()
-        found = await loop.getaddrinfo(
-            host, port, type=socket.SOCK_DGRAM, proto=socket.IPPROTO_UDP
-        )
-        return list(dict.fromkeys(remote for *_, remote in found))
+        return await self._resolver.find(host, port)
 
     def address_towards(self, remote: Remote) -> str:
         """Return the source address for packets to ``remote``; empty without a route.
@@ -155,7 +150,7 @@ async def _resolved(
     try:
         async with asyncio.timeout(within_s):
             return await network.resolve(host, port)
-    except (OSError, UnicodeError):
+    except OSError:
         return []
 
 

@@ -13,18 +13,10 @@ selector.
 import asyncio
 import os
 import selectors
-import sys
 import threading
 from typing import Any
 
-
-def are_threads_green() -> bool:
-    """Tell if a new thread would be a greenlet."""
-    gevent, eventlet = map(sys.modules.get, ("gevent.monkey", "eventlet.patcher"))
-    return bool(
-        (gevent and gevent.is_module_patched("threading"))
-        or (eventlet and eventlet.is_monkey_patched("thread"))
-    )
+from registry.support.outbound.lookups import are_threads_green
 
 
 def new_event_loop() -> asyncio.AbstractEventLoop:

@@ -23,8 +23,8 @@ from msgspec.structs import replace
 from registry.client import credentials, file_options
 from registry.client.asking.caller import CALLER_SETTING
 from registry.client.background import in_background
-from registry.client.lookups import Lookups, has_lookups
 from registry.client.watching.list_files import NO_FILE, Cluster, ListFiles, SavedList
+from registry.support.outbound.lookups import Lookups, has_lookups
 
 T = TypeVar("T")
 

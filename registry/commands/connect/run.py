@@ -70,6 +70,7 @@ from registry.support.parsing.scalars import flag
 
 if TYPE_CHECKING:
     from registry.client.presence.claim import Details
+    from registry.support.outbound.resolver import SystemResolver
 
 LOOK_EVERY_S = 0.1
 CONNECT_S = 1.0
@@ -363,11 +364,13 @@ async def _opens_port(
     hosts: Sequence[str], port: int, ended: asyncio.Future[int]
 ) -> bool:
     """Wait until the port takes connections; False if the program ends before."""
-    loop = asyncio.get_running_loop()
+    from registry.support.outbound.resolver import SystemResolver
+
+    loop, resolver = asyncio.get_running_loop(), SystemResolver()
     warn_at_s = loop.time() + WARN_AFTER_S
     while not ended.done():
         for host in hosts:
-            if await _is_open(host, port):
+            if await _is_open(resolver, host, port):
                 return True
         if loop.time() > warn_at_s:
             warn_at_s = math.inf
@@ -379,10 +382,10 @@ async def _opens_port(
     return False
 
 
-async def _is_open(host: str, port: int) -> bool:
+async def _is_open(resolver: "SystemResolver", host: str, port: int) -> bool:
     try:
         async with asyncio.timeout(CONNECT_S):
-            _, writer = await asyncio.open_connection(host, port)
+            _, writer = await resolver.open_connection(host, port)
     except OSError:
         return False
     writer.close()

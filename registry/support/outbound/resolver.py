@@ -1,24 +1,62 @@
-"""Resolves host names for aiohttp's connectors, with the system's resolver.
+"""Resolves host names with the system's resolver, in threads of our own.
 
-aiohttp prefers aiodns if that is installed. But aiodns keeps an address for its TTL,
-which is ten minutes in Docker. For that long, it would miss a host that has moved.
+A lookup cannot be interrupted, and takes many seconds if no name server answers. The
+event loop's threads are too few for that: libuv runs two lookups at a time, and uvloop
+queues even a connection to an IP address behind them.
+
+aiohttp prefers aiodns if that is installed. We avoid it, except for health checks:
+
+- It keeps an address for its TTL, which is ten minutes in Docker. For that long, it
+  would miss a host that has moved.
+- Its threads cannot be paused for a fork.
+- It blocks the whole process if gevent patches threads after its import.
+
+``cluster/transport/addresses.py`` and the health checks must find the same host for a
+name as this module does.
 """
 
+import asyncio
+import ipaddress
 import socket
+from concurrent.futures import Future
+from contextlib import suppress
+from typing import Any
 
-from aiohttp import ThreadedResolver
-from aiohttp.abc import ResolveResult
+from aiohttp.abc import AbstractResolver, ResolveResult
+
+from registry.support.outbound.lookups import (
+    MAX_THREADS,
+    Lookups,
+    are_threads_green,
+    has_lookups,
+)
+
+# The most names that one resolver looks up at once; further names wait. It leaves room
+# for threads that have given their result, but have not ended yet.
+MAX_LOOKUPS = MAX_THREADS // 2
+RETRY_S = 0.02
+
+# A socket address: address and port, and for IPv6 also flow and scope.
+Remote = tuple[Any, ...]
 
 
-class HostResolver(ThreadedResolver):
-    """Asks the system in the loop's threads. Create it on the loop that will use it."""
+class SystemResolver(AbstractResolver):
+    """A resolver for one event loop, which aiohttp's connectors accept, too.
 
-    async def resolve(
-        self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
-    ) -> list[ResolveResult]:
-        """Return the host's addresses. Raises OSError."""
+    Invariant: callers share the running lookup of a name, even after the first caller
+    has given up. So a name that hangs takes one thread, however often it is called.
+    """
+
+    def __init__(self) -> None:
+        self._threads = Lookups()
+        self._running: dict[tuple[Any, ...], Future[list[Any]]] = {}
+
+    async def find(
+        self, host: str, port: int = 0, family: int = socket.AF_UNSPEC, flags: int = 0
+    ) -> list[Remote]:
+        """Return the host's addresses. Raises OSError. The caller sets the deadline."""
         try:
-            return await self._ask_system(host, port, family)
+            found = await self._ask_system(host, family, flags)
         except UnicodeError:  # A part of the name is empty, or too long.
             raise socket.gaierror(socket.EAI_NONAME, "it is not a valid name") from None
         except socket.gaierror:
@@ -26,21 +64,59 @@ class HostResolver(ThreadedResolver):
             # know only those in their hosts file.
             if not f".{host.lower()}".endswith((".localhost", ".localhost.")):
                 raise
-            return [result(host, address, port) for address in ("127.0.0.1", "::1")]
+            return [("127.0.0.1", port), ("::1", port, 0, 0)]
+        return list(dict.fromkeys((at[0], port, *at[2:]) for *_, at in found))
 
-    async def _ask_system(
-        self, host: str, port: int, family: socket.AddressFamily
+    async def open_connection(
+        self, host: str, port: int, **options: Any
+    ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+        """Connect to the first address that accepts; the options are asyncio's."""
+        *first, last = map(_text, await self.find(host))
+        for address in first:
+            with suppress(OSError):
+                return await asyncio.open_connection(address, port, **options)
+        return await asyncio.open_connection(last, port, **options)
+
+    async def resolve(
+        self, host: str, port: int = 0, family: socket.AddressFamily = socket.AF_INET
     ) -> list[ResolveResult]:
-        return await super().resolve(host, port, family)
+        """Return the host's addresses, as aiohttp expects them. Raises OSError."""
+        return [
+            ResolveResult(
+                hostname=host,
+                host=_text(remote),
+                port=port,
+                family=socket.AF_INET6 if ":" in remote[0] else socket.AF_INET,
+                proto=socket.IPPROTO_TCP,
+                flags=socket.AI_NUMERICHOST,
+            )
+            for remote in await self.find(host, port, family, socket.AI_ADDRCONFIG)
+        ]
+
+    async def close(self) -> None:
+        """Do nothing: each thread ends with its lookup."""
+
+    async def _ask_system(self, host: str, family: int, flags: int) -> list[Any]:
+        query = host, 0, family, socket.SOCK_STREAM, 0, flags
+        with suppress(ValueError):
+            ipaddress.ip_address(host)
+            return socket.getaddrinfo(*query)  # An IP address needs no name server.
+        # A blocking client's loop has such threads already, and pauses them for a fork.
+        # Under gevent ours would be greenlets, which uvloop never lets run.
+        if has_lookups(loop := asyncio.get_running_loop()) or are_threads_green():
+            return await loop.getaddrinfo(
+                host, 0, family=family, type=socket.SOCK_STREAM, flags=flags
+            )
+        # Poll, because a lookup may outlive the loop, and so must not call it.
+        while query not in self._running and len(self._running) >= MAX_LOOKUPS:
+            await asyncio.sleep(RETRY_S)
+        if (lookup := self._running.get(query)) is None:
+            lookup = self._threads.submit(socket.getaddrinfo, *query)
+            self._running[query] = lookup
+            lookup.add_done_callback(lambda _: self._running.pop(query))
+        return await asyncio.wrap_future(lookup)
 
 
-def result(name: str, address: str, port: int) -> ResolveResult:
-    """Describe one address of a host name, as aiohttp expects it."""
-    return ResolveResult(
-        hostname=name,
-        host=address,
-        port=port,
-        family=socket.AF_INET6 if ":" in address else socket.AF_INET,
-        proto=socket.IPPROTO_TCP,
-        flags=socket.AI_NUMERICHOST,
-    )
+def _text(remote: Remote) -> str:
+    """Return the IP address. A link-local one needs its interface, the last item."""
+    return f"{remote[0]}%{remote[3]}" if remote[3:] and remote[3] else str(remote[0])

@@ -10,6 +10,7 @@ from collections.abc import Callable
 from typing import Any
 
 import aiohttp
+from aiohttp.abc import AbstractResolver
 from aiohttp.client_proto import ResponseHandler
 
 from registry.support.private_apis.tls import tls_protocol
@@ -54,12 +55,13 @@ class Connector(aiohttp.TCPConnector):
 
     def __init__(
         self,
+        resolver: AbstractResolver,
         new_protocol: Callable[[], RepairedResponseHandler],
         context: Callable[[], ssl.SSLContext],
         on_open: Callable[[asyncio.Transport], None],
     ) -> None:
         """``on_open`` gets each TCP transport, once that has its final protocol."""
-        super().__init__(limit=0, resolver=aiohttp.ThreadedResolver())
+        super().__init__(limit=0, resolver=resolver)
         self._parts = new_protocol, context, on_open
 
     async def _wrap_create_connection(self, *_: Any, **options: Any) -> Any:

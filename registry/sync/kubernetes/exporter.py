@@ -8,15 +8,15 @@
 """
 
 import asyncio
-import socket
 import time
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from http import HTTPStatus
 
 import structlog
 
 from registry.client.watching.mirror import HELD_S
+from registry.support.outbound.resolver import SystemResolver
 from registry.sync.kubernetes import slices
 from registry.sync.kubernetes.api import Api, ApiError, path_of
 from registry.sync.kubernetes.instances import OtherInstances
@@ -34,19 +34,11 @@ MAX_CONFLICTS = 5
 log = structlog.get_logger()
 
 
-async def _resolve(host: str) -> list[str]:
-    loop = asyncio.get_running_loop()
-    found = await loop.getaddrinfo(host, None, type=socket.SOCK_STREAM)
-    return [str(address[0]) for *_, address in found]
-
-
 class Resolver:
     """Remembers the addresses of host names; none for a name that has failed."""
 
-    def __init__(
-        self, resolve: Callable[[str], Awaitable[list[str]]] = _resolve
-    ) -> None:
-        self._resolve = resolve
+    def __init__(self, system: SystemResolver) -> None:
+        self._system = system
         self._found: dict[str, list[str]] = {}
         self._due_s = 0.0
 
@@ -60,8 +52,8 @@ class Resolver:
     async def _look_up(self, host: str) -> None:
         try:
             async with asyncio.timeout(RESOLVE_S):
-                self._found[host] = await self._resolve(host)
-        except (OSError, UnicodeError):
+                self._found[host] = [at[0] for at in await self._system.find(host)]
+        except OSError:
             self._found[host] = []
 
 
@@ -207,7 +199,7 @@ class Exporter:
             await asyncio.sleep(RETRY_S)
 
     async def _rounds(self, export: _Export, instances: OtherInstances) -> None:
-        resolver, conflicts = Resolver(), 0
+        resolver, conflicts = Resolver(SystemResolver()), 0
         while self._exports.get(export.key) is export:
             export.updated.clear()
             pause_s = GATHER_S

@@ -19,7 +19,7 @@ import msgspec
 
 from registry.support.outbound import client_tls
 from registry.support.outbound.bounded_body import read_bounded
-from registry.support.outbound.resolver import HostResolver
+from registry.support.outbound.resolver import SystemResolver
 from registry.telemetry.sinks.sink import Destination, LoginRefused, Unavailable
 
 # Shorter than the deadline of the write that waits for the token.
@@ -86,7 +86,9 @@ class AccessTokens:
             form["client_secret"] = target.password
         async with (
             aiohttp.ClientSession(
-                connector=aiohttp.TCPConnector(ssl=self._tls, resolver=HostResolver()),
+                connector=aiohttp.TCPConnector(
+                    ssl=self._tls, resolver=SystemResolver()
+                ),
                 headers={"accept": "application/json"},
                 # No proxy for plain HTTP, because it could read the secret.
                 trust_env=urlsplit(url).scheme == "https",

@@ -29,7 +29,7 @@ import orjson
 
 from registry.support.outbound import client_tls
 from registry.support.outbound.bounded_body import read_bounded
-from registry.support.outbound.resolver import HostResolver
+from registry.support.outbound.resolver import SystemResolver
 from registry.telemetry.sinks import odata_batch
 from registry.telemetry.sinks.cap import WRITER_SCOPE
 from registry.telemetry.sinks.entry import LogEntry
@@ -271,7 +271,7 @@ class ODataSink:
     def _open(self) -> aiohttp.ClientSession:
         has_tls = self._root.startswith("https:")
         trusted = client_tls.verifying(self._target.tls_ca_file)
-        resolver = HostResolver()
+        resolver = SystemResolver()
         return aiohttp.ClientSession(
             connector=aiohttp.TCPConnector(limit=1, ssl=trusted, resolver=resolver),
             headers={"odata-version": "4.0", "odata-maxversion": "4.0"},

@@ -6,7 +6,6 @@ in ``.localhost``, so that aiodns would not ask a name server for them either.
 
 import asyncio
 import socket
-import threading
 from contextlib import asynccontextmanager
 
 import aiohttp
@@ -22,39 +21,19 @@ from registry.client.asking import transport as transports
 from registry.client.asking.reasons import UNKNOWN_HOST, reason
 from registry.client.asking.transport import FAILURES, HttpTransport
 from registry.client.integrations.aiohttp import ServiceSession
-from registry.client.lookups import SystemResolver
-from registry.support.outbound.resolver import HostResolver
+from registry.client.presence.hosts import Network
+from registry.support.outbound import resolver as resolvers
+from registry.support.outbound.resolver import SystemResolver
+from tests.support.fakes.system_names import system_names
 from tests.support.until import until
 
 pytestmark = pytest.mark.parametrize("run", [asyncio.run, uvloop.run])
 
 
-class Names:
-    """The system's resolver: ``a.localhost`` has an address, other names hang."""
-
-    def __init__(self):
-        self.address = None
-        self.asked = []
-        self.released = threading.Event()
-        self._resolve = socket.getaddrinfo
-
-    def getaddrinfo(self, host, *others, **options):
-        if not host.endswith(".localhost"):
-            return self._resolve(host, *others, **options)
-        self.asked.append(host)
-        if host != "a.localhost":
-            self.released.wait(MAX_WAIT_S)
-        elif self.address is not None:
-            return self._resolve(self.address, *others, **options)
-        raise socket.gaierror(socket.EAI_NONAME, "unknown")
-
-
 @pytest.fixture
 def names(monkeypatch):
-    names = Names()
-    monkeypatch.setattr(socket, "getaddrinfo", names.getaddrinfo)
-    yield names
-    names.released.set()
+    with system_names(monkeypatch) as names:
+        yield names
 
 
 @asynccontextmanager
@@ -126,6 +105,49 @@ def test_names_that_hang_do_not_delay_another(run, names):
     run(main())
 
 
+def test_names_that_hang_do_not_delay_the_search_for_our_own_address(run, names):
+    async def main():
+        network, names.address = Network(), LOOPBACK
+        hosts = [f"{n}.localhost" for n in range(40)]
+        dead = [asyncio.create_task(network.resolve(host, 80)) for host in hosts]
+        await until(lambda: len(names.asked) == len(dead))
+        assert await network.resolve("a.localhost", 80) == [(LOOPBACK, 80)]
+        names.released.set()
+        await asyncio.gather(*dead)
+
+    run(main())
+
+
+def test_lookup_is_shared_even_after_its_first_caller_gave_up(run, names):
+    async def main():
+        resolver = SystemResolver()
+        for port in range(3):
+            with pytest.raises(TimeoutError):
+                await asyncio.wait_for(resolver.find("b.localhost", port), 0.001)
+        last = asyncio.create_task(resolver.find("b.localhost", 80))
+        await asyncio.sleep(0)
+        names.released.set()
+        assert (LOOPBACK, 80) in await last
+
+    run(main())
+    assert names.asked == ["b.localhost"]
+
+
+def test_names_beyond_the_limit_wait_and_addresses_do_not(run, names, monkeypatch):
+    monkeypatch.setattr(resolvers, "MAX_LOOKUPS", 2)
+
+    async def main():
+        resolver = SystemResolver()
+        every = asyncio.gather(*(resolver.find(f"{n}.localhost") for n in range(3)))
+        await until(lambda: len(names.asked) >= 2)
+        assert await resolver.find(LOOPBACK, 80) == [(LOOPBACK, 80)]
+        assert len(names.asked) == 2
+        names.released.set()
+        assert all(await every)
+
+    run(main())
+
+
 def test_malformed_name_is_an_unknown_host(run):
     async def main():
         async with connected() as ask:
@@ -160,6 +182,6 @@ def test_own_session_of_the_integration_does_without_aiodns(run):
             ServiceSession(registry) as session,
         ):
             resolver = session._others.connector._resolver
-            assert isinstance(resolver, HostResolver)
+            assert isinstance(resolver, SystemResolver)
 
     run(main())

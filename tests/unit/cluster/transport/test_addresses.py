@@ -1,20 +1,14 @@
 """Where a peer is looked for: where it says that it is, and where the settings say."""
 
-import asyncio
-import socket
-
 import pytest
 
 from cluster.transport.addresses import (
     MAX_GUESSES,
     MAX_TRIES,
     AddressBook,
-    Resolved,
-    Resolver,
     parse,
     render,
 )
-from tests.support.simulation.virtual import virtually
 
 
 @pytest.mark.parametrize(
@@ -106,22 +100,3 @@ def test_few_addresses_are_kept_for_one_peer() -> None:
 def test_an_address_is_rendered_as_it_is_parsed() -> None:
     for address in (("host2", 8101), ("10.0.0.2", 1), ("fd77::2", 8101)):
         assert parse(render(address)) == address
-
-
-@virtually
-async def test_attempts_share_one_slow_look_up(monkeypatch) -> None:
-    asked = []
-
-    async def slowly(host: str, port: int, **_: object) -> list[tuple]:
-        asked.append(host)
-        await asyncio.sleep(1.5)
-        return [(socket.AF_INET, 0, 0, "", ("127.0.0.1", port))]
-
-    monkeypatch.setattr(asyncio.get_running_loop(), "getaddrinfo", slowly)
-    resolver = Resolver(deadline_s=1.0)
-    with pytest.raises(TimeoutError, match="localhost was not resolved"):
-        await resolver.resolve(("localhost", 8101))
-    found = await resolver.resolve(("localhost", 8101))
-
-    assert found == [Resolved(socket.AF_INET, ("127.0.0.1", 8101))]
-    assert asked == ["localhost"]

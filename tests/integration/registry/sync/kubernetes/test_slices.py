@@ -3,6 +3,7 @@
 import asyncio
 import socket
 import time
+from types import SimpleNamespace
 
 import msgspec
 from aiohttp import web
@@ -31,12 +32,13 @@ def listing(*hosts, registry="one", since_s=None):
 
 
 async def apply(joined, instances, **names):
-    async def resolve(host):
+    async def find(host):
         if host not in names:
             raise socket.gaierror
-        return names[host]
+        return [(address, 0) for address in names[host]]
 
-    writes, problems = await needed_writes(joined, instances, Resolver(resolve))
+    resolver = Resolver(SimpleNamespace(find=find))
+    writes, problems = await needed_writes(joined, instances, resolver)
     for method, name, body in writes:
         new = None if method == "DELETE" else msgspec.convert(body, Slice)
         joined.set_slice(name or new.metadata.name, new, 0)

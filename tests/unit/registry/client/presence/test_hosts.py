@@ -11,7 +11,8 @@ import pytest
 from registry.client.asking.asker import Asker
 from registry.client.asking.transport import ReplicaResponse
 from registry.client.errors import Unavailable
-from registry.client.presence.hosts import Network, OwnHost, Remote
+from registry.client.presence.hosts import Network, OwnHost
+from registry.support.outbound.resolver import Remote
 from tests.support.simulation.virtual import virtually
 
 LOOPBACK = {"127.0.0.1": "127.0.0.1", "::1": "::1"}

@@ -1,14 +1,7 @@
-"""Resolves host names with the system's resolver, in threads of our own.
-
-``registry.support.outbound.resolver`` says why we avoid aiodns. A client has two more
-reasons:
-
-- aiodns's threads cannot be paused for a fork.
-- It blocks the whole process if gevent patches threads after its import.
-"""
+"""Threads for jobs that may hang and cannot be interrupted, such as name lookups."""
 
 import asyncio
-import socket
+import sys
 import threading
 import time
 import weakref
@@ -16,17 +9,21 @@ from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, TypeVar
 
-from aiohttp.abc import ResolveResult
-
-from registry.client.private_apis.greenlets import are_threads_green
-from registry.support.outbound.resolver import HostResolver, result
-
 T = TypeVar("T")
 
 # Limits the threads, so that a hanging resolver does not cost a new thread per try.
-MAX_THREADS = 64
+MAX_THREADS = 256
 
 _loops: weakref.WeakSet[asyncio.AbstractEventLoop] = weakref.WeakSet()
+
+
+def are_threads_green() -> bool:
+    """Tell if a new thread would be a greenlet."""
+    gevent, eventlet = map(sys.modules.get, ("gevent.monkey", "eventlet.patcher"))
+    return bool(
+        (gevent and gevent.is_module_patched("threading"))
+        or (eventlet and eventlet.is_monkey_patched("thread"))
+    )
 
 
 def has_lookups(loop: asyncio.AbstractEventLoop) -> bool:
@@ -55,15 +52,18 @@ class Lookups(ThreadPoolExecutor):
     def submit(
         self, job: Callable[..., T], /, *args: Any, **kwargs: Any
     ) -> "Future[T]":
-        """Start a job. Raises OSError, like a failed lookup, if too many hang."""
+        """Start a job, which cannot be cancelled.
+
+        Raises OSError, like a failed lookup, if there is no thread for the job.
+        """
         future: Future[T] = Future()
+        future.set_running_or_notify_cancel()
 
         def run() -> None:
-            if future.set_running_or_notify_cancel():
-                try:
-                    future.set_result(job(*args, **kwargs))
-                except BaseException as error:
-                    future.set_exception(error)
+            try:
+                future.set_result(job(*args, **kwargs))
+            except BaseException as error:
+                future.set_exception(error)
 
         if are_threads_green() and not self._is_green:
             # gevent or eventlet has turned threads into greenlets since the loop was
@@ -75,7 +75,10 @@ class Lookups(ThreadPoolExecutor):
         if len(running) >= MAX_THREADS:
             raise OSError("too many look-ups of host names are waiting for an answer")
         thread = threading.Thread(target=run, name="registry-lookup", daemon=True)
-        thread.start()
+        try:
+            thread.start()
+        except RuntimeError as error:  # The process may start no more threads.
+            raise OSError(str(error)) from None
         self._started = [*running, thread]
         return future
 
@@ -84,36 +87,3 @@ class Lookups(ThreadPoolExecutor):
         until_s = time.monotonic() + within_s
         for thread in self._started:
             thread.join(max(0.0, until_s - time.monotonic()))
-
-
-class SystemResolver(HostResolver):
-    """A resolver for aiohttp's connectors. Create it on the loop that will use it.
-
-    Its base class shares the loop's few threads. There, look-ups that hang for dead
-    replicas would delay those for the others, and the end of the process.
-    """
-
-    def __init__(self) -> None:
-        super().__init__()
-        # A blocking client's loop has such threads already, and pauses them for a fork.
-        # Under gevent ours would be greenlets, which uvloop never lets run.
-        uses_base_class = has_lookups(asyncio.get_running_loop()) or are_threads_green()
-        self._threads = None if uses_base_class else Lookups()
-
-    async def _ask_system(
-        self, host: str, port: int, family: socket.AddressFamily
-    ) -> list[ResolveResult]:
-        if self._threads is None:
-            return await super()._ask_system(host, port, family)
-        loop = asyncio.get_running_loop()
-        return await loop.run_in_executor(self._threads, _find, host, port, family)
-
-
-def _find(name: str, port: int, wanted: int) -> list[ResolveResult]:
-    flags = socket.AI_ADDRCONFIG
-    found = socket.getaddrinfo(name, port, wanted, socket.SOCK_STREAM, 0, flags)
-    return [
-        # A link-local IPv6 address needs its interface, which is the last item.
-        result(name, f"{host}%{rest[-1]}" if rest and rest[-1] else str(host), port)
-        for *_, (host, _, *rest) in found
-    ]
