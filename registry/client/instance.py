@@ -1,6 +1,7 @@
 """Instances of services, as the registry describes them."""
 
 import re
+from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 import msgspec
@@ -16,8 +17,24 @@ _BARE_PERCENT = re.compile("%(?![0-9A-Fa-f]{2})")
 # Matches placeholders that a caller fills in later with ``format`` or ``%``.
 _PLACEHOLDER = re.compile(r"(\{\w*\}|(?<![^/=])%(?:\(\w+\))?[sd](?![^/?&]))")
 
+if TYPE_CHECKING or hasattr(msgspec, "StructMeta"):
 
-class Instance(msgspec.Struct, frozen=True, kw_only=True):
+    class _AcceptsScheme(msgspec.StructMeta):
+        """Lets the constructor take ``scheme``, the name of ``_scheme`` in JSON.
+
+        A struct cannot define ``__init__``, and a second field would show in its JSON.
+        """
+
+        def __call__(self, *args: Any, **fields: Any) -> Any:
+            if "scheme" in fields:
+                fields["_scheme"] = fields.pop("scheme")
+            return super().__call__(*args, **fields)
+
+else:  # msgspec 0.19 allows no subclass of its metaclass.
+    _AcceptsScheme = type(msgspec.Struct)
+
+
+class Instance(msgspec.Struct, frozen=True, kw_only=True, metaclass=_AcceptsScheme):
     """One instance of a service.
 
     >>> billing = Instance(service_id="x", host="fd00::7", port=8080)
@@ -49,18 +66,16 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True):
     # True if the instance's datacenter has rolled back or retired the instance's
     # version.
     held_back: bool = False
-    # Reading it gives ``http`` or ``https``; see ``_scheme_of``. The stored value is
-    # what the replica has reported, and is empty if the other fields imply that.
-    scheme: str = ""
-    # Always empty. Pickles of version 0.6.0 give the scheme under this name.
-    _scheme: str = ""
+    # The scheme as the replica reports it; empty if the other fields imply it. Read the
+    # property ``scheme`` instead.
+    _scheme: str = msgspec.field(default="", name="scheme")
 
     def __post_init__(self) -> None:
-        # Store no scheme that the other fields imply. Otherwise equal instances could
-        # compare as different, and a copy with another port would keep the old scheme.
-        if said := _STORED_SCHEME.__get__(self) or self._scheme:
-            implied = scheme_at(self.port, self.metadata, self.health_endpoint)
-            _STORED_SCHEME.__set__(self, "" if said == implied else said)
+        # Clear ``_scheme`` if the other fields imply the same scheme. Otherwise equal
+        # instances could compare as different, and a copy with another port would keep
+        # the old port's scheme.
+        said = self._scheme
+        if said and said == scheme_at(self.port, self.metadata, self.health_endpoint):
             msgspec.structs.force_setattr(self, "_scheme", "")
 
     @property
@@ -77,6 +92,27 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True):
         """
         return self.address.removesuffix(":0")
 
+    if TYPE_CHECKING:  # As a field, it is also a parameter of the constructor.
+        scheme: str = ""
+    else:
+
+        @property
+        def scheme(self) -> str:
+            """``https`` if the instance speaks it, else ``http``.
+
+            Its metadata decides: ``scheme`` or ``protocol`` (``https``), or ``secure``
+            (``true``). Without them it is https if the registry checks that port with
+            TLS, if it is Eureka's secure port, or if it is 443.
+
+            >>> Instance(service_id="x", host="pay", port=443).scheme
+            'https'
+            >>> mine = {"scheme": "https"}
+            >>> Instance(service_id="x", host="pay", port=8443, metadata=mine).scheme
+            'https'
+            """
+            known_url = f"{self._scheme}://" if self._scheme else self.health_endpoint
+            return scheme_at(self.port, self.metadata, known_url)
+
     def url(self, path: str = "/", *, scheme: str = "") -> str:
         """Return the URL of a path on this instance; a query may follow the path.
 
@@ -89,30 +125,6 @@ class Instance(msgspec.Struct, frozen=True, kw_only=True):
             for text in parts[::2]
         ]
         return f"{scheme or self.scheme}://{self.netloc}/{''.join(parts)}"
-
-
-def _scheme_of(instance: Instance) -> str:
-    """``https`` if the instance speaks it, else ``http``.
-
-    Its metadata decides: ``scheme`` or ``protocol`` (``https``), or ``secure``
-    (``true``). Without them it is https if the registry checks that port with TLS, if
-    it is Eureka's secure port, or if it is 443.
-
-    >>> Instance(service_id="x", host="pay", port=443).scheme
-    'https'
-    >>> mine = {"scheme": "https"}
-    >>> Instance(service_id="x", host="pay", port=8443, metadata=mine).scheme
-    'https'
-    """
-    said = _STORED_SCHEME.__get__(instance)
-    known_url = f"{said}://" if said else instance.health_endpoint
-    return scheme_at(instance.port, instance.metadata, known_url)
-
-
-# ``scheme`` is both a field and a property, which a class body cannot declare. msgspec
-# uses the field's slot directly, so its constructor, JSON and ``replace`` still work.
-_STORED_SCHEME = vars(Instance)["scheme"]
-Instance.scheme = property(_scheme_of)  # type: ignore[assignment]
 
 
 class Pick(msgspec.Struct, frozen=True, kw_only=True):

@@ -60,8 +60,6 @@ class ServiceRegistryClient:
         """Return the healthy instances of a service, as in the JSON of the registry."""
         found = self._registry.discover(service_name)
         documents: list[dict[str, object]] = msgspec.to_builtins(found)
-        for document in documents:
-            del document["_scheme"]
         return documents
 
     def deregister(self) -> None:

@@ -9,7 +9,7 @@ from random import Random
 import httpx
 import msgspec
 import pytest
-from msgspec.structs import asdict, replace
+from msgspec.structs import asdict, astuple, replace
 from yarl import URL
 
 from registry.client.instance import Instance, MetadataValue
@@ -121,8 +121,8 @@ def test_a_url_can_be_a_template() -> None:
     [
         lambda one: Instance(**json.loads(msgspec.json.encode(one))),
         lambda one: Instance(**asdict(one)),
-        lambda one: replace(instance("other"), **msgspec.to_builtins(one)),
-        lambda one: msgspec.convert(asdict(one), Instance),
+        lambda one: replace(instance("other"), **asdict(one)),
+        lambda one: msgspec.convert(msgspec.to_builtins(one), Instance),
         lambda one: pickle.loads(pickle.dumps(one)),
         copy.deepcopy,
     ],
@@ -147,7 +147,11 @@ def test_only_a_scheme_that_the_port_does_not_imply_outlasts_a_new_port() -> Non
     assert replace(reported, port=80).scheme == "https"
 
 
-def test_fields_in_a_pickle_of_version_0_6_are_accepted() -> None:
-    old = Instance(service_id="x", host="shop", port=8443, _scheme="https")
+def test_scheme_is_one_field_with_the_names_of_version_0_6() -> None:
+    one = Instance(service_id="x", host="shop", port=8443, scheme="https")
 
-    assert old == Instance(service_id="x", host="shop", port=8443, scheme="https")
+    assert one == Instance(service_id="x", host="shop", port=8443, _scheme="https")
+    assert list(msgspec.to_builtins(one))[-2:] == ["held_back", "scheme"]
+    assert list(asdict(one))[-2:] == ["held_back", "_scheme"]
+    assert astuple(one)[-2:] == (False, "https")
+    assert pickle.dumps(one).count(b"scheme") == 1
