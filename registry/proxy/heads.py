@@ -35,6 +35,9 @@ _SECURE = re.compile(rb"(?i);\s*secure\s*(=[^;]*)?(?=;|$)")
 _NEEDS_SECURE = re.compile(
     rb"(?i)__(secure|host|http)-|.*;\s*(samesite\s*=\s*none|partitioned)"
 )
+# These keep `Secure`, but add no cookie with the original path: some clients raise an
+# error when they look up a name that two cookies have.
+_FORWARDING_HINTS = ("X-Forwarded-Proto", "X-Forwarded-Host", "X-Real-IP", "Via")
 # W3C Trace Context. Only a later version than 00 may have more fields.
 _TRACEPARENT = re.compile(
     r"(?!ff|00.{53}-)[0-9a-f]{2}-(?!0{32})([0-9a-f]{32})"
@@ -123,7 +126,7 @@ def answer_head(
         # A cookie's path cannot hold the semicolon of a tag.
         if target.prefix and ";" not in target.prefix:
             headers = _with_cookie_prefix(headers, _raw(target.prefix), request)
-        if instance.scheme == "https" and not _may_be_relayed(request):
+        if instance.scheme == "https" and not _keeps_secure(request):
             headers = _without_secure(headers)
     return head + _lines(headers, dropped)
 
@@ -180,8 +183,12 @@ def _without_secure(
 def _may_be_relayed(request: web.BaseRequest) -> bool:
     """nginx adds no header by default, so its HTTP/1.0 and browsers count, too."""
     is_browser = request.headers.get("User-Agent", "").startswith("Mozilla/")
-    says_so = is_forwarded(request) or "X-Forwarded-Proto" in request.headers
-    return is_browser or request.version < (1, 1) or says_so
+    return is_browser or request.version < (1, 1) or is_forwarded(request)
+
+
+def _keeps_secure(request: web.BaseRequest) -> bool:
+    has_hint = any(name in request.headers for name in _FORWARDING_HINTS)
+    return has_hint or _may_be_relayed(request)
 
 
 def _through_proxy(location: str, host: str, prefix: str, instance: Instance) -> str:

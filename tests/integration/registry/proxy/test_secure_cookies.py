@@ -2,7 +2,6 @@
 
 import asyncio
 import re
-import shutil
 import socket
 from contextlib import asynccontextmanager
 
@@ -14,6 +13,7 @@ from aiohttp import web
 
 from bench.launchers.ports import LOOPBACK
 from registry.client.calling.names import url_name
+from tests.clients.running import on_path
 from tests.integration.registry.proxy.bed import END_OF_HEAD, contexts, proxying
 from tests.support.services.calling import NO_AUTHORITIES, lists, service
 
@@ -68,12 +68,10 @@ async def by_aiohttp(url, cookie, _folder):
 
 
 async def by_curl(url, cookie, folder):
-    if not shutil.which("curl"):
-        pytest.skip("curl is missing")
-    jar = folder / "jar"
+    command, jar = (on_path("curl"), "-qs", "--noproxy", "*"), folder / "jar"
     for more in (("-H", f"Set: {cookie}", "-c", jar), ("-b", jar)):
         curl = await asyncio.create_subprocess_exec(
-            "curl", "-qs", "--noproxy", "*", *more, url, stdout=asyncio.subprocess.PIPE
+            *command, *more, url, stdout=asyncio.subprocess.PIPE
         )
         output, _ = await curl.communicate()
     return output.decode()
@@ -117,11 +115,22 @@ async def test_request_that_may_be_forwarded_keeps_secure(tmp_path):
     async with proxy_to_pay(tmp_path) as proxy:
         for headers in (
             {"X-Forwarded-For": "192.0.2.1"},
-            {"X-Forwarded-Proto": "https"},
             {"Forwarded": "for=192.0.2.1"},
             {"User-Agent": "Mozilla/5.0"},
         ):
             assert await cookies(proxy, "a=1; Secure", headers) == ["a=1; Secure"]
+
+
+async def test_other_forwarding_headers_keep_secure_and_add_no_cookie(tmp_path):
+    async with proxy_to_pay(tmp_path) as proxy:
+        for headers in (
+            {"X-Forwarded-Proto": "https"},
+            {"X-Forwarded-Host": "shop.example"},
+            {"X-Real-IP": "192.0.2.1"},
+            {"Via": "1.1 front"},
+        ):
+            got = await cookies(proxy, "a=1; Path=/app; Secure", headers)
+            assert got == ["a=1; Path=/pay/app; Secure"], headers
 
 
 async def test_http_instance_keeps_secure():
