@@ -37,7 +37,7 @@ from registry.commands.asking.replicas import (
     no_answer,
     request,
 )
-from registry.commands.failures import Unavailable
+from registry.commands.failures import Silence, Unavailable, silence_of
 from registry.commands.printing.waiting import Cause, waiting_for
 from registry.config.parsers import parse_advertise
 from registry.config.settings import Config
@@ -327,6 +327,17 @@ def metrics_of(
         return sums(content.decode("utf-8", "replace"), frozenset(names))
 
     return _read_each(places, "/metrics", token, read)
+
+
+def with_addresses(
+    reasons: Mapping[str, str], places: Mapping[str, Place]
+) -> dict[str, str]:
+    """Add the address that was tried to each reason, unless the replica refused us."""
+    return dict(reasons) | {
+        node_id: f"{text} (tried {places[node_id].url})"
+        for node_id, text in reasons.items()
+        if places[node_id].url and silence_of([text]) is not Silence.REFUSED
+    }
 
 
 def _read_each(

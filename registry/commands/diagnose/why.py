@@ -13,7 +13,11 @@ from msgspec.structs import replace
 
 from registry.client.asking.addresses import path_of
 from registry.commands.arguments.known_names import anything_known
-from registry.commands.asking.all_replicas import ask_each, member_places
+from registry.commands.asking.all_replicas import (
+    ask_each,
+    member_places,
+    with_addresses,
+)
 from registry.commands.asking.replicas import parse_urls, target_options
 from registry.commands.diagnose.why_groups import grouped, warnings_once
 from registry.commands.failures import (
@@ -111,6 +115,7 @@ def why(query: str, url: str, output: str) -> None:
         _say_states(states, newest, with_advice=not _causes(answers))
     else:
         _note_states(states)
+    silent = with_addresses(silent, members)
     lines = merged_lines(answers, silent, states if is_terminal() else ())
     for link in newest.links or ():
         lines.append(f"- {link_line(link.datacenter, link.state, link.age_seconds)}")

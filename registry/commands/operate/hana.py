@@ -11,7 +11,11 @@ from uuid import uuid4
 
 import click
 
-from registry.commands.asking.all_replicas import member_places, metrics_of
+from registry.commands.asking.all_replicas import (
+    member_places,
+    metrics_of,
+    with_addresses,
+)
 from registry.commands.asking.replicas import parse_urls, target_options
 from registry.commands.failures import Unavailable, WrongSetting, all_silent
 from registry.commands.operate.configuration import config_option, load_or_fail
@@ -133,7 +137,7 @@ def status(url: str, output: str) -> None:
     found, silent = metrics_of(members, COLUMNS, token)
     if not found:
         raise all_silent(silent)
-    for node_id, reason in silent.items():
+    for node_id, reason in with_addresses(silent, members).items():
         say(f"registry: {node_id} did not answer: {reason}", err=True)
     if output == "json":
         print_json({node_id: found.get(node_id) for node_id in members})

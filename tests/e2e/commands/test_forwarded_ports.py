@@ -75,10 +75,13 @@ def why(url):
 
 @pytest.mark.parametrize("behind", ["b", "bca"])
 @pytest.mark.parametrize("line", ["why shop", "hana status"])
-def test_a_command_answers_and_names_the_replicas_out_of_reach(network, behind, line):
+def test_a_command_answers_and_names_the_replicas_out_of_reach(
+    cluster, network, behind, line
+):
     said = run(network.forward(behind), line).output
 
-    silent = [n for n in "abc" if f"{n} did not answer: nothing listens" in said]
+    words = "{0.node_id} did not answer: nothing listens there (tried {0.url})"
+    silent = [one.node_id for one in cluster if words.format(one) in said]
     assert silent == ["a", "c"]
 
 
