@@ -21,16 +21,23 @@ def client_troubles(state: ClusterState, named: Sequence[str]) -> Iterator[Findi
     token = authorization_for([*named, *(one.url for one in state.replicas)])
     answers, _ = ask_each(state.answering, "/refusals?limit=1", token)
     troubles: list[ClientTrouble] = []
-    ignored: set[str] = set()
+    # One instance stands for all instances of its service that have the same mistake.
+    ignored: dict[tuple[str, str], str] = {}
     for answer in answers.values():
         with suppress(Unavailable):
             seen = answer.read(Refusals)
             troubles += seen.client_troubles or ()
-            ignored.update(f"{c.name} ({c.text})" for c in seen.ignored_checks or ())
+            ignored |= {
+                (c.name, c.text): c.service_id for c in seen.ignored_checks or ()
+            }
     yield from findings_about(troubles)
     if ignored:
         text = "services have registered checks that do not run"
-        yield finding(INVALID_CHECK, f"{text}: {listed(sorted(ignored), MAX_NAMED)}")
+        named_checks = sorted(
+            f"{name} (instance {service_id}: {mistake})"
+            for (name, mistake), service_id in ignored.items()
+        )
+        yield finding(INVALID_CHECK, f"{text}: {listed(named_checks, MAX_NAMED)}")
     answers, _ = ask_each(state.answering, "/refusals/tokens", token)
     refused: list[RefusedTokens] = []
     for answer in answers.values():

@@ -161,6 +161,7 @@ async def test_doctor_names_a_check_while_it_is_left_out(
         await beat(api)
         result = await run(api, "doctor")
         assert (named in result.output, result.exit_code) == (True, 0), result.output
+        assert "(instance shop-1: " in result.output
 
         if is_corrected:
             await api.register(SHOP | {"checks": [REPORTED]})
