@@ -7,7 +7,7 @@ cube is from Suresh et al., "C3: cutting tail latency in cloud data stores", 201
 
 The first draw follows the weights, and another instance takes its call only if it is
 much cheaper. Two kinds of instances look cheap without being better, so ``_rivals``
-leaves them out:
+leaves them out, unless the first draw clearly hangs, is slow or fails:
 
 - One that refuses calls at once has a low latency, and no calls in flight. A 404 may
   be a normal response, so only the other instances show if there are too many.
@@ -21,6 +21,7 @@ from bisect import bisect_right
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from math import exp, inf
+from statistics import fmean
 
 from registry.selection.balancing.policy import (
     BalancingPolicy,
@@ -46,10 +47,16 @@ MAX_UNREPORTED = 32
 FORGOTTEN_AFTER = 100
 # The success rate is a moving average over about so many calls.
 RATE_CALLS = 16
-# A smaller difference between two success rates is noise.
+# The rate of bad calls needs more, or a few unlucky ones would override the weights.
+BAD_RATE_CALLS = 32
+# A smaller difference between two rates is noise.
 RATE_NOISE = 0.2
-# So many slow or bad calls in a row are no chance.
-STREAK = 8
+# The mean latency is that of so many calls. With 8, one outlier overrides the weights.
+MEAN_CALLS = 16
+# An instance is silent once it has missed so many results, going by its weight.
+SILENT_AFTER = 8
+# Below this success rate, an instance refuses nearly all calls.
+MIN_RATE = 0.1
 
 
 @dataclass(slots=True)
@@ -61,12 +68,23 @@ class _Record:
     at_call: int = 0
     is_on_trial: bool = False
     # The share of the calls that were "ok", and the number of calls that it stands for.
+    # One success is assumed, so that a first 404 does not look like refusing all calls.
     success_rate: float = 1.0
-    rated: int = 0
-    # The latencies of the last calls; infinite for a bad call.
+    rated: int = 1
+    bad_rate: float = 0.0
+    # The latencies of the last calls.
     last_s: tuple[float, ...] = (0.0,)
     # The times of the unreported picks.
     picked_s: list[float] = field(default_factory=list)
+
+    def is_worse_than(self, other: "_Record") -> bool:
+        """True if this one fails more, or its mean is far above the other's peak."""
+        # The other's extra refusals lower its latency, so they must not count as speed.
+        discount = 1 - max(0.0, self.success_rate - other.success_rate)
+        return (
+            discount * fmean(self.last_s) > TOLERANCE * (other.latency_s + NOISE_S)
+            or self.bad_rate > other.bad_rate + RATE_NOISE
+        )
 
 
 class Adaptive(BalancingPolicy):
@@ -126,14 +144,16 @@ class Adaptive(BalancingPolicy):
         record.bad = kept * record.bad + is_bad
         record.rated = min(record.rated + 1, RATE_CALLS)
         record.success_rate += ((meaning == "ok") - record.success_rate) / record.rated
-        record.last_s = (inf if is_bad else took_s, *record.last_s[: STREAK - 1])
+        record.bad_rate += (is_bad - record.bad_rate) / BAD_RATE_CALLS
+        record.last_s = (took_s, *record.last_s[: MEAN_CALLS - 1])
         record.at_s, record.at_call = self._now_s, self._calls
         record.is_on_trial = False
         del record.picked_s[: bisect_right(record.picked_s, now_s - took_s) or 1]
 
     def _record(self, id: str) -> _Record:
         if (record := self._records.get(id)) is None:
-            record = self._records[id] = _Record(self._usual_s, at_s=self._now_s)
+            record = _Record(self._usual_s, at_s=self._now_s, at_call=self._calls)
+            self._records[id] = record
         return record
 
     def _rivals(self, pool: Pool, load: Load) -> Iterator[int]:
@@ -145,17 +165,28 @@ class Adaptive(BalancingPolicy):
         if not calls and self._begins_trial(first):
             return
         least_rate = max([one.success_rate for one in (first, *others)]) - RATE_NOISE
+        is_silent = self._is_silent(pool, ranks[0])
         for rank, record in zip(ranks[1:], others, strict=True):
-            size = pool.weights[rank] / pool.weights[ranks[0]]
-            if record.success_rate >= least_rate and (
-                size >= 1
-                # The first keeps being worse, or has too much load for its weight.
-                or min(first.last_s) > TOLERANCE * (record.latency_s + NOISE_S)
-                or (calls + first.bad) * size > load(pool.ids[rank]) + record.bad + 1
-                # Nearly equal weights must act like equal ones.
-                or self._random() < size**3
-            ):
+            id, size = pool.ids[rank], pool.weights[rank] / pool.weights[ranks[0]]
+            if is_silent or first.is_worse_than(record):
+                # A silent instance may only be busy, so some successes are needed.
+                is_rival = record.success_rate >= min(least_rate, MIN_RATE)
+            else:
+                is_rival = record.success_rate >= least_rate and (
+                    size >= 1
+                    # The first has too much load for its weight.
+                    or (calls + first.bad) * size > load(id) + record.bad + 1
+                    # Nearly equal weights must act like equal ones.
+                    or self._random() < size**3
+                )
+            if is_rival:
                 yield rank
+
+    def _is_silent(self, pool: Pool, rank: int) -> bool:
+        """True if the instance has open calls, and only the others have results."""
+        record = self._record(pool.ids[rank])
+        missed = (self._calls - record.at_call) * pool.weights[rank] / pool.sums[-1]
+        return missed > SILENT_AFTER and bool(record.picked_s)
 
     def _begins_trial(self, record: _Record) -> bool:
         """A high cost would need minutes to fade. A good trial call replaces it."""

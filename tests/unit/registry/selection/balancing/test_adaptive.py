@@ -2,6 +2,7 @@
 
 from collections import Counter
 from heapq import heappop, heappush
+from math import inf
 from random import Random
 from typing import ClassVar
 
@@ -126,3 +127,56 @@ def test_lighter_instances_take_over_from_a_sick_one(weights, sick, share):
         return sick if is_first and random.random() < share else (noisy_s(random), "ok")
 
     assert first_share(weights, result_of, 1) < 0.05
+
+
+def test_a_heavy_instance_is_avoided_if_some_of_its_calls_are_slow():
+    def result_of(is_first, random):
+        return 1.0 if is_first and random.random() < 0.2 else noisy_s(random), "ok"
+
+    assert first_share([3.0, 1.0, 1.0], result_of, 1) < 0.08
+
+
+def test_a_heavy_instance_with_errors_is_avoided_at_one_call_a_second():
+    def result_of(is_first, random):
+        return noisy_s(random), "failed" if is_first and random.random() < 0.3 else "ok"
+
+    assert first_share([3.0, 1.0, 1.0], result_of, 1, pause_s=1) < 0.25
+
+
+@pytest.mark.parametrize("weights", [[1.0, 1.0, 1.0], [3.0, 1.0, 1.0]])
+@pytest.mark.parametrize(("good_calls", "then_s"), [(0, inf), (50, inf), (0, 1.0)])
+def test_a_hanging_or_slow_instance_is_avoided_although_only_others_have_404s(
+    weights, good_calls, then_s
+):
+    first_s = iter(good_calls * [0.02])
+
+    def result_of(is_first, random):
+        if is_first:
+            return next(first_s, then_s), "ok"
+        return noisy_s(random), "client_error" if random.random() < 0.4 else "ok"
+
+    assert first_share(weights, result_of, 100) < 0.08
+
+
+def test_a_heavy_instance_that_hangs_loses_calls_without_leases():
+    pool = pool_of([3.0, 1.0, 1.0])
+    # Unreported picks fade, so it keeps about half of its share.
+    assert shares(pool, lambda id, _: id != pool.ids[0] and GOOD)[0] < 0.35
+
+
+@at_any_concurrency
+def test_quick_refusals_attract_no_calls_before_the_first_success(callers):
+    others = iter(2 * ["client_error"])
+
+    def result_of(is_first, _):
+        return (0.001, "client_error") if is_first else (0.2, next(others, "ok"))
+
+    assert first_share([1.0] * 3, result_of, callers) < 0.36
+
+
+def test_frequent_refusals_attract_no_calls_at_one_call_a_second():
+    def result_of(is_first, random):
+        is_refused = is_first and random.random() < 0.8
+        return (0.001, "client_error") if is_refused else (noisy_s(random), "ok")
+
+    assert first_share([1.0] * 3, result_of, 1, pause_s=1) < 0.36
