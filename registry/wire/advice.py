@@ -266,8 +266,9 @@ ADVICE = {
     # Shared limits, by what fills them.
     "limit_nearly_full": _NO_LEAK,
     "limit_full": _NO_LEAK,
-    "limit_outgrown": "this looks like growth, not like a leak. Give all replicas more"
-    " memory: docs/operations/sizing.md",
+    "limit_outgrown": "if all of that is needed, give all replicas more memory:"
+    " docs/operations/sizing.md. A replica sees only the growth since its start, so"
+    " ask the owner of a part that seems too large",
     "leak": "if that is a leak, stop its client, and remove it with `{command}`, which"
     " shows a preview and asks. Otherwise see docs/reference/limits.md#shared-limits",
     "leak_of_keys": "ask the owner of these keys whether they leak, as the registry"
@@ -285,8 +286,9 @@ ADVICE = {
     " open files",
     "leak_hidden": "run `registry doctor` with a token that may see them: it names"
     " them, and says what to do",
-    "leak_unnamed": "find the client with `registry audit`, and stop it. No prefix"
-    " covers these names, so remove them in parts with `registry purge`",
+    "leak_unnamed": "find the client with `registry audit`, and ask its owner whether"
+    " these leak. No prefix covers such names, so `registry purge` removes them in"
+    " parts",
     # One replica: its own complaints.
     "disk_failed": "replace the disk. Start the replica with an empty one only while"
     " the others have a leader",

@@ -21,9 +21,9 @@ class LimitUse(Struct, frozen=True, gc=False):
     From 80 % on, `filler` is what fills it: a name, or a prefix that ends with `*`.
     For sessions it is their `Name`, or else their node. It is never a token's name.
     `filler_share` is its estimated share of `used`. For the replicated state, the
-    filler is what has lately grown the most, and `growth_share` is its share of that
-    growth. For a limit of one replica, it is what takes the most, and `growth_share` is
-    null.
+    filler is what stands out in the latest growth, or else what takes the most;
+    `growth_share` is its share of that growth. For a limit of one replica, it is what
+    takes the most, and `growth_share` is null.
     """
 
     limit: Essential[str]

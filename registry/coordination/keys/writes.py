@@ -57,6 +57,7 @@ SMALL_WRITE_BYTES = 16 * KIB
 COMMAND_BYTES, TOUCHED_KEY_BYTES = 1 * KIB, 64
 # A tree that others fill as fast as it is deleted is given up after so many commands.
 MAX_DELETE_ROUNDS = 100
+_DELETING_ONE = (Verb.DELETE, Verb.DELETE_IF)
 
 _LIMITS = {
     Code.TOO_MANY_KEYS: Limit.KEYS,
@@ -217,27 +218,27 @@ class KeyWrites(KeysListener):
 
     async def _store(self, command: Transact, deadline_s: float, user: str) -> Code:
         """Carry out a client's operations, if the shared limits leave it the room."""
-        quotas, more_bytes = self._context.quotas, 0
+        quotas, more_bytes, deleted = self._context.quotas, 0, []
         is_large = any(len(one.value) > SMALL_WRITE_BYTES for one in command.operations)
         if is_large or quotas.is_tight():
             thing, more_bytes = self._growth(command)
+            keys = {one.key for one in command.operations if one.verb in _DELETING_ONE}
+            deleted = list(filter(None, map(self._keys.store.pairs.get, keys)))
         with (
             quotas.growing(user, thing, more_bytes) if more_bytes > 0 else nullcontext()
         ):
             code = await self._transact(command, deadline_s, user)
         if (limit := _LIMITS.get(code)) is not None:
             limits, (thing, more_bytes) = self._keys.store.limits, self._growth(command)
-            # Any user can fill the reserve for locks, so the light users' lies beyond.
-            amount, spare = (
-                (1, limits.reserve_keys)
-                if limit is Limit.KEYS
-                else (max(1, more_bytes), limits.reserve_bytes)
-            )
-            if quotas.may_use_reserve(limit, user, thing, amount, spare):
+            amount = 1 if limit is Limit.KEYS else max(1, more_bytes)
+            if quotas.may_use_reserve(limit, user, thing, amount):
+                # Any user can fill the reserve for locks, so this one lies beyond.
                 room_pct = with_reserve(command.room_pct) + limits.reserve_pct
                 command = replace(command, room_pct=room_pct)
                 code = await self._transact(command, deadline_s, user)
             self._raise_if_full(code, thing)
+        for pair in deleted if code is Code.OK else ():
+            quotas.deleted_key(user, pair.size_bytes)
         return code
 
     def _growth(self, command: Transact) -> tuple[Thing, int]:

@@ -1,9 +1,9 @@
 """Finds out, from a sample of names, which services or prefixes fill a limit. Pure.
 
 A leak fills one name, or invents names such as ``job-17``. So the names are split into
-*families*: single names, and prefixes below which no name stands out. Names whose next
-part has a digit form a family apart from those with a word there, so that a leak of
-``config/3f2a`` does not include ``config/billing``.
+*families*: single names, and the names below a prefix that do not stand out. Names
+whose next part has a digit, or is a folder, form families apart, so that a leak of
+``config/3f2a`` includes neither ``config/billing`` nor ``config/ec2/key``.
 """
 
 import re
@@ -23,6 +23,8 @@ _HAS_DIGIT = re.compile(r"\d").search
 
 # The parts of a name, and its weight.
 _Named = tuple[list[str], float]
+# Whether a part has a digit, and whether it is a folder.
+_Shape = tuple[bool, bool]
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,9 +43,13 @@ class Census:
         for name, weight in names:
             weights[name] += weight
         self._single: dict[str, Family] = {}
-        # By prefix, and by whether the next part has a digit.
-        self._groups: dict[tuple[str, bool], Family] = {}
-        self._split("", 0, [(_parts(name), weight) for name, weight in weights.items()])
+        # By prefix, and by the shape of the next part.
+        self._groups: dict[tuple[str, _Shape], Family] = {}
+        # The prefixes that stand out from their group.
+        self._apart: set[str] = set()
+        self._split(
+            "", 0, [(parts_of(name), weight) for name, weight in weights.items()]
+        )
 
     def __iter__(self) -> Iterator[Family]:
         yield from self._single.values()
@@ -52,39 +58,46 @@ class Census:
     def family_of(self, name: str) -> Family | None:
         """Return the family that a name has, or would join; None if there is none."""
         prefix = ""
-        for part in _parts(name):
-            if family := self._groups.get((prefix, bool(_HAS_DIGIT(part)))):
-                return family
+        for part in parts_of(name):
+            family = self._groups.get((prefix, _shape_of(part)))
             prefix += part
+            if family and prefix not in self._apart:
+                return family
         return self._single.get(name)
 
     def _split(self, prefix: str, depth: int, names: list[_Named]) -> None:
         """All ``names`` begin with ``prefix``, which has ``depth`` parts."""
-        by_part: tuple[dict[str, list[_Named]], ...] = ({}, {})
+        by_shape: dict[_Shape, dict[str, list[_Named]]] = defaultdict(dict)
         for parts, weight in names:
             if len(parts) == depth or len(names) == 1:
                 name = "".join(parts)
                 self._single[name] = Family(name, weight)
             else:
                 part = parts[depth]
-                children = by_part[bool(_HAS_DIGIT(part))]
-                children.setdefault(part, []).append((parts, weight))
-        for has_digit, children in zip((False, True), by_part, strict=True):
-            weights = [sum([w for _, w in child]) for child in children.values()]
-            is_even = max(weights, default=0) < STANDS_OUT * sum(weights)
+                by_shape[_shape_of(part)].setdefault(part, []).append((parts, weight))
+        for shape, children in by_shape.items():
+            weights = {p: sum([w for _, w in child]) for p, child in children.items()}
+            rest = sum(weights.values())
             # Many words at the top are the usual services of a platform.
-            if is_even and (prefix or has_digit):
-                pattern = f"{prefix}{common_prefix(min(children), max(children))}*"
-                self._groups[prefix, has_digit] = Family(pattern, sum(weights))
-            else:
-                for part, child in children.items():
-                    self._split(prefix + part, depth + 1, child)
+            may_group = prefix or shape[0]
+            for part in sorted(weights, key=weights.__getitem__, reverse=True):
+                if may_group and weights[part] < STANDS_OUT * rest:
+                    pattern = f"{prefix}{common_prefix(min(children), max(children))}*"
+                    self._groups[prefix, shape] = Family(pattern, rest)
+                    break
+                rest -= weights[part]
+                self._apart.add(prefix + part)
+                self._split(prefix + part, depth + 1, children.pop(part))
 
 
-def _parts(name: str) -> list[str]:
+def _shape_of(part: str) -> _Shape:
+    return bool(_HAS_DIGIT(part)), part.endswith("/")
+
+
+def parts_of(name: str) -> list[str]:
     """Split a name after each separator.
 
-    >>> _parts("team-a/job.17")
+    >>> parts_of("team-a/job.17")
     ['team-', 'a/', 'job.', '17']
     """
     parts = _PARTS.findall(name)

@@ -1,8 +1,8 @@
 """What each user has taken from a limit's reserve at this replica. Pure.
 
-Much of that is given back soon, as in a rollout, and nothing says by whom. So the use
-of the limit decides how much of the charges still counts. The recent charges give way
-first, so that one user's replacements do not take over the charge of an earlier leak.
+Much of that is given back soon, as in a rollout, and often no user is known for that.
+So the use of the limit decides how much of the charges still counts. The recent ones
+give way first, so that replacements do not take over the charge of an earlier leak.
 """
 
 from collections import Counter
@@ -18,7 +18,7 @@ class Charges:
         self._settled: dict[str, float] = {}
         self._recent: Counter[str] = Counter()
         self._settled_sum, self._recent_sum = 0.0, 0
-        self._settled_excess = 0
+        self._settled_excess = 0.0
 
     @property
     def given(self) -> float:
@@ -30,6 +30,18 @@ class Charges:
         self._recent_sum += amount
         if user in self._recent or len(self._recent) < MAX_USERS:
             self._recent[user] += amount
+
+    def release(self, user: str, amount: int) -> None:
+        """Take back a charge of a user that has removed something."""
+        recent = min(amount, self._recent[user])
+        settled = min(amount - recent, self._settled.get(user, 0.0))
+        if recent:
+            self._recent[user] -= recent
+            self._recent_sum -= recent
+        if settled:
+            self._settled[user] -= settled
+            self._settled_sum -= settled
+            self._settled_excess -= settled
 
     def of(self, user: str, excess: int) -> float:
         """Return the part of a user's charges that is still taken."""

@@ -1,36 +1,38 @@
 """Finds the families of names (`census.py`) that have lately filled a limit.
 
 A large family is no leak, and neither is one whose entries are all new after a rollout.
-So a family's growth is the smaller of two amounts: its entries that were created since
-a *mark*, and what it has gained since then.
+So a family's growth is what it has gained since a *mark*, but no more than its entries
+that were written since then.
 
 A mark is a sample of the limit's content. A replica takes one at each of the upper
-levels through which the use rises, and compares with the mark three levels below the
-present one. If it has not seen that level, as after a restart, it takes the newest
-entries for the growth.
+levels through which the use rises, and compares with the mark two levels below the
+present one. If it has not seen that level, as after a restart, it compares with the
+first that it has seen. The entries' ages cannot replace a mark: after a rollout, a
+sound service is newer than the leak.
 """
 
 import math
 from collections import defaultdict
-from itertools import accumulate
+from collections.abc import Callable
 from operator import attrgetter
 from typing import NamedTuple
 
-from registry.limits.quotas.census import Census
-from registry.limits.quotas.shared_limits import Measure, Sample, Thing
+from registry.limits.quotas.census import Census, parts_of
+from registry.limits.quotas.shared_limits import SAMPLE_SIZE, Measure, Sample, Thing
 from registry.ports import Clock
 
 # A level is 5 % of the limit. The reserve is part of the top level, so that what light
 # users take of it never displaces a leak.
 TOP_LEVEL = 20
-LEVELS_BACK = 3
-# The doctor asks from 80 % on, which is compared with this level.
-LOWEST_MARKED = 13
+LEVELS_BACK = 2
+# Lower levels matter only to a leak that passes several within one look.
+LOWEST_MARKED = 10
 # The mark of a steady level is renewed so often. A dip that is shorter, as in a rollout
 # that stops all instances first, changes no mark.
 STEADY_S = 600.0
-# With fewer names, each would stand out in a census.
-LEAST_NAMES = 20
+# In a census, the new names weigh so much more, so that a small leak stands out. If
+# there were fewer of them than ``LEAST_NAMES``, each would.
+NEW_FACTOR, LEAST_NAMES = 5, 20
 
 
 class Grown(NamedTuple):
@@ -47,45 +49,47 @@ NOTHING = Grown(Thing("", ""))
 class Families:
     """What has grown between two samples.
 
-    Shares are of at least ``least_growth``, so that a small gain is no leak while the
-    use has fallen.
+    Shares are of at least ``least_growth``, so that a small gain is no leak.
+    ``seen_share`` is how much of that the use has really grown.
     """
 
     def __init__(self, before: Sample, now: Sample, least_growth: float) -> None:
-        since = max([entry.created_at for entry in before], default=-1)
-        newest = sorted(now, key=attrgetter("created_at"), reverse=True)
-        created = [entry for entry in newest if entry.created_at > since]
+        since = max([entry.written_at for entry in before], default=-1)
+        newest = sorted(now, key=attrgetter("written_at"), reverse=True)
+        new = [entry for entry in newest if entry.written_at > since]
         names: dict[tuple[str, str], list[tuple[str, float]]] = defaultdict(list)
-        for rank, (thing, weight, *_) in enumerate(newest):
-            # Older names weigh nothing, but the pattern of their family covers them.
-            is_new = rank < max(len(created), LEAST_NAMES)
-            names[thing.kind, thing.owner].append((thing.name, weight * is_new))
+        for rank, (thing, weight, _) in enumerate(newest):
+            factor = NEW_FACTOR if rank < max(len(new), LEAST_NAMES) else 1
+            names[thing.kind, thing.owner].append((thing.name, weight * factor))
         self._censuses = {sort: Census(found) for sort, found in names.items()}
-        had, has, used = self._weights(before), self._weights(now), _total(now)
-        growth = max(used - _total(before), least_growth)
-        self._grown = {
-            family: Grown(family, gained / growth, has[family] / used)
-            for family, weight in self._weights(created).items()
-            if (gained := min(weight, has[family] - had[family])) > 0
-        }
-        self.top = max(
-            self._grown.values(), key=attrgetter("of_growth"), default=NOTHING
-        )
+        had, has, written = [_weights(s, self._family_of) for s in (before, now, new)]
+        root_had, root_has = _weights(before, _root_of), _weights(now, _root_of)
+        roots = {self._family_of(entry.thing): _root_of(entry.thing) for entry in new}
+        used, used_before = sum(has.values()), sum(had.values())
+        growth = max(used - used_before, least_growth)
+        self.seen_share = (used - used_before) / growth
+        self._grown: dict[Thing, Grown] = {}
+        for family, weight in has.items():
+            gained = min(written[family], weight - had[family])
+            if (root := roots.get(family)) and family.name.startswith(root.name):
+                # `shop-green` may have replaced `shop-blue`.
+                gained = min(gained, root_has[root] - root_had[root])
+            # Two samples of a family that replaces its entries differ by chance.
+            is_chance = gained <= 2 * math.sqrt(written[family] * used / SAMPLE_SIZE)
+            share = 0.0 if is_chance else gained / growth
+            self._grown[family] = Grown(family, share, weight / used)
+        found = [NOTHING, *self._grown.values()]
+        self.top = max(found, key=attrgetter("of_growth"))
+        self.largest = max(found, key=attrgetter("of_use"))
 
     def of(self, thing: Thing) -> Grown:
-        """Return the family that something has or would join, if that has grown."""
+        """Return the family that something has or would join."""
         return self._grown.get(self._family_of(thing), NOTHING)
 
     def _family_of(self, thing: Thing) -> Thing:
         census = self._censuses.get((thing.kind, thing.owner))
         family = census and census.family_of(thing.name)
         return Thing(thing.kind, family.pattern, thing.owner) if family else thing
-
-    def _weights(self, sample: Sample) -> dict[Thing, float]:
-        found: dict[Thing, float] = defaultdict(float)
-        for entry in sample:
-            found[self._family_of(entry.thing)] += entry.weight
-        return found
 
 
 class Marks:
@@ -109,30 +113,29 @@ class Marks:
         if level <= self._level and now_s < since_s + STEADY_S:
             return
         self._level, self._marked_s = level, now_s
-        self._by_level = {n: mark for n, mark in self._by_level.items() if n < level}
+        marks = {n: mark for n, mark in self._by_level.items() if n < level}
         if level >= LOWEST_MARKED:
-            mark = self._by_level[level] = measure.sample()
-            self._by_level.setdefault(level - LEVELS_BACK, _older_part(mark))
+            marks[level] = measure.sample()
+            for skipped in range(level - LEVELS_BACK, level):
+                seen = max([n for n in marks if n <= skipped], default=min(marks))
+                marks[skipped] = marks[seen]
+        self._by_level = {n: marks[n] for n in marks if n >= level - LEVELS_BACK}
 
     def families(self) -> Families:
         """Return what has grown. This takes some milliseconds."""
         self.follow()
-        before = self._by_level.get(self._level - LEVELS_BACK, [])
-        least_growth = self._measure.maximum() * (LEVELS_BACK - 1) / TOP_LEVEL
-        return Families(before, self._measure.sample(), max(1, least_growth))
+        now = self._measure.sample()
+        before = self._by_level.get(self._level - LEVELS_BACK, now)
+        least_growth = self._measure.maximum() * LEVELS_BACK / TOP_LEVEL
+        return Families(before, now, max(1, least_growth))
 
 
-def _older_part(sample: Sample) -> Sample:
-    """Guess an earlier mark. A living registration has probably replaced another."""
-    oldest = sorted(sample, key=lambda entry: (not entry.is_alive, entry.created_at))
-    kept = _total(sample) * (1 - LEVELS_BACK / TOP_LEVEL)
-    sums = accumulate(entry.weight for entry in oldest)
-    return [
-        entry._replace(created_at=0) if entry.is_alive else entry
-        for entry, total in zip(oldest, sums, strict=True)
-        if total <= kept
-    ]
+def _root_of(thing: Thing) -> Thing:
+    return thing._replace(name="".join(parts_of(thing.name)[:1]))
 
 
-def _total(sample: Sample) -> float:
-    return sum([entry.weight for entry in sample])
+def _weights(sample: Sample, group_of: Callable[[Thing], Thing]) -> dict[Thing, float]:
+    found: dict[Thing, float] = defaultdict(float)
+    for entry in sample:
+        found[group_of(entry.thing)] += entry.weight
+    return found

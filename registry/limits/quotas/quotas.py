@@ -1,6 +1,6 @@
 """Applies ``budgets.fair_share`` to the replicated state, before a command is proposed.
 
-The catalog does not store who has written a registration or a key. So once a limit is
+The catalog does not store the writer of a registration or a key. So once a limit is
 reached, a write weighs the sum of two shares:
 
 1. The share of its family of names in the latest growth (`growth.py`).
@@ -19,14 +19,14 @@ from registry.errors import MemoryFull
 from registry.limits.budgets.fair_share import WARNING_SHARE, is_refused
 from registry.limits.quotas import memory_model
 from registry.limits.quotas.charges import Charges
-from registry.limits.quotas.growth import Families, Marks
+from registry.limits.quotas.growth import Families, Grown, Marks
 from registry.limits.quotas.shared_limits import Limit, Measure, Thing, measures
 from registry.ports import Clock
 from registry.state.catalog.limits import RESERVE_PCT
 from registry.state.catalog.views import Catalog
 from registry.state.keys.machine import KeysMachine
 from registry.state.locks.machine import LocksMachine
-from registry.wire.limits import LimitUse
+from registry.wire.limits import LEAK_SHARE, LimitUse
 
 CENSUS_EACH_S = 5.0
 # The heaviest write weighs at least this much. If no family stands out, the first user
@@ -50,7 +50,7 @@ _OF_FREQUENT_WRITES = (
 
 
 class _Quota:
-    """One limit, what fills it, and who has taken from its reserve."""
+    """One limit, what fills it, and the charges on its reserve."""
 
     def __init__(self, measure: Measure, clock: Clock) -> None:
         self.measure = measure
@@ -58,8 +58,9 @@ class _Quota:
         self._clock = clock
         self._counted_s = -math.inf
         self._families = Families([], [], 1)
-        self._charges = Charges()
+        self.charges = Charges()
         self._heaviest = 0.0
+        self._is_refusing = False
 
     def admits(
         self, user: str, thing: Thing, amount: int, used: int, is_return: bool = False
@@ -67,14 +68,15 @@ class _Quota:
         """True if a user may add ``amount`` although ``used`` is beyond the limit."""
         share, maximum = self.families().of(thing).of_growth, self.measure.maximum()
         reserve = maximum * RESERVE_PCT / 100
-        charge = self._charges.of(user, max(used, self.measure.used()) - maximum)
+        charge = self.charges.of(user, max(used, self.measure.used()) - maximum)
         own = share + charge / max(1.0, reserve)
         self._heaviest = max(self._heaviest, own)
-        taken = max(0, min(used - maximum, SHARERS * self._charges.given))
+        taken = max(0, min(used - maximum, SHARERS * self.charges.given))
         is_free = is_return and taken < RETURNS_SHARE * reserve
         if not is_free and is_refused(own, self._heaviest, maximum + taken, maximum):
+            self._is_refusing = True
             return False
-        self._charges.add(user, amount)
+        self.charges.add(user, amount)
         return True
 
     def families(self) -> Families:
@@ -82,8 +84,19 @@ class _Quota:
         if (now_s := self._clock.now_s()) >= self._counted_s + CENSUS_EACH_S:
             self._counted_s, self._families = now_s, self.marks.families()
             self._heaviest = max(self._families.top.of_growth, LEAST_HEAVIEST_SHARE)
-            self._charges.settle(self.measure.used() - self.measure.maximum())
+            excess = self.measure.used() - self.measure.maximum()
+            self.charges.settle(excess)
+            self._is_refusing &= excess >= 0
         return self._families
+
+    def filler(self) -> Grown:
+        """Return what stands out in the growth, or else the largest family."""
+        families = self.families()
+        top = families.top
+        if self._is_refusing and families.seen_share > 0:
+            # After a restart, a leak is refused before it has grown much.
+            top = top._replace(of_growth=top.of_growth / families.seen_share)
+        return top if top.of_growth >= LEAK_SHARE else families.largest
 
 
 class Quotas:
@@ -127,7 +140,7 @@ class Quotas:
             if used < WARNING_SHARE * maximum or not used:
                 found.append(LimitUse(limit, used, maximum))
                 continue
-            (kind, name, _), of_growth, of_use = quota.families().top
+            (kind, name, _), of_growth, of_use = quota.filler()
             shares = round(of_use, 2), round(min(1.0, of_growth), 2)
             found.append(LimitUse(limit, used, maximum, kind, name, *shares))
         return found + [use for source in self._sources for use in source()]
@@ -167,15 +180,18 @@ class Quotas:
         finally:
             self._pending_bytes -= size_bytes
 
-    def may_use_reserve(
-        self, limit: Limit, user: str, thing: Thing, amount: int = 1, spare: int = 0
-    ) -> bool:
-        """True if a command that the state machine has refused may be repeated.
+    def deleted_key(self, user: str, size_bytes: int) -> None:
+        """Credit a user, so that replacing keys costs it nothing of a reserve."""
+        self._quotas[Limit.KEYS].charges.release(user, 1)
+        self._quotas[Limit.KEY_BYTES].charges.release(user, size_bytes)
+        self._memory.charges.release(user, RECORD_BYTES + PER_LOGGED_BYTE * size_bytes)
 
-        ``spare``: so much beyond the limit lies before the reserve.
-        """
+    def may_use_reserve(
+        self, limit: Limit, user: str, thing: Thing, amount: int = 1
+    ) -> bool:
+        """True if a command that the state machine has refused may be repeated."""
         quota = self._quotas[limit]
-        return quota.admits(user, thing, amount, quota.measure.used() - spare)
+        return quota.admits(user, thing, amount, quota.measure.used())
 
     def advice(self, limit: Limit, thing: Thing) -> str:
         """Return the end of a refusal. It names only the refused thing's own family."""

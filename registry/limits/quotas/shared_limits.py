@@ -8,7 +8,7 @@ from random import Random
 from typing import Any, NamedTuple, TypeVar
 
 from registry.limits.quotas import memory_model as model
-from registry.model import InstanceDescription, ServiceName, Status
+from registry.model import InstanceDescription, ServiceName
 from registry.state.catalog.commands import Key
 from registry.state.catalog.records import Lease, StoredService
 from registry.state.catalog.views import Catalog
@@ -71,13 +71,11 @@ def session(terms: Terms) -> Thing:
 
 
 class Entry(NamedTuple):
-    """A sampled thing. ``created_at`` is a position in the log."""
+    """A sampled thing. ``written_at`` is a position in the log."""
 
     thing: Thing
     weight: float
-    created_at: int
-    # A registration that is renewed or synced, or passes its checks.
-    is_alive: bool = False
+    written_at: int
 
 
 Sample = list[Entry]
@@ -105,10 +103,7 @@ def measures(
     ) -> Sample:
         def entry(lease: Lease) -> Entry:
             r = lease.registration
-            instance = catalog.instance(r.service_id)
-            has_proof = r.copy or r.has_any_check or lease.renewed_at > r.generation
-            is_alive = has_proof and instance and instance.status is Status.HEALTHY
-            return Entry(registered(r), weigh(lease), r.generation, bool(is_alive))
+            return Entry(registered(r), weigh(lease), r.generation)
 
         return _sample(catalog.instances.leases.values(), entry, total, count)
 
@@ -116,7 +111,7 @@ def measures(
         total: int, weigh: Callable[..., int] = _one, count: int = SAMPLE_SIZE
     ) -> Sample:
         def entry(pair: Pair) -> Entry:
-            return Entry(Thing("keys", pair.key), weigh(pair), pair.created_at)
+            return Entry(Thing("keys", pair.key), weigh(pair), pair.modified_at)
 
         return _sample(keys.store.pairs.values(), entry, total, count)
 

@@ -14,7 +14,7 @@ from registry.wire.advice import ADVICE
 from registry.wire.cluster import Cluster
 from registry.wire.findings import Finding
 from registry.wire.leaks import Limits
-from registry.wire.limits import LimitUse
+from registry.wire.limits import LEAK_SHARE, LimitUse
 
 # These findings are notes. Only a limit that is reached is a problem.
 CODES = ("keys_nearly_full", "limit_nearly_full", "locks_nearly_full")
@@ -55,12 +55,15 @@ def filling(state: ClusterState, uses: Uses) -> Iterator[Finding]:
         and (use.limit not in _OF_CLUSTER or newest - status.index <= BEHIND_ENTRIES)
     ]
     rows.sort(key=lambda row: (not row[1].filler_kind, -row[1].used / row[1].maximum))
-    said = set()
+    told: dict[tuple[str, str], tuple[Cluster, LimitUse]] = {}
     for status, use in rows:
         where = "" if use.limit in _OF_CLUSTER else f"{status.node_id}: "
-        if (where, use.limit) not in said:
-            said.add((where, use.limit))
-            yield _finding(where, use, status.degraded)
+        _, first = told.setdefault((where, use.limit), (status, use))
+        # A replica that has seen a leak grow knows more than one that has restarted.
+        if use.looks_like_leak and not first.looks_like_leak:
+            told[where, use.limit] = status, use
+    for (where, _), (status, use) in told.items():
+        yield _finding(where, use, status.degraded)
 
 
 def _older_uses(status: Cluster) -> Iterator[LimitUse]:
@@ -85,8 +88,8 @@ def _finding(where: str, use: LimitUse, degraded: Sequence[str]) -> Finding:
     state = "nearly reached"
     if is_full:
         fate = "has to wait" if use.limit == "checks" else "is refused"
-        who = "its heaviest user" if use.growth_share is None else "what grows most"
-        state = f"reached, so {who} {fate}"
+        first = "its heaviest user" if use.growth_share is None else "what grows most"
+        state = f"reached, so {first} {fate}"
     subject = "the catalog's memory" if use.limit == "memory" else name
     text = f"{where}the limit on {subject} is {state}: {amount}"
     share = f"about {use.filler_share:.0%}"
@@ -99,7 +102,9 @@ def _finding(where: str, use: LimitUse, degraded: Sequence[str]) -> Finding:
             code, f"{text}. {part} goes to {_filler(use)}: {share}", _remedy(use)
         )
     if use.growth_share is not None:
-        text = f"{text}. No name or prefix stands out in its latest growth"
+        text = f"{text}. No name or prefix stands out in the growth that was seen"
+    if use.filler_share >= LEAK_SHARE:
+        text = f"{text}. The largest part goes to {_filler(use)}: {share}"
     elif use.filler_kind:
         text = f"{text}. No name or prefix takes more than {share}"
     # A replica before 0.6.0 names no filler, and may have a leak.

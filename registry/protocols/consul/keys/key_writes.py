@@ -66,7 +66,9 @@ class KeyWritePaths:
             position=options.number(request, "cas"),
         )
         rights.permit_operation(request, context, operation)
-        code = await self._writes.write(operation, "", context.deadline_s())
+        code = await self._writes.write(
+            operation, "", context.deadline_s(), user_of(request)
+        )
         return boolean_reply(code is Code.OK)
 
     async def without_key(self, _request: Request) -> Answer:

@@ -19,10 +19,16 @@ async def findings(api: Harness) -> list[Any]:
     return [one for one in found["findings"] if "the limit on" in one["text"]]
 
 
+async def fill(api: Harness, folder: str) -> None:
+    limit(api, keys=20)
+    for number in range(20):
+        await put(api, f"{folder}/{number}")
+        api.context.quotas.follow_growth()
+
+
 async def test_the_doctor_prints_only_a_quoted_preview_for_keys() -> None:
     async with serving() as api:
-        await put(api, *(f"-it's/{n}" for n in range(20)))
-        limit(api, keys=20)
+        await fill(api, "-it's")
 
         (found,) = await findings(api)
 
@@ -35,10 +41,21 @@ async def test_the_doctor_prints_only_a_quoted_preview_for_keys() -> None:
     assert """`registry purge keys --dry-run -- '-it'"'"'s/*'`""" in found["advice"]
 
 
+async def test_without_seen_growth_the_doctor_names_the_largest_part_and_no_purge():
+    async with serving() as api:
+        await put(api, *(f"vault/{n}" for n in range(20)))
+        limit(api, keys=20)
+
+        (found,) = await findings(api)
+
+    assert "The largest part goes to the keys 'vault/*'" in found["text"]
+    assert "purge" not in found["advice"]
+
+
 async def test_the_advice_depends_on_what_fills_the_limit() -> None:
     advice = {
-        LimitUse("memory", 2**61, 2**61, "services", "shop", 0.05): "not like a leak",
-        LimitUse("key_bytes", 8, 10, "keys", "vault/*", 0.6, 0.1): "not like a leak",
+        LimitUse("memory", 2**61, 2**61, "services", "shop", 0.05): "all of that is",
+        LimitUse("key_bytes", 8, 10, "keys", "vault/*", 0.6, 0.1): "all of that is",
         LimitUse("sessions", 8, 10, "sessions", "a-*", 0.1, 0.9): "purge sessions",
         LimitUse("drains", 8, 10, "services", "a-*", 1): "purge drains 'a-*'",
         LimitUse("services", 9, 10, "services", "*", 1): "No prefix",
@@ -58,8 +75,7 @@ async def test_the_advice_depends_on_what_fills_the_limit() -> None:
 
 async def test_hidden_characters_of_a_filler_are_shown_as_escapes() -> None:
     async with serving() as api:
-        await put(api, *(f"a\u202e\x1b/{n}" for n in range(20)))
-        limit(api, keys=20)
+        await fill(api, "a\u202e\x1b")
 
         metrics = (await api.get("/metrics")).body.decode()
         said = (await run(api, "doctor")).output

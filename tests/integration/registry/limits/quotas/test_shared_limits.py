@@ -32,7 +32,14 @@ class Site:
     async def send(self, user, method, path, body=None):
         address = {"X-Forwarded-For": f"10.9.0.{USERS.index(user)}"}
         headers = bearer(user) if self._has_tokens else address
-        return await self.api.request(method, path, body=body, headers=headers)
+        answer = await self.api.request(method, path, body=body, headers=headers)
+        self.api.context.quotas.follow_growth()
+        return answer
+
+    def restart(self):
+        """Forget the marks and charges, as a replica does."""
+        for quota in self.api.context.quotas._quotas.values():
+            quota.__init__(quota.measure, self.api.context.clock)
 
     async def start(self, user, name, number, **more):
         body = {"name": name, "host": "10.0.0.1", "port": number}
@@ -82,18 +89,18 @@ class Site:
 
 
 @asynccontextmanager
-async def site_with(kind="", *, has_tokens=True, quota_bytes=0, **options):
+async def site_with(kind="", *, limit=LIMIT, has_tokens=True, quota_bytes=0, **options):
     entries = "".join(
         f'[[token]]\nname = "{user}"\n{EVERYTHING}'
         f'sha256 = "{hashlib.sha256(user.encode()).hexdigest()}"\n'
         for user in USERS
     )
     gate = Gate(token_file.read(entries)) if has_tokens else None
-    limits = Limits(**{kind: LIMIT}) if hasattr(Limits, kind) else Limits()
+    limits = Limits(**{kind: limit}) if hasattr(Limits, kind) else Limits()
     async with running_consul(gate=gate, limits=limits, **options) as api:
         store = api.context.keys.store
         if kind in ("keys", "sessions"):
-            store.limits = replace(store.limits, reserve_keys=0, **{kind: LIMIT})
+            store.limits = replace(store.limits, reserve_keys=0, **{kind: limit})
         if kind == "locks":
             api.context.locks.max_locks = LIMIT
         if quota_bytes:
@@ -144,7 +151,7 @@ async def test_what_grows_is_refused_and_named_and_not_what_is_largest(kind):
         use = site.use_of(kind)
         assert "leaky" in use.filler
         assert use.filler_share == 0.39
-        assert use.growth_share > 0.8
+        assert use.growth_share == 0.8
 
 
 async def roll_out(site, old, new, *, all_at_once=False):
@@ -154,11 +161,9 @@ async def roll_out(site, old, new, *, all_at_once=False):
     for number in new:
         while stops:
             statuses.add((await site.send("sound", *stops.pop())).status)
-            site.api.context.quotas.follow_growth()
             if not all_at_once:
                 break
         statuses.add((await site.start("sound", "sound", number)).status)
-        site.api.context.quotas.follow_growth()
     return statuses
 
 
@@ -179,16 +184,59 @@ async def test_a_rollout_is_no_growth(all_at_once):
         assert (await site.add("sound", "registrations")).status == 200
 
 
-async def test_after_a_restart_a_slow_leak_is_found_behind_newer_living_instances():
-    async with site_with("registrations") as site:
-        for number in range(1, 17):
-            await site.start("leaky", "leaky", number)
-        for number in range(100, 124):
+async def test_after_a_restart_only_new_growth_is_blamed():
+    async with site_with("registrations", limit=200) as site:
+        for number in range(1_000, 1_120):
             await site.start("sound", "sound", number)
-            await site.send("sound", "POST", f"/heartbeat/sound{number}")
+        await site.leak("leaky", "registrations")
+        await roll_out(site, range(1_000, 1_120), range(2_000, 2_120))
+        site.restart()
 
-        # Nothing has followed the growth up to here.
-        assert site.use_of("registrations").filler == "leaky"
+        use = site.use_of("registrations")
+        assert (use.filler, use.looks_like_leak) == ("sound", False)
+        assert await roll_out(site, range(2_000, 2_020), range(3_000, 3_020)) == {200}
+        assert (await site.leak("leaky", "registrations"))[0] < 5
+        use = site.use_of("registrations")
+        assert (use.filler, use.looks_like_leak) == ("leaky", True)
+        assert (await site.add("sound", "registrations")).status == 200
+
+
+async def test_replacing_keys_does_not_take_over_the_charge_of_a_slow_leak(monkeypatch):
+    async with site_with("keys", limit=400) as site:
+
+        async def write(user, method, name):
+            return (await site.send(user, method, f"/v1/kv/{name}", "x")).status
+
+        for number in range(400):
+            await write("sound", "PUT", f"shared/vault/{number}")
+        site.restart()
+        site.use_of("keys")
+        monkeypatch.setattr(quotas, "CENSUS_EACH_S", 1e9)
+        leaked, replaced = [], set()
+        for number in range(20):
+            leaked.append(await write("leaky", "PUT", f"shared/{chr(97 + number)}"))
+            for old in range(10 * number, 10 * number + 10):
+                await write("sound", "DELETE", f"shared/vault/{old}")
+                replaced.add(await write("sound", "PUT", f"shared/vault/{old + 400}"))
+
+        assert replaced == {200}
+        assert leaked.count(200) < 12
+
+
+async def test_many_users_that_grow_evenly_end_at_the_reserve():
+    async with site_with("keys", limit=400, has_tokens=False) as site:
+        store = site.api.context.keys.store
+        store.limits = replace(store.limits, reserve_keys=800)
+        for number in range(700):
+            team = number % 20
+            await site.api.request(
+                "PUT",
+                f"/v1/kv/{chr(97 + team)}/{number}",
+                body="x",
+                headers={"X-Forwarded-For": f"10.9.1.{team}"},
+            )
+
+        assert 400 < len(store.pairs) <= 440
 
 
 async def test_the_named_prefix_also_covers_the_older_names_of_a_leak():
@@ -200,13 +248,12 @@ async def test_the_named_prefix_also_covers_the_older_names_of_a_leak():
 
 
 async def test_a_store_that_is_only_large_has_no_leak():
-    async with site_with("registrations") as site:
-        for number in range(100, 124):
+    async with site_with("registrations", limit=80) as site:
+        for number in range(100, 156):
             await site.start("sound", "sound", number)
-        for number, letter in enumerate("abcdefghijkl", 1):
+        for number, letter in enumerate("abcdefghijklmnop", 1):
             await site.start("second", f"{letter}pi", number)
-            site.api.context.quotas.follow_growth()
-        await roll_out(site, range(100, 124), range(200, 224))
+        await roll_out(site, range(100, 156), range(200, 256))
 
         assert not site.use_of("registrations").looks_like_leak
 

@@ -1,4 +1,4 @@
-"""Who is charged for the part of a reserve that is taken."""
+"""The charges for the part of a reserve that is taken."""
 
 from registry.limits.quotas.charges import MAX_USERS, Charges
 
