@@ -21,7 +21,6 @@ from bisect import bisect_right
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from math import exp, inf
-from statistics import fmean
 
 from registry.selection.balancing.policy import (
     BalancingPolicy,
@@ -81,8 +80,9 @@ class _Record:
         """True if this one fails more, or its mean is far above the other's peak."""
         # The other's extra refusals lower its latency, so they must not count as speed.
         discount = 1 - max(0.0, self.success_rate - other.success_rate)
+        mean_s = sum(self.last_s) / len(self.last_s)
         return (
-            discount * fmean(self.last_s) > TOLERANCE * (other.latency_s + NOISE_S)
+            discount * mean_s > TOLERANCE * (other.latency_s + NOISE_S)
             or self.bad_rate > other.bad_rate + RATE_NOISE
         )
 
