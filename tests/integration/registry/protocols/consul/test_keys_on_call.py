@@ -57,6 +57,8 @@ async def test_each_bound_has_its_refusal_and_its_count(
         limit(api, **limits)
         if code in ("too_many_keys", "too_many_key_bytes"):
             await api.request("PUT", "/v1/kv/reserve", raw=body)
+        if code == "too_many_sessions":
+            await session(api)  # It takes the reserve.
         raw = body if isinstance(body, bytes) else json.dumps(body).encode()
 
         answer = await api.request("PUT", f"/v1/{path.replace('ID', holder)}", raw=raw)

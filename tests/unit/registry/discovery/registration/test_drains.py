@@ -99,11 +99,12 @@ async def test_the_commands_of_a_large_host_share_round_trips(monkeypatch) -> No
 
 async def test_more_drains_than_may_be_are_refused_by_their_own_code() -> None:
     cases = UseCases(machine=AgreedMachine(Limits(drains=1)))
-    first, second = [await cases.register(port=port) for port in (1, 2)]
-    await cases.drains.drain(first, MOVE, deadline_s=cases.now_s)
+    first, in_reserve, last = [await cases.register(port=port) for port in (1, 2, 3)]
+    for service_id in (first, in_reserve):
+        await cases.drains.drain(service_id, MOVE, deadline_s=cases.now_s)
 
     with pytest.raises(TooManyDrains):
-        await cases.drains.drain(second, MOVE, deadline_s=cases.now_s)
+        await cases.drains.drain(last, MOVE, deadline_s=cases.now_s)
 
 
 async def test_an_unknown_outcome_says_that_a_retry_is_safe() -> None:
