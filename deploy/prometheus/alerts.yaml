@@ -654,7 +654,7 @@ groups:
             {{- with query (printf "topk(1, registry_limit_filler_ratio{job=%q, limit=%q})" $labels.job (reReplaceAll "^bytes" "key_bytes" $labels.kind)) -}}
             ; the {{ . | first | label "kind" }} {{ or (. | first | label "filler") "that `registry doctor` names" }}: {{ . | first | value | humanizePercentage }} of that
             {{- end }}
-          try: "`registry doctor` names the keys or sessions that grow. Ask their owner before you delete any."
+          try: "Delete keys and sessions only if their owner says that they are unused; the console's page Keys shows the size of each folder, and all sessions."
           runbook: docs/operations/on-call.md#the-key-value-store-is-nearly-full
       - alert: RegistryKeysFull
         expr: sum by (job, code) (increase(registry_refusals_total{job="service-registry", code=~"too_many_(keys|key_bytes|sessions)"}[10m])) > 0
@@ -662,7 +662,7 @@ groups:
           severity: page
         annotations:
           summary: "The key-value store is full, and refuses writes: {{ $labels.code }}"
-          try: "`registry doctor` names the keys or sessions that grow. Ask their owner before you delete any."
+          try: "Delete keys and sessions only if their owner says that they are unused; the console's page Keys shows the size of each folder, and all sessions."
           runbook: docs/operations/on-call.md#the-key-value-store-is-nearly-full
       - alert: RegistryKeyRequestsFail
         # The 500 for an expired session or a wrong TTL counts as 4xx. An election is over before this fires.

@@ -124,9 +124,9 @@ _FEWER_LOCKS = (
     " that holds too many; its locks expire within a minute"
 )
 _FEWER_KEYS = (
-    "delete keys and sessions that are unused; the console's page Keys shows the"
-    " size of each folder, and all sessions. With little memory the limits are lower:"
-    " docs/operations/sizing.md#keys"
+    "delete keys and sessions only if their owner says that they are unused; the"
+    " console's page Keys shows the size of each folder, and all sessions. With little"
+    " memory the limits are lower: docs/operations/sizing.md#keys"
 )
 _NO_LEAK = (
     "remove what is unused, or see how to raise this limit:"

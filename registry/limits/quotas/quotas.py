@@ -33,7 +33,10 @@ CENSUS_EACH_S = 5.0
 # to touch the reserve would otherwise be the heaviest.
 LEAST_HEAVIEST_SHARE = 0.25
 _MAX_SHOWN_CHARS = 100
-_WHO = ". What has grown the most is refused first"
+_ORDER = (
+    ". What has grown the most is refused first, and then the clients that have taken"
+    " the most from the reserve"
+)
 # Below this share of a limit, the commands on their way cannot fill the rest.
 TIGHT_SHARE = 0.7
 # A rough size of what such a command adds.
@@ -196,13 +199,10 @@ class Quotas:
     def advice(self, limit: Limit, thing: Thing) -> str:
         """Return the end of a refusal. It names only the refused thing's own family."""
         family, of_growth, of_use = self._quotas[limit].families().of(thing)
-        if of_growth < 0.01:
-            return (
-                f"{_WHO}, and then the clients that have taken the most from the"
-                " reserve. `registry doctor` says what fills this limit"
-            )
+        if max(of_growth, of_use) < 0.01:
+            return f"{_ORDER}. `registry doctor` says what fills this limit"
         return (
-            f"{_WHO}. The {family.kind} {family.name[:_MAX_SHOWN_CHARS]!r} take about"
+            f"{_ORDER}. The {family.kind} {family.name[:_MAX_SHOWN_CHARS]!r} take about"
             f" {of_use:.0%} of this limit, and {min(1, of_growth):.0%} of its latest"
             " growth; `registry doctor` says what to do"
         )

@@ -252,7 +252,7 @@ def leak_all_kinds(cluster, team, checks, connections):
         for leak in connection_leaks(leader, connections):
             leaks.enter_context(leak())
         refusals = leak_until_refused(cluster.others(leader)[0], list(STORIES))
-        assert all("leak" in text for text in refusals), refusals
+        assert all("leak" in text for text in refusals), "\n".join(refusals)
         team.go_on()
         assert "registry purge" in as_operator(cluster, "doctor").output
         assert_alive(cluster, "all kinds")

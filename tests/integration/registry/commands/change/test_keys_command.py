@@ -185,7 +185,7 @@ async def test_import_checks_first_and_a_second_run_finishes():
     async with replica() as (api, keys):
         wrong = await keys("import -", export_of(*names, "a//b"), code=2)
         assert "entry 201" in wrong.stderr
-        limit(api, keys=150)
+        limit(api, keys=150, reserve_keys=0)
         stopped = await keys("import -", export_of(*names), code=1)
         assert "128 of 200 keys" in stopped.stderr
         limit(api, keys=200)

@@ -47,6 +47,7 @@ async def fill(api: Harness, names: list[str]) -> None:
     for start in range(0, len(commands), 250):
         some, deadline_s = commands[start : start + 250], api.context.deadline_s()
         await api.consensus.propose_all(some, tuple, deadline_s=deadline_s)
+        api.context.quotas.follow_growth()
 
 
 async def waiting(
