@@ -14,8 +14,7 @@ import logging
 import operator
 import threading
 from collections.abc import Callable, Coroutine, Iterator
-from concurrent.futures import CancelledError, wait
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Any, TypeVar
 
 from registry.client import uwsgi
@@ -177,23 +176,50 @@ def wait_for(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T
 
 
 def _result(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> T:
+    # A bare lock is safe against ctrl-C. The futures of ``run_coroutine_threadsafe``
+    # are not: an interrupt can become a RuntimeError, or block the loop's thread.
+    done = threading.Lock()
+    done.acquire()
+    task: asyncio.Task[T] | None = None
+    outcome: tuple[T] | BaseException
+
+    def start() -> None:
+        nonlocal task
+        task = loop.create_task(work)
+        task.add_done_callback(finish)
+
+    def finish(ended: asyncio.Task[T]) -> None:
+        nonlocal task, outcome
+        # This thread frees the task: Python ignores an interrupt in its finalizer.
+        task = None
+        if ended.cancelled():
+            outcome = ClientClosed(_CLOSED)
+        else:
+            error = ended.exception()
+            outcome = (ended.result(),) if error is None else error
+        done.release()
+
+    def cancel() -> None:
+        if task is not None:
+            task.cancel()
+
     try:
-        future = asyncio.run_coroutine_threadsafe(work, loop)
+        loop.call_soon_threadsafe(start)
+        # A loop that is shutting down never starts the work, so check regularly
+        # whether the loop has closed.
+        while not done.acquire(timeout=CHECK_EVERY_S):
+            if loop.is_closed():
+                raise ClientClosed(_CLOSED)
     except RuntimeError:  # The loop is closed.
         work.close()
         raise ClientClosed(_CLOSED) from None
-    try:
-        # A loop that is shutting down never starts the work and never completes the
-        # future, so check regularly whether the loop has closed.
-        while not wait([future], CHECK_EVERY_S).done:
-            if loop.is_closed():
-                raise ClientClosed(_CLOSED)
-        return future.result()
-    except CancelledError:
-        raise ClientClosed(_CLOSED) from None
-    finally:
-        if not loop.is_closed():
-            future.cancel()
+    except BaseException:
+        with suppress(RuntimeError):
+            loop.call_soon_threadsafe(cancel)
+        raise
+    if isinstance(outcome, BaseException):
+        raise outcome
+    return outcome[0]
 
 
 def _serve(loop: asyncio.AbstractEventLoop) -> None:
