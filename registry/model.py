@@ -17,6 +17,9 @@ ServiceName = NewType("ServiceName", str)
 # The name of a registration that describes a machine: see ``instances.machines``.
 NO_SERVICE = ServiceName("")
 
+# A key of metadata. The leader leaves such instances out of a mass expiry.
+TEST_KEY = "registry-test"
+
 # It joins a name and its datacenter: see ``remote_names``.
 MARK = "@"
 # A link adds this to the digest of a copy that ``is_held_back``. Replicas of 0.4.0

@@ -4,8 +4,9 @@
       ^------------- renewed ---------------'         `-- held back (mass expiry)
 
 Only leases that depend on heartbeats alone are ever at risk or held back. The others
-have their checks and second opinions. A lease is examined only when its state could
-change.
+have their checks and second opinions. The instances of a load test are left out, too:
+they would outnumber the real ones, and end together when the test is killed. A lease is
+examined only when its state could change.
 
 Named checks have countdowns, too: the TTL of a report counts as a lease that depends on
 heartbeats. The queue holds only the countdown of a registration that ends first.
@@ -17,7 +18,7 @@ from typing import NamedTuple
 from registry.health.leases.apply_times import ApplyTimes
 from registry.health.leases.check_plan import CheckSettings, lease_s
 from registry.health.leases.deadlines import Deadlines
-from registry.model import CheckState, ServiceId
+from registry.model import TEST_KEY, CheckState, ServiceId
 from registry.state.catalog.records import POSITION_BITS, Lease
 from registry.state.catalog.views import Catalog
 
@@ -73,7 +74,7 @@ class ExpiryQueue:
             if lease is not None and not lease.expired and service_id not in at_risk:
                 own = lease.registration
                 ttl_s = own.ttl_seconds
-                if ttl_s and not own.has_any_check:
+                if ttl_s and not own.has_any_check and TEST_KEY not in own.metadata:
                     if lease.renewed_at >> POSITION_BITS != index:
                         index = lease.renewed_at >> POSITION_BITS
                         applied_s = self._apply_times.at(index)
@@ -182,11 +183,11 @@ class ExpiryQueue:
         """Return True if a lease is due, else plan when to examine it again."""
         lease = self._catalog.lease(service_id)
         countdown = None if lease is None else self.countdown(lease)
-        if countdown is None:  # The lease is gone, or never ends.
+        if lease is None or countdown is None:  # The lease is gone, or never ends.
             self._forget(service_id)
             return False
         lasts_s, ends_s = countdown.lasts_s, self._ends_s(countdown)
-        if not countdown.is_heartbeat_only:
+        if not countdown.is_heartbeat_only or TEST_KEY in lease.registration.metadata:
             self._heartbeat_only.discard(service_id)
             self._at_risk.pop(service_id, None)
             next_s = ends_s

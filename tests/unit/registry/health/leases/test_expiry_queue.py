@@ -5,7 +5,7 @@ import pytest
 from registry.health.leases.apply_times import ApplyTimes
 from registry.health.leases.check_plan import CheckSettings
 from registry.health.leases.expiry_queue import ExpiryQueue
-from registry.model import ServiceId
+from registry.model import TEST_KEY, ServiceId
 from registry.state.catalog.commands import Register
 from tests.support.catalog_driver import CHECK, CatalogDriver
 
@@ -95,6 +95,22 @@ def test_more_than_half_and_at_least_five_leases_at_risk_are_a_mass_expiry() -> 
     assert not is_mass_expiry(at_risk=4, others=0)
     assert is_mass_expiry(at_risk=5, others=4)
     assert not is_mass_expiry(at_risk=5, others=5)
+
+
+@pytest.mark.parametrize("silent", ["real", "test"])
+def test_instances_of_a_load_test_neither_cause_nor_hide_a_mass_expiry(silent) -> None:
+    world = World(*(f"real-{n}" for n in range(5)))
+    tests = [ServiceId(f"test-{n}") for n in range(20)]
+    for port, one in enumerate(tests, 1):
+        world.log.register(one, port=port, metadata={TEST_KEY: "true"})
+        world.apply_times.note(world.log.index, 0.0)
+    world.queue.enter_all(tests, 0.0)
+    for one in tests if silent == "real" else [f"real-{n}" for n in range(5)]:
+        world.renew(one, 100.0)
+
+    world.queue.take_due(200.0, 99)
+
+    assert world.queue.is_mass_expiry() == (silent == "real")
 
 
 @pytest.mark.parametrize("now_s", [0.0, 200.0, 250.0, 400.0])
