@@ -22,7 +22,7 @@ ORDERS = {
         ("__main__",),
         ("cli",),
         ("commands",),
-        ("proxy", "sync"),
+        ("loadtest", "proxy", "sync"),
         ("client", "node"),
         ("protocols",),
         ("console",),
@@ -128,7 +128,9 @@ CLUSTER_USERS = (
     "registry/commands/operate/keygen.py",  # Only the cluster knows what a key is.
 )
 CLIENT = "registry/client/"
-CLIENT_USERS = ("registry/commands/", "registry/sync/", "registry/proxy/")
+CLIENT_USERS = (
+    "registry/commands/", "registry/loadtest/", "registry/sync/", "registry/proxy/",
+)  # fmt: skip
 CLIENT_LIBRARIES = (
     "registry.support.backoff",
     "registry.support.bounded_map",

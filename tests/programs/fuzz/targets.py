@@ -31,6 +31,7 @@ from registry.http.access.gate import Gate
 from registry.http.access.grants import Right
 from registry.http.reading.json_body import json_object
 from registry.http.request import ConnectionPeer
+from registry.loadtest.connection import Failed
 from registry.model import ServiceName
 from registry.protocols.native.messages import heartbeat, report_rules, route_options
 from registry.protocols.registrations import registration
@@ -47,6 +48,7 @@ from tests.programs.fuzz import (
     eureka,
     fast_path,
     http,
+    load_responses,
 )
 from tests.support.simulation.files import SimFiles
 
@@ -273,6 +275,7 @@ TARGETS: dict[str, Target] = {
             RecursionError,
         ),
     ),
+    "load-response": Target(load_responses.SAMPLES, load_responses.read, (Failed,)),
     "fast-path": Target(fast_path.SAMPLES, fast_path.compare),
     "dns": Target(dns_packets.SAMPLES, dns_packets.compare),
     "catalog": Target(

@@ -1,0 +1,1 @@
+"""Tests of a running cluster: its capacity (`bench/`) and its failover (`drill/`)."""

@@ -1,0 +1,1 @@
+"""`registry bench`: plays a platform, and finds how large it may be."""

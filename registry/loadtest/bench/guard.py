@@ -1,0 +1,64 @@
+"""Watches a cluster under load, and ends the run before real clients suffer."""
+
+import asyncio
+from contextlib import suppress
+
+from registry.loadtest.bench.results import Ended
+from registry.loadtest.connection import Connection, Failed, Target
+from registry.wire.cluster import Cluster
+from registry.wire.leaks import Limits
+
+# The doctor and the alerts begin at 80 %, and the load grows by a tenth in a second.
+MAX_SHARE = 0.7
+TIMEOUT_S = 2.0
+_FILLED = (
+    "memory", "registrations", "services", "registration_bytes", "connections",
+    "watchers", "checks",
+)  # fmt: skip
+
+
+class Guard:
+    """Compares each replica with the cluster's state before the load."""
+
+    def __init__(self, target: Target, service: str, before: Cluster) -> None:
+        self._target, self._service = target, service
+        self._term, self._known = before.term, _complaints(before)
+
+    async def look(self) -> None:
+        """Raise Ended or Failed if the load must stop."""
+        looks = map(self._look_at, range(len(self._target.urls)))
+        for error in await asyncio.gather(*looks, return_exceptions=True):
+            if error is not None:
+                raise error
+
+    async def _look_at(self, number: int) -> None:
+        # Behind a load balancer, a new connection may lead to another replica.
+        connection = Connection(self._target, number)
+        try:
+            async with asyncio.timeout(TIMEOUT_S):
+                status = (await connection.ask("GET", "/cluster")).read(Cluster)
+                # This takes a commit, as a heartbeat does.
+                await connection.ask(
+                    "GET", f"/services/{self._service}?consistent=true"
+                )
+                uses = []
+                with suppress(Failed):  # Replicas before 0.6.0 do not say.
+                    uses = (await connection.ask("GET", "/limits")).read(Limits).limits
+        except TimeoutError:
+            raise Failed(f"no response within {TIMEOUT_S:g} s") from None
+        finally:
+            connection.close()
+        for use in uses:
+            if use.limit in _FILLED and use.used >= MAX_SHARE * use.maximum > 0:
+                share = f"{use.used / use.maximum:.0%}"
+                raise Ended(
+                    "quota", f"a replica's limit on {use.limit} was {share} full"
+                )
+        if status.term != self._term:
+            raise Ended("cluster", "the replicas elected a new leader")
+        if new := _complaints(status) - self._known:
+            raise Ended("cluster", f"a replica reported {', '.join(sorted(new))}")
+
+
+def _complaints(status: Cluster) -> set[str]:
+    return {*status.degraded}.union(*[one.degraded or () for one in status.members])

@@ -1,0 +1,275 @@
+"""The clients of one process: instances, and callers that watch and report.
+
+Each instance has its own connection and schedule. A latency counts from when its
+request was due, so a cluster that stands still is charged for all that had to wait.
+"""
+
+import asyncio
+import math
+import random
+import sys
+import time
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from ipaddress import IPv4Address
+from urllib.parse import urlsplit
+
+from msgspec import Struct
+
+from registry.client.calling import reporter
+from registry.client.picking.outcomes import SUCCESS
+from registry.client.presence.keeper import SHARE
+from registry.client.watching.event_stream import Event, Garbage
+from registry.loadtest.bench.tally import Series, Tally
+from registry.loadtest.connection import TIMEOUT_S, Connection, Failed, Target
+from registry.loadtest.instances import HOSTS, deregister, registration, remove_all
+from registry.support.names.addresses import host_port
+
+PER_SERVICE = 5
+# The catalog remembers a bounded number of ended services, and ours must not displace
+# the real ones. Beyond this number, services get more instances.
+MAX_SERVICES = 5_000
+MAX_INSTANCES = 125_000
+# A caller watches so many services, and reports so many calls to each instance.
+CALLED, CALLS = 5, 2
+# With this interval, a replica would warn of a shorter lease.
+CHECK_EACH_S, CHECKED_TTL_S = 10.0, 45.0
+RETRY_S = 1.0
+_FIRST_SOURCE = IPv4Address("127.64.0.1")
+_OK = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
+
+
+class Mix(Struct, frozen=True):
+    """What each instance does. The percentages are of all instances."""
+
+    ttl_seconds: float = 30.0
+    lookups_per_second: float = 0.2
+    callers_pct: float = 20.0
+    restarts_pct_per_minute: float = 5.0
+    checked_pct: float = 0.0
+
+
+class Share(Struct, frozen=True):
+    """The part of a run that one of its ``processes`` plays."""
+
+    mix: Mix
+    # Names begin with ``prefix``. The id and the port belong to this run alone.
+    prefix: str
+    run_id: str
+    port: int
+    # Where the replicas reach us, and the address to listen on.
+    check_host: str
+    listen_host: str
+    process: int
+    processes: int
+
+
+class _Registered(Struct):
+    metadata: dict[str, object] = {}
+
+
+class Platform:
+    """Plays every n-th service. Its callers call only these."""
+
+    def __init__(self, target: Target, share: Share) -> None:
+        self.target, self.share = target, share
+        self.tally = Tally()
+        self.instances: list[_Instance] = []
+        self.is_stopping = False
+        self._size = 0
+        self._server: asyncio.Server | None = None
+        self.check_port = 0
+        # When each checked instance last got a check, by the path of that check.
+        self.checked_s: dict[bytes, float] = {}
+        # The registry tells clients apart by their addresses, and Linux has plenty.
+        hosts = {urlsplit(url).hostname for url in target.urls}
+        self.has_sources = sys.platform == "linux" and hosts == {"127.0.0.1"}
+
+    async def grow(self, size: int, within_s: float) -> None:
+        """Start our part of the instances up to this total, spread over some time."""
+        share = self.share
+        if share.mix.checked_pct and self._server is None:
+            self._server = await asyncio.start_server(self._pass, share.listen_host, 0)
+            self.check_port = self._server.sockets[0].getsockname()[1]
+        for number in range(self._size, size):
+            if number // PER_SERVICE % share.processes == share.process:
+                self.instances.append(_Instance(self, number, within_s))
+        self._size = max(self._size, size)
+
+    async def stop(self) -> int:
+        """End the load at once, and then each instance. Return how many are left."""
+
+        async def remove(connection: Connection, instance: _Instance) -> None:
+            await instance.stop()
+            await deregister(connection, instance.id)
+
+        self.is_stopping = True
+        # Thousands of connections that close together could cause an election.
+        left = await remove_all(self.target, self.instances, remove)
+        if self._server is not None:
+            self._server.close()
+        return left
+
+    async def _pass(
+        self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter
+    ) -> None:
+        with suppress(OSError, EOFError, asyncio.LimitOverrunError):
+            head = await asyncio.wait_for(reader.readuntil(b"\r\n\r\n"), TIMEOUT_S)
+            if (path := head.partition(b" ")[2].partition(b" ")[0]) in self.checked_s:
+                self.checked_s[path] = time.monotonic()
+            writer.write(_OK)
+        writer.close()
+
+
+class _Instance:
+    def __init__(self, platform: Platform, number: int, within_s: float) -> None:
+        share = platform.share
+        self.name = f"{share.prefix}{number // PER_SERVICE % MAX_SERVICES}"
+        self.host, self.port = str(HOSTS[number]), share.port
+        self.id = f"{share.prefix}{share.run_id}-{number}"
+        self._platform, self._mix, self._number = platform, share.mix, number
+        self._place = len(platform.instances)
+        is_checked = _is_among(number, share.mix.checked_pct)
+        self._check_path = f"/{number}".encode() if is_checked else b""
+        self._source = str(_FIRST_SOURCE + number) if platform.has_sources else ""
+        self._connection = Connection(platform.target, number, self._source)
+        self._called: list[_Instance] = []
+        self._report: object = None
+        # Held during a request, so that no registration arrives after its removal.
+        self._busy = asyncio.Lock()
+        self._tasks = [asyncio.create_task(self._live(random.uniform(0, within_s)))]
+
+    async def stop(self) -> None:
+        async with self._busy:
+            for task in self._tasks:
+                task.cancel()
+        await asyncio.wait(self._tasks)
+        self._connection.close()
+
+    async def _live(self, after_s: float) -> None:
+        await asyncio.sleep(after_s)
+        while not await self._timed(Series.REGISTRATIONS, self._register):
+            await asyncio.sleep(RETRY_S)
+        mix, instances = self._mix, self._platform.instances
+        # It calls the services that were newest at its start, so each gets its share.
+        first = max(0, self._place // PER_SERVICE + 1 - CALLED) * PER_SERVICE
+        self._called = instances[first : first + CALLED * PER_SERVICE]
+        # The series, its request, the mean pause, and whether the pauses are equal.
+        duties = [
+            (Series.HEARTBEATS, self._heartbeat, mix.ttl_seconds * SHARE, True),
+            (Series.LOOKUPS, self._look_up, _pause_s(mix.lookups_per_second), False),
+            (Series.REGISTRATIONS, self._restart,
+                _pause_s(mix.restarts_pct_per_minute / 6_000), False),
+        ]  # fmt: skip
+        if _is_among(self._number, mix.callers_pct):
+            duties.append((Series.REPORTS, self._send_report, reporter.SUCCESS_S, True))
+            self._tasks.append(asyncio.create_task(self._watch()))
+        free_s = time.monotonic()
+        due = [
+            free_s + pause_s * (random.random() if is_even else random.expovariate(1))
+            for _, _, pause_s, is_even in duties
+        ]
+        while True:
+            next_one = due.index(due_s := min(due))
+            series, request, pause_s, is_even = duties[next_one]
+            await asyncio.sleep(due_s - time.monotonic())
+            await self._timed(series, request, max(due_s, free_s))
+            due[next_one] += pause_s * (1 if is_even else random.expovariate(1))
+            if series is not Series.LOOKUPS:
+                # A replica may hold a write back. A real client's lookup would not wait
+                # for that, but open another connection.
+                free_s = time.monotonic()
+
+    async def _timed(
+        self, series: Series, request: Callable[[], Awaitable[object]], due_s: float = 0
+    ) -> bool:
+        if self._platform.is_stopping:
+            await asyncio.Future()  # Until ``stop`` cancels it.
+        due_s = due_s or time.monotonic()
+        async with self._busy:
+            try:
+                await request()
+            except Failed as error:
+                self._platform.tally.fail(str(error))
+                return False
+        self._platform.tally.record(series, 1_000 * (time.monotonic() - due_s))
+        return True
+
+    async def _register(self) -> None:
+        platform, ttl_s = self._platform, self._mix.ttl_seconds
+        sent = {platform.share.run_id: str(time.time())}
+        body = registration(self.name, self.id, self.host, self.port, ttl_s, **sent)
+        if path := self._check_path:
+            check = {
+                "host": platform.share.check_host,
+                "port": platform.check_port,
+                "path": path.decode(),
+                "interval_seconds": CHECK_EACH_S,
+                # Otherwise the instances of a killed run would stay for an hour.
+                "remove_after_seconds": ttl_s,
+            }
+            body |= {"checks": [check], "ttl_seconds": max(ttl_s, CHECKED_TTL_S)}
+            platform.checked_s[path] = time.monotonic()
+        await self._connection.ask("POST", "/register", body)
+
+    async def _restart(self) -> None:
+        await deregister(self._connection, self.id)
+        self._connection.close()
+        await self._register()
+
+    async def _heartbeat(self) -> None:
+        if self._check_path:
+            waited_s = time.monotonic() - self._platform.checked_s[self._check_path]
+            late_ms = 1_000 * (waited_s - CHECK_EACH_S)
+            self._platform.tally.record(Series.CHECKS, late_ms)
+        await self._connection.ask("POST", f"/heartbeat/{self.id}")
+
+    async def _look_up(self) -> None:
+        name = random.choice(self._called).name
+        await self._connection.ask("GET", f"/services/{name}")
+
+    async def _send_report(self) -> None:
+        self._report = self._report or {"reports": _counts_of(self._called)}
+        await self._connection.ask("POST", "/report", self._report)
+
+    async def _watch(self) -> None:
+        connection = Connection(self._platform.target, self._number, self._source)
+        names = sorted({one.name for one in self._called})
+        path, last_id = f"/events?service={'&service='.join(names)}", ""
+        while True:
+            # A stream's first block has what was registered before it began.
+            is_live = False
+            try:
+                async for event in connection.events(path, last_id):
+                    if is_live and event.kind == "instance":
+                        self._see(event)
+                    last_id, is_live = event.id or last_id, is_live or bool(event.id)
+            except (Failed, Garbage) as error:
+                self._platform.tally.fail(str(error))
+                await asyncio.sleep(RETRY_S)
+
+    def _see(self, event: Event) -> None:
+        sent = event.decoded(_Registered).metadata.get(self._platform.share.run_id)
+        if isinstance(sent, str):
+            took_ms = 1_000 * (time.time() - float(sent))
+            self._platform.tally.record(Series.EVENTS, took_ms)
+
+
+def _counts_of(called: list[_Instance]) -> list[reporter.Counts]:
+    """Let the library count successful calls, so that the report is like its own."""
+    tally, first = reporter.Tally(), reporter.FirstTry("ok", status=200)
+    for one in called * CALLS:
+        address, took_s = host_port(one.host, one.port), random.uniform(0.005, 0.015)
+        tally.count(
+            one.name, address, SUCCESS, 0.0, took_s=took_s, is_slow=False, first=first
+        )
+    return tally.take()
+
+
+def _is_among(number: int, percent: float) -> bool:
+    """Choose this share of the numbers. The golden ratio follows no service's size."""
+    return number * 61.803399 % 100 < percent
+
+
+def _pause_s(per_second: float) -> float:
+    return 1 / per_second if per_second else math.inf

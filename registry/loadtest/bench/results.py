@@ -1,0 +1,138 @@
+"""The results of a run, and what they say about the cluster. Pure."""
+
+from typing import Literal
+
+from msgspec import Struct
+
+from registry.loadtest.bench.platform import Mix
+from registry.loadtest.bench.tally import OF_CLUSTER, Series, Tally
+from registry.loadtest.connection import OWN_CAUSES
+
+# The limit on the p99 of everything but lookups.
+OTHER_P99_MS = 1_000.0
+BUSY_PCT = 85.0
+# One second's requests show that the cluster suffers if so many fail, or are that slow.
+FAILING_SHARE, SLOW_PERCENTILE = 0.01, 90
+
+# What has ended a run. With "size", nothing was missed.
+Limit = Literal["size", "cluster", "quota", "generator", "interrupted"]
+
+
+class Ended(Exception):
+    """Ends a run."""
+
+    def __init__(self, limit: Limit, cause: str) -> None:
+        super().__init__(cause)
+        self.limit: Limit = limit
+
+
+class Figures(Struct):
+    """One series in one period."""
+
+    per_second: float
+    p50_ms: float
+    p99_ms: float
+
+
+class Period(Struct):
+    """What was measured in the ``seconds`` before ``at_seconds``."""
+
+    at_seconds: float
+    seconds: float
+    instances: int
+    series: dict[Series, Figures]
+    failures: dict[str, int]
+    generator_cpu_pct: float
+
+    @classmethod
+    def of(cls, tally: Tally, instances: int, at_s: float, seconds: float) -> "Period":
+        """Summarize a tally."""
+        series = {
+            one: Figures(
+                round(tally.count(one) / seconds, 1),
+                tally.percentile(one, 50),
+                tally.percentile(one, 99),
+            )
+            for one in (*OF_CLUSTER, Series.DELAY)
+            if tally.count(one)
+        }
+        cpu_pct, failures = round(tally.percentile(Series.CPU, 75)), tally.failures
+        times = round(at_s, 1), round(seconds, 1)
+        return cls(*times, instances, series, dict(failures), cpu_pct)
+
+
+class Result(Struct):
+    """The JSON of `registry bench`. ``carries`` is the largest size that passed."""
+
+    urls: list[str]
+    mix: Mix
+    p99_limit_ms: float
+    summary: str = ""
+    carries: int = 0
+    limit: Limit = "size"
+    is_clean: bool = True
+    steps: list[Period] = []
+    timeline: list[Period] = []
+
+
+def judge_step(tally: Tally, p99_ms: float) -> None:
+    """Raise Ended if a step has missed a limit."""
+    if tally.failures:
+        raise blamed(tally, p99_ms, _failed(tally))
+    for series in OF_CLUSTER:
+        took_ms = tally.percentile(series, 99)
+        if took_ms > (p99_ms if series is Series.LOOKUPS else OTHER_P99_MS):
+            raise blamed(tally, p99_ms, _slow(series, 99, took_ms))
+
+
+def judge_second(tally: Tally, p99_ms: float) -> None:
+    """Raise Ended if the cluster suffers, so that real clients do not."""
+    requests = sum(map(tally.count, OF_CLUSTER))
+    if sum(tally.failures.values()) > FAILING_SHARE * requests:
+        raise blamed(tally, p99_ms, _failed(tally))
+    for series in OF_CLUSTER:
+        took_ms = tally.percentile(series, SLOW_PERCENTILE)
+        if took_ms > max(OTHER_P99_MS, p99_ms):
+            raise blamed(tally, p99_ms, _slow(series, SLOW_PERCENTILE, took_ms))
+
+
+def blamed(tally: Tally, p99_ms: float, cause: str) -> Ended:
+    """Blame the cluster only if the generator has kept up."""
+    if own := OWN_CAUSES.intersection(tally.failures):
+        return Ended("generator", f"it had {min(own)}")
+    if (cpu_pct := tally.percentile(Series.CPU, 75)) > BUSY_PCT:
+        return Ended("generator", f"a process used {min(cpu_pct, 100):.0f} % of a core")
+    # A latency includes the delay twice: at the request, and at the response.
+    if 2 * (delay_ms := tally.percentile(Series.DELAY, 99)) > p99_ms:
+        return Ended("generator", f"it waited {delay_ms:,.0f} ms for a core")
+    return Ended("cluster", cause)
+
+
+def summary(carries: int, size: int, end: Ended) -> str:
+    """Return the sentence that ends a run."""
+    carried = f"carries {carries:,} instances"
+    before = f" It carried {carries:,} instances before." if carries else ""
+    if end.limit == "size":
+        return f"The cluster {carried}; no limit was missed."
+    if end.limit == "interrupted":
+        return f"Interrupted at {size:,} instances; the limit is unknown.{before}"
+    if end.limit == "generator":
+        return (
+            f"The load generator was the limit at {size:,} instances: {end}. So the"
+            f" cluster's limit is unknown.{before} Give the generator more cores"
+            " (--processes), on another machine than the replicas."
+        )
+    start = f"The cluster {carried}; at" if carries else "No size has passed: at"
+    return f"{start} {size:,} {end}."
+
+
+def _failed(tally: Tally) -> str:
+    count, failures = sum(tally.failures.values()), tally.failures
+    cause = max(failures, key=failures.__getitem__)
+    return f"{count:,} request{'s' * (count > 1)} failed ({cause})"
+
+
+def _slow(series: Series, percent: int, took_ms: float) -> str:
+    if series is Series.CHECKS:
+        return f"checks were {took_ms:,.0f} ms late, or cannot reach --check-host"
+    return f"the p{percent} of {series} was {took_ms:,.0f} ms"

@@ -1,0 +1,179 @@
+"""One run: grow to each size, hold it, and judge it, until something ends the run."""
+
+import asyncio
+import random
+import secrets
+import string
+import time
+from collections.abc import Callable, Iterator, Sequence
+from itertools import count
+
+from msgspec import Struct
+
+from registry.loadtest.bench import results
+from registry.loadtest.bench.guard import Guard
+from registry.loadtest.bench.platform import Mix, Share
+from registry.loadtest.bench.results import Ended, Period, Result
+from registry.loadtest.bench.tally import Tally
+from registry.loadtest.bench.worker import STALLED, TICK_S, Worker
+from registry.loadtest.connection import Connection, Failed, Target
+from registry.wire.cluster import Cluster
+
+# Each second adds a tenth of the instances, within these bounds. So a guard that looks
+# once a second is never far behind.
+LEAST_ADDED, MOST_ADDED = 50, 300
+MAX_POINTS = 300
+_ROUND = (10, 12, 15, 20, 25, 30, 40, 50, 60, 80)
+
+
+class Plan(Struct, frozen=True):
+    """What to do. Each of the ``sizes`` is held for ``seconds``."""
+
+    mix: Mix
+    sizes: Sequence[int]
+    seconds: float
+    p99_ms: float
+    prefix: str
+    # The command that runs ``worker.py``, and how often.
+    worker_command: Sequence[str]
+    processes: int = 1
+    check_host: str = ""
+
+
+class _Listed(Struct):
+    instances: list[object]
+
+
+def steps(first: int, last: int) -> Iterator[int]:
+    """Yield round sizes. Below 10,000 they grow by half or more, as those are quick.
+
+    >>> list(steps(2_000, 22_000))
+    [2000, 3000, 5000, 8000, 10000, 12000, 15000, 20000, 22000]
+    """
+    size = first
+    for following in (n * 10**power for power in count() for n in _ROUND):
+        if size >= last:
+            break
+        if following >= 1.5 * size or (following > size and following >= 10_000):
+            yield size
+            size = following
+    yield last
+
+
+class Bench:
+    """Runs a plan. ``show`` gets each second's figures, and those of each step."""
+
+    def __init__(
+        self,
+        target: Target,
+        plan: Plan,
+        stopped: asyncio.Event,
+        show: Callable[[Period, bool], None],
+    ) -> None:
+        self._target, self._plan = target, plan
+        self._stopped, self._show = stopped, show
+        self._result = Result(list(target.urls), plan.mix, plan.p99_ms)
+        self._workers: list[Worker] = []
+        self._size = 0
+        self._began_s = self._ticked_s = self._point_s = time.monotonic()
+        self._point = Tally()
+
+    async def run(self) -> Result:
+        """Run, and remove all instances. Raises Failed if it cannot begin."""
+        result = self._result
+        try:
+            guard = await self._begin()
+            for size in self._plan.sizes:
+                await self._step(size, guard)
+                result.carries = size
+            raise Ended("size", "")
+        except Ended as end:
+            result.limit = end.limit
+            result.summary = results.summary(result.carries, self._size, end)
+        finally:
+            stops = await asyncio.gather(*[one.stop() for one in self._workers])
+        result.is_clean = all(stops)
+        return result
+
+    async def _begin(self) -> Guard:
+        plan, connection = self._plan, Connection(self._target)
+        try:
+            before = (await connection.ask("GET", "/cluster")).read(Cluster)
+            own_address = connection.own_address
+            prefix = await _free_prefix(connection, plan.prefix)
+        finally:
+            connection.close()
+        guard = Guard(self._target, f"{prefix}0", before)
+        await guard.look()
+        run = prefix, secrets.token_hex(4), random.randrange(1_024, 65_536)
+        # A given host may be that of a NAT in front of us.
+        everywhere = "::" if ":" in own_address else "0.0.0.0"
+        hosts = (plan.check_host, everywhere) if plan.check_host else (own_address,) * 2
+        for number in range(plan.processes):
+            share = Share(plan.mix, *run, hosts[0], hosts[1], number, plan.processes)
+            self._workers.append(await Worker.start(plan.worker_command, share))
+        return guard
+
+    async def _step(self, size: int, guard: Guard) -> None:
+        while self._size < size:
+            added = min(MOST_ADDED, max(LEAST_ADDED, self._size // 10))
+            self._size = min(size, self._size + added)
+            await self._tick(guard, Tally())
+        await self._tick(guard, Tally())  # The last ones have just been started.
+        held, began_s = Tally(), self._ticked_s
+        try:
+            while self._ticked_s < began_s + self._plan.seconds - TICK_S / 2:
+                await self._tick(guard, held)
+        finally:
+            if held.buckets:
+                self._result.steps.append(self._period(held, began_s))
+                self._show(self._result.steps[-1], True)
+        results.judge_step(held, self._plan.p99_ms)
+
+    async def _tick(self, guard: Guard, step: Tally) -> None:
+        """Wait for the next second, and add what it has measured to the step."""
+        plan, tally, since_s = self._plan, Tally(), self._ticked_s
+        trouble: Ended | None = None
+        try:
+            await guard.look()
+            await asyncio.sleep(since_s + TICK_S - time.monotonic())
+        except Failed as error:
+            trouble = Ended("cluster", f"a replica failed a request ({error})")
+        except Ended as end:
+            trouble = end
+        if self._stopped.is_set():
+            raise Ended("interrupted", "")
+        self._ticked_s = time.monotonic()
+        size = 0 if trouble else self._size
+        try:
+            for part in await asyncio.gather(
+                *[one.tick(size, self._target) for one in self._workers]
+            ):
+                tally.add(part)
+        except Failed:
+            raise Ended("generator", STALLED) from None
+        step.add(tally)
+        self._point.add(tally)
+        each_s = plan.seconds * len(plan.sizes) / MAX_POINTS
+        if trouble or self._ticked_s >= self._point_s + each_s:
+            self._result.timeline.append(self._period(self._point, self._point_s))
+            self._point, self._point_s = Tally(), self._ticked_s
+        self._show(self._period(tally, since_s), False)
+        if trouble and trouble.limit == "cluster":
+            raise results.blamed(tally, plan.p99_ms, str(trouble))
+        if trouble:
+            raise trouble
+        results.judge_second(tally, plan.p99_ms)
+
+    def _period(self, tally: Tally, since_s: float) -> Period:
+        at_s, seconds = self._ticked_s - self._began_s, self._ticked_s - since_s
+        return Period.of(tally, self._size, at_s, seconds)
+
+
+async def _free_prefix(connection: Connection, prefix: str) -> str:
+    """Use an earlier run's names again, as the catalog remembers ended services."""
+    for letter in string.ascii_lowercase:
+        path = f"/services/{prefix}{letter}-0?status=all&consistent=true"
+        if not (await connection.ask("GET", path)).read(_Listed).instances:
+            return f"{prefix}{letter}-"
+    raise Failed("too many other runs use this prefix")

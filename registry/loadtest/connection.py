@@ -1,0 +1,226 @@
+"""One client's kept connection to a cluster, with as little of HTTP as a load needs.
+
+aiohttp's client needs more CPU for a request than a replica does, so it would measure
+itself. Nothing is retried here: the drill must know of each request that was sent.
+"""
+
+import asyncio
+import errno
+import re
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from contextlib import contextmanager
+from typing import NamedTuple, TypeVar
+from urllib.parse import urlsplit
+
+import msgspec
+
+from registry.client.asking.reasons import reason
+from registry.client.watching.event_stream import Event, EventParser, Garbage
+from registry.support.outbound import client_tls
+from registry.support.outbound.resolver import SystemResolver
+from registry.wire.reading import decode
+
+T = TypeVar("T")
+
+TIMEOUT_S = 5.0
+# A replica sends a comment every 15 s. The library waits as long.
+SILENCE_S = 40.0
+MAX_BODY_BYTES = 16 * 1024 * 1024
+# The catalog would keep named callers for days, and later ask for their services.
+_HEADERS = "User-Agent: registry-loadtest\r\nX-Registry-Caller: -\r\n"
+_STATUS = re.compile(rb"http/1\.[01] (\d{3})").match
+_LENGTH = re.compile(rb"\ncontent-length: *(\d+)").search
+_INDEX = re.compile(rb"\nx-registry-index: *(\d+)").search
+_IS_CHUNKED = re.compile(rb"\ntransfer-encoding: *chunked").search
+_IS_LAST = re.compile(rb"^http/1\.0|\nconnection: *close").search
+_CODE = re.compile(rb'"code": ?"(\w{1,50})"').search
+_OWN_ERRORS = {
+    errno.EMFILE: "no more open files; raise `ulimit -n`, or --processes",
+    errno.ENFILE: "no more open files",
+    errno.EADDRNOTAVAIL: "no more local ports",
+    errno.ENOBUFS: "no more network buffers",
+}
+OWN_CAUSES = frozenset(_OWN_ERRORS.values())
+
+
+class Failed(Exception):
+    """A request has failed. The text is the same for all failures of one kind."""
+
+    def __init__(self, text: str, status: int = 0) -> None:
+        super().__init__(text)
+        self.status = status
+
+
+class Reply(NamedTuple):
+    """A successful response, and its `X-Registry-Index`."""
+
+    body: bytes
+    log_index: int
+
+    def read(self, kind: type[T]) -> T:
+        """Return the body as this type. Raises Failed."""
+        try:
+            return decode(self.body, kind)
+        except msgspec.DecodeError:
+            raise Failed("a response that is not from a registry") from None
+
+
+class Target:
+    """A cluster's addresses. ``logins`` has the header `Authorization` for each."""
+
+    def __init__(self, logins: Mapping[str, str], ca_file: str = "") -> None:
+        self.logins, self.ca_file = logins, ca_file
+        self.urls: Sequence[str] = list(logins)
+        self.tls = client_tls.verifying(ca_file)
+        self.resolver = SystemResolver()
+
+
+class Connection:
+    """Begins at the address with this number, and takes the next after a failure.
+
+    One task may use it at a time. ``source`` is the address to connect from.
+    """
+
+    def __init__(self, target: Target, number: int = 0, source: str = "") -> None:
+        self._target = target
+        self._number = number
+        self._source = source
+        self._streams: tuple[asyncio.StreamReader, asyncio.StreamWriter] | None = None
+
+    @property
+    def url(self) -> str:
+        """The address of the next request."""
+        return self._target.urls[self._number % len(self._target.urls)]
+
+    @property
+    def own_address(self) -> str:
+        """Our end of the open connection."""
+        assert self._streams is not None
+        return str(self._streams[1].get_extra_info("sockname")[0])
+
+    async def ask(
+        self, method: str, path: str, body: object = None, timeout_s: float = TIMEOUT_S
+    ) -> Reply:
+        """Send one request. Raises Failed unless it gets a 2xx."""
+        content = b"" if body is None else msgspec.json.encode(body)
+        with self._failing():
+            async with asyncio.timeout(timeout_s):
+                reader, head = await self._send(method, path, "", content)
+                content = await _whole_body(reader, head)
+        if _IS_LAST(head):
+            self.close()
+        index = _INDEX(head)
+        return Reply(content, int(index[1]) if index else 0)
+
+    async def events(self, path: str, last_id: str = "") -> AsyncIterator[Event]:
+        """Follow a stream as the library does. Raises Failed if it breaks."""
+        headers = "Accept: text/event-stream\r\nX-Registry-Policies: 1\r\n"
+        headers += f"Last-Event-ID: {last_id}\r\n" if last_id else ""
+        parser = EventParser()
+        with self._failing():
+            async with asyncio.timeout(TIMEOUT_S):
+                pieces = _pieces(*await self._send("GET", path, headers, b""))
+            while True:
+                async with asyncio.timeout(SILENCE_S):
+                    piece = await anext(pieces, None)
+                if piece is None:
+                    raise EOFError
+                for event in parser.feed(piece):
+                    if event.kind == "end":
+                        self.close()
+                        return
+                    yield event
+
+    def close(self, next_number: int | None = None) -> None:
+        """Close it. The next request opens it again."""
+        if self._streams is not None:
+            self._streams[1].transport.abort()
+        self._streams = None
+        self._number = self._number if next_number is None else next_number
+
+    def move(self) -> None:
+        """Go on at the next address."""
+        self.close(self._number + 1)
+
+    async def _send(
+        self, method: str, path: str, headers: str, content: bytes
+    ) -> tuple[asyncio.StreamReader, bytes]:
+        """Return the reader of a success, and the headers in lower case."""
+        target, url = self._target, self.url
+        parts = urlsplit(url)
+        if self._streams is None or self._streams[0].at_eof() or self._is_broken():
+            self.close()
+            host, is_tls = parts.hostname or "", parts.scheme == "https"
+            self._streams = await target.resolver.open_connection(
+                host,
+                parts.port or (443 if is_tls else 80),
+                ssl=target.tls if is_tls else None,
+                server_hostname=host if is_tls else None,
+                local_addr=(self._source, 0) if self._source else None,
+            )
+        reader, writer = self._streams
+        if login := target.logins[url]:
+            headers += f"Authorization: {login}\r\n"
+        if method != "GET":
+            headers += "Content-Type: application/json\r\n"
+            headers += f"Content-Length: {len(content)}\r\n"
+        line = f"{method} {parts.path}{path} HTTP/1.1\r\nHost: {parts.netloc}\r\n"
+        writer.write(f"{line}{_HEADERS}{headers}\r\n".encode() + content)
+        head = (await reader.readuntil(b"\r\n\r\n")).lower()
+        if not (found := _STATUS(head)):
+            raise ValueError
+        if (status := int(found[1])) // 100 != 2:
+            code = _CODE(await _whole_body(reader, head))
+            raise Failed(f"{status} {code[1].decode() if code else ''}".strip(), status)
+        return reader, head
+
+    def _is_broken(self) -> bool:
+        return self._streams is not None and self._streams[1].is_closing()
+
+    @contextmanager
+    def _failing(self) -> Iterator[None]:
+        try:
+            yield
+        except (Failed, OSError, *_NO_HTTP, EOFError) as error:
+            failure = _failure_of(error, self.url)
+            self.move()
+            raise failure from None
+        except BaseException:  # A response may still be on its way.
+            self.close()
+            raise
+
+
+_NO_HTTP = (ValueError, asyncio.LimitOverrunError, Garbage)
+
+
+def _failure_of(error: Exception, url: str) -> Failed:
+    if isinstance(error, Failed):
+        return error
+    if isinstance(error, OSError):
+        return Failed(_OWN_ERRORS.get(error.errno or 0) or reason(error, url))
+    is_closed = isinstance(error, EOFError)
+    return Failed("the connection was closed" if is_closed else "no valid response")
+
+
+async def _whole_body(reader: asyncio.StreamReader, head: bytes) -> bytes:
+    if (length := _LENGTH(head)) and int(length[1]) <= MAX_BODY_BYTES:
+        return await reader.readexactly(int(length[1]))
+    body = bytearray()
+    async for piece in _pieces(reader, head):
+        body += piece
+        if len(body) > MAX_BODY_BYTES:
+            raise ValueError
+    return bytes(body)
+
+
+async def _pieces(reader: asyncio.StreamReader, head: bytes) -> AsyncIterator[bytes]:
+    """Yield a body that comes in chunks, or ends with its connection."""
+    if not _IS_CHUNKED(head):
+        while piece := await reader.read(65_536):
+            yield piece
+        return
+    while size := int((await reader.readline()).partition(b";")[0] or b"-1", 16):
+        if not 0 < size <= MAX_BODY_BYTES:
+            raise EOFError if reader.at_eof() else ValueError
+        yield (await reader.readexactly(size + 2))[:-2]
+    await reader.readline()

@@ -1,0 +1,113 @@
+"""Finds out when a fault begins and ends, and what clients have felt of it. Pure.
+
+A fault begins with the first sign of trouble. It ends when all replicas are back: there
+was no sign for some time, and each has applied what was written until the last sign.
+"""
+
+from collections import deque
+from typing import Literal
+
+from msgspec import Struct
+
+from registry.support.wording.enumerations import listed
+from registry.wire.cluster import LEADER_SILENT, Cluster
+
+QUIET_S = 3.0
+# Followers hear each other once a second.
+SILENT_MS = 3_000
+# Clients may feel a fault so much earlier than the drill sees it.
+BEFORE_S = 1.0
+MAX_SIGNS = 5
+_NOT_BACK = {LEADER_SILENT, "lagging", "joining"}
+
+Effect = Literal["write_pause_seconds", "failed_lookups", "watcher_delay_seconds"]
+
+
+class Fault(Struct):
+    """One fault. ``seconds`` is the time until all replicas were back, if they were."""
+
+    at_seconds: float
+    signs: list[str]
+    seconds: float | None = None
+    write_pause_seconds: float = 0.0
+    failed_lookups: int = 0
+    watcher_delay_seconds: float = 0.0
+
+    def add(self, effect: Effect, value: float) -> None:
+        """Count a failed lookup, or keep the longest time."""
+        if effect == "failed_lookups":
+            self.failed_lookups += 1
+        else:
+            setattr(self, effect, max(getattr(self, effect), round(value, 2)))
+
+
+class Faults:
+    """The faults of one drill. Times count from its start."""
+
+    def __init__(self, first: Cluster) -> None:
+        self.status = first
+        self.ended: list[Fault] = []
+        self.current: Fault | None = None
+        # The effects of the whole drill, also outside of faults.
+        self.overall = Fault(0.0, [])
+        self.last_sign = ""
+        self._recent: deque[tuple[float, Effect, float]] = deque()
+        self._sign_s, self._sign_index = 0.0, 0
+        self._applied: dict[str, int] = {}
+
+    def felt(self, effect: Effect, value: float, now_s: float) -> None:
+        """Note an effect on the drill's clients."""
+        for fault in filter(None, (self.overall, self.current)):
+            fault.add(effect, value)
+        self._recent.append((now_s, effect, value))
+        while self._recent[0][0] < now_s - BEFORE_S:
+            self._recent.popleft()
+
+    def trouble(self, sign: str, now_s: float) -> None:
+        """Note a sign of a fault."""
+        if self.current is None:
+            self.current = Fault(round(now_s, 1), [])
+            for _, effect, value in self._recent:
+                self.current.add(effect, value)
+        if sign not in self.current.signs and len(self.current.signs) < MAX_SIGNS:
+            self.current.signs.append(sign)
+        self.last_sign, self._sign_s, self._sign_index = sign, now_s, self.status.index
+
+    def seen(self, status: Cluster, now_s: float) -> None:
+        """Judge one replica's view of the cluster."""
+        if status.leader and status.term > self.status.term:
+            old, new = self.status.leader, status.leader
+            how = "was elected again" if new == old else f"took the lead from {old}"
+            self.trouble(f"{new} {how}", now_s)
+        if status.leader and status.term >= self.status.term:
+            self.status = status
+        if sign := sign_in(status):
+            self.trouble(sign, now_s)
+        self._applied = {one.node_id: one.index or 0 for one in status.members}
+
+    def end(self, now_s: float) -> Fault | None:
+        """End the current fault, and return it, if all replicas are back."""
+        fault, applied = self.current, min(self._applied.values(), default=0)
+        if not fault or now_s < self._sign_s + QUIET_S or applied < self._sign_index:
+            return None
+        fault.seconds = round(self._sign_s - fault.at_seconds, 1)
+        self.ended.append(fault)
+        self.current = None
+        return fault
+
+
+def sign_in(status: Cluster) -> str:
+    """Say why not all replicas are there; empty if they are."""
+    # Such a replica's view of the others says nothing about them.
+    if not status.caught_up:
+        return f"{status.node_id} was away"
+    if not status.hears_leader:
+        return f"{status.node_id} heard no leader"
+    away = [
+        one.node_id
+        for one in status.members
+        if not (one.connected and one.votes)
+        or (one.contact_age_ms or 0) > SILENT_MS
+        or _NOT_BACK.intersection(one.degraded or ())
+    ]
+    return f"{listed(away)} {'were' if away[1:] else 'was'} away" if away else ""

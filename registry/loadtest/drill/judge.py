@@ -1,0 +1,118 @@
+"""Finds broken promises in what a cluster has responded. Pure.
+
+A request without a response may take effect at any later time, so it proves nothing.
+Each registration therefore has a new id, and only acknowledged writes are judged.
+"""
+
+from collections import deque
+from collections.abc import Collection
+from typing import NamedTuple
+
+# Two clocks may differ in their rate, so only this share of a lease is certain.
+SURE_SHARE = 0.95
+KEPT_RENEWALS = 100
+
+
+class Expected(NamedTuple):
+    """What a consistent read must show, by the writes before it was sent."""
+
+    present: frozenset[int]
+    possible: frozenset[int]
+    next_number: int
+
+
+class Writes:
+    """Judges numbered registrations, which last for ``ttl_s``, by consistent reads.
+
+    A write that a read has missed is *lost* if its last read has missed it, too.
+    Otherwise the earlier read was *stale*.
+    """
+
+    def __init__(self, ttl_s: float) -> None:
+        self._sure_s = ttl_s * SURE_SHARE
+        self._next_number = 0
+        # The acknowledged registrations, oldest first, and when each was sent.
+        self.present: dict[int, float] = {}
+        self._unknown: set[int] = set()
+        # By number and kind of write: whether the last read has missed it.
+        self._missed: dict[tuple[int, str], bool] = {}
+        self.acknowledged = self.reads = 0
+
+    def registering(self) -> int:
+        """Return the number of a registration that is sent now."""
+        self._next_number += 1
+        self._unknown.add(self._next_number)
+        return self._next_number
+
+    def registered(self, number: int, sent_s: float) -> None:
+        """The cluster has acknowledged the registration."""
+        self._unknown.remove(number)
+        self.present[number] = sent_s
+        self.acknowledged += 1
+
+    def removing(self) -> int:
+        """Return the oldest registration, whose removal is sent now."""
+        del self.present[number := next(iter(self.present))]
+        self._unknown.add(number)
+        return number
+
+    def removed(self, number: int) -> None:
+        """The cluster has acknowledged the removal."""
+        self._unknown.remove(number)
+        self.acknowledged += 1
+
+    def reading(self) -> Expected:
+        """Call this before a consistent read is sent."""
+        present = frozenset(self.present)
+        return Expected(present, present | self._unknown, self._next_number + 1)
+
+    def read(self, expected: Expected, listed: set[int], now_s: float) -> None:
+        """Judge the numbers that the read has listed."""
+        self.reads += 1
+        for number in expected.present & self.present.keys():
+            if now_s < self.present[number] + self._sure_s:
+                self._note(number, "registration", is_missed=number not in listed)
+        removed = {n for n in listed - expected.possible if n < expected.next_number}
+        for number in removed | {n for n, kind in self._missed if kind == "removal"}:
+            if number not in expected.possible and number < expected.next_number:
+                self._note(number, "removal", is_missed=number in removed)
+
+    def missed(self, *, is_lost: bool) -> list[tuple[int, str]]:
+        """Return the writes that were lost, or else those that stale reads missed."""
+        return [write for write, lost in self._missed.items() if lost == is_lost]
+
+    def _note(self, number: int, kind: str, *, is_missed: bool) -> None:
+        if is_missed or (number, kind) in self._missed:
+            self._missed[number, kind] = is_missed
+
+
+class Leases:
+    """Judges expiries by the renewals that stand before them in the log."""
+
+    def __init__(self, ids: Collection[str], ttl_s: float) -> None:
+        self._sure_s = ttl_s * SURE_SHARE
+        # The index of each acknowledged renewal, and when it was sent.
+        self._renewals = {
+            one: deque[tuple[int, float]](maxlen=KEPT_RENEWALS) for one in ids
+        }
+        self._judged: set[tuple[str, int]] = set()
+        # The id, and the most time that can have passed since its renewal.
+        self.early: list[tuple[str, float]] = []
+        self.renewals = self.reads = 0
+
+    def has_begun(self, service_id: str) -> bool:
+        """True if the cluster has acknowledged the registration."""
+        return bool(self._renewals[service_id])
+
+    def renewed(self, service_id: str, index: int, sent_s: float) -> None:
+        """The cluster has acknowledged a renewal."""
+        self._renewals[service_id].append((index, sent_s))
+        self.renewals += 1
+
+    def expired(self, service_id: str, index: int, now_s: float) -> None:
+        """The history shows an expiry, which was at ``now_s`` or before."""
+        if (service_id, index) not in self._judged:
+            self._judged.add((service_id, index))
+            before = [s for at, s in self._renewals.get(service_id, ()) if at < index]
+            if before and now_s - max(before) < self._sure_s:
+                self.early.append((service_id, now_s - max(before)))
