@@ -141,7 +141,8 @@ def _choice(given: list[str]) -> running.Choice:
     add(
         "--url",
         metavar="URL[,URL]",
-        help="a cluster that runs, instead of one that is started here",
+        help="a cluster that runs, instead of one that is started here; the variables "
+        "SERVICE_REGISTRY_TOKEN, _TOKEN_FILE and _CA_FILE apply",
     )
     add(
         "--peer",

@@ -50,7 +50,7 @@ from bench.peers.consul import ConsulWords
 from bench.peers.ours import as_peer, starting, with_token
 from bench.peers.peer import SERVICE, Peer
 from bench.peers.versions import BASELINE
-from bench.peers.words import TokenWords
+from bench.peers.words import RegistryWords
 from bench.runs.origin import machine
 from bench.scenarios.filling import host
 from bench.scenarios.sides import ONE_CORE, Side, writing
@@ -218,7 +218,7 @@ def _demand_running(name: str, clusters: Sequence[ProcessCluster]) -> None:
 
 def _cpu_us(
     peers: Sequence[tuple[Peer, Peer]],
-    account: TokenWords,
+    account: RegistryWords,
     wanted: Collection[str],
     stack: ExitStack,
 ) -> dict[str, tuple[float, float]]:
@@ -238,7 +238,7 @@ def _cpu_us(
     return used_us | platforms.finish()
 
 
-def _add_account(tokens_file: Path) -> TokenWords:
+def _add_account(tokens_file: Path) -> RegistryWords:
     """Let a pod log in with a signed token. It may register only some services."""
     keys_file = tokens_file.with_name("keys.json")
     keys_file.write_text(json.dumps({"keys": [issuer.CLUSTER.jwk]}))
@@ -247,7 +247,9 @@ def _add_account(tokens_file: Path) -> TokenWords:
         file.write(f'\n[[issuer]]\nurl = "{issuer.URL}"\nkeys_file = "{keys_file}"\n')
         file.write(issuer.entry('service_account = "shop/web"', *rights))
     # As long as a token of Kubernetes, and valid for longer than any turn.
-    return TokenWords(issuer.CLUSTER.token(padding="x" * 400, exp=time.time() + 3_600))
+    return RegistryWords(
+        token=issuer.CLUSTER.token(padding="x" * 400, exp=time.time() + 3_600)
+    )
 
 
 def _fill(peer: Peer, services: Sequence[str]) -> list[bytes]:
@@ -256,7 +258,7 @@ def _fill(peer: Peer, services: Sequence[str]) -> list[bytes]:
 
 
 def _sides(
-    cluster: Peer, guarded: Peer, account: TokenWords
+    cluster: Peer, guarded: Peer, account: RegistryWords
 ) -> Iterator[tuple[str, Side]]:
     """Fill the replicas of one version, and yield what they are asked.
 

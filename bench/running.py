@@ -22,7 +22,10 @@ from bench.scenarios.stage import Stage
 
 # As it is run in a clone, after `make bench` has made the venv.
 COMMAND = ".venv/bin/python -m bench"
-LEFT_OUT = "it cannot use a running cluster, so --url leaves it out"
+LEFT_OUT = (
+    "it cannot use a running cluster without harm, so --url leaves it out;"
+    " `registry bench` and `registry drill` test such a cluster"
+)
 
 
 class Choice(msgspec.Struct, frozen=True):

@@ -1,6 +1,7 @@
 """A throwaway certificate authority, and certificates for node ids."""
 
 import datetime
+from ipaddress import ip_address
 from pathlib import Path
 
 from cryptography import x509
@@ -82,6 +83,7 @@ class Authority:
         file: str,
         *,
         dns: tuple[str, ...] = (),
+        ips: tuple[str, ...] = (),
         common_name: str = "x",
         left: datetime.timedelta = DAY,
         since: datetime.timedelta = DAY,
@@ -97,7 +99,10 @@ class Authority:
         if usage:
             builder = builder.add_extension(x509.ExtendedKeyUsage(usage), False)
         if dns:
-            names = [x509.DNSName(name) for name in dns]
+            names = [
+                *map(x509.DNSName, dns),
+                *map(x509.IPAddress, map(ip_address, ips)),
+            ]
             builder = builder.add_extension(x509.SubjectAlternativeName(names), False)
         certificate = builder.sign(self._key, hashes.SHA256())
         cert_file, key_file = self._folder / f"{file}.crt", self._folder / f"{file}.key"

@@ -18,6 +18,7 @@ from bench.load.closed import ClosedLoop, run_closed
 from bench.load.cores import pin_self
 from bench.load.meter import CpuMeter
 from bench.load.open import run_open
+from bench.load.sockets import is_verified
 from bench.load.spec import Load, Result
 
 READY = "ready\n"
@@ -48,7 +49,8 @@ def main() -> int:
 def _run(load: Load) -> Result:
     if load.rate_per_s is not None:
         return run_open(load)
-    if wrk.is_here():
+    # wrk verifies no certificate.
+    if wrk.is_here() and not any(map(is_verified, load.urls)):
         with tempfile.TemporaryDirectory(prefix="bench-load-") as folder:
             return wrk.run_wrk(load, Path(folder))
     return run_closed(load)

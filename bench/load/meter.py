@@ -64,16 +64,6 @@ def wait_quiet(pids: Sequence[int], within_s: float = QUIET_WITHIN_S) -> None:
         pass
 
 
-def machine_idle_s(cores: Iterable[int]) -> float:
-    """Return how long these cores have been idle, in all; 0 if it is unknown."""
-    if sys.platform != "linux":
-        return 0.0
-    names = {f"cpu{core}" for core in cores}
-    rows = map(str.split, Path("/proc/stat").read_text().splitlines())
-    ticks = sum(int(row[4]) + int(row[5]) for row in rows if row[0] in names)
-    return ticks / os.sysconf("SC_CLK_TCK")
-
-
 def wanted_s(pids: Iterable[int]) -> float:
     """Return how long the threads of processes ran, or waited for a core, in all.
 

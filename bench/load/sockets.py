@@ -7,11 +7,14 @@ import sys
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager
+from functools import cache
 from ipaddress import IPv4Address
 from urllib.parse import urlsplit
 
 from bench.launchers.ports import LOOPBACK
 from bench.load.answers import finished, lacks_leader
+from registry.client.authorities import ca_file
+from registry.support.outbound import client_tls
 
 ANSWER_S = 30.0
 # More than a TLS record, so a read leaves nothing behind that epoll cannot see.
@@ -22,7 +25,7 @@ LOOKED_AT_ONCE = 100
 CURVE = "prime256v1"
 FIRST_CLIENT = IPv4Address("127.64.0.1")
 
-# Only servers that the benchmark has started have TLS, so it verifies no certificate.
+# For the servers that the benchmark starts.
 _TLS = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
 _TLS.check_hostname = False
 _TLS.verify_mode = ssl.CERT_NONE
@@ -51,7 +54,20 @@ def connect(
     address = (parts.hostname, parts.port or 80)
     sock = socket.create_connection(address, timeout_s, source)
     sock.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+    if is_verified(url):
+        return _verifying().wrap_socket(sock, server_hostname=parts.hostname)
     return _TLS.wrap_socket(sock) if parts.scheme == "https" else sock
+
+
+def is_verified(url: str) -> bool:
+    """Whether the server must prove its name, before it gets the user's token."""
+    parts = urlsplit(url)
+    return parts.scheme == "https" and parts.hostname != LOOPBACK
+
+
+@cache
+def _verifying() -> ssl.SSLContext:
+    return client_tls.verifying(ca_file())
 
 
 @contextmanager
@@ -107,10 +123,12 @@ def wait_readable(sockets: Sequence[socket.socket]) -> None:
             time.sleep(LOOK_EVERY_S)
 
 
-def ask_all(url: str, requests: Sequence[bytes], at_once: int = 32) -> list[bytes]:
+def ask_all(
+    urls: str | Sequence[str], requests: Sequence[bytes], at_once: int = 32
+) -> list[bytes]:
     """Return the answers in the order of the requests. Raises like ``receive``."""
-    answers = []
-    with connected([url], min(at_once, len(requests))) as sockets:
+    answers, servers = [], [urls] if isinstance(urls, str) else urls
+    with connected(servers, min(at_once, len(requests))) as sockets:
         for start in range(0, len(requests), at_once):
             wave = list(zip(sockets, requests[start : start + at_once], strict=False))
             for sock, request in wave:

@@ -32,10 +32,9 @@ from bench.peers.processes import (
     program,
     wait_answers,
 )
-from bench.peers.url import answered, split
+from bench.peers.url import split
 
 NAME = "consul"
-OK = 200
 # Where `make install-clients` puts it.
 PROGRAM = str(INSTALLED / "conda" / "bin" / NAME)
 SERVERS = 3
@@ -90,8 +89,8 @@ def consul(setting: Setting) -> Iterator[Peer]:
         return
     urls = split(NAME, setting.named[NAME])
     for url in urls:
-        if answered(NAME, url, "/v1/status/leader").status != OK:
-            raise NotHere(f"{NAME}: {url} answers, but is no Consul")
+        if not try_ask(url, request("GET", "/v1/status/leader")):
+            raise NotHere(f"{NAME}: no Consul answers at {url}")
     yield Peer(NAME, tuple(Server(url) for url in urls), ConsulWords())
 
 

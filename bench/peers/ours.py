@@ -15,7 +15,7 @@ from bench.load.sockets import try_ask
 from bench.load.stream import request
 from bench.peers.peer import SECURED, TEAM, Peer, Server, Setting
 from bench.peers.processes import certificate
-from bench.peers.words import RegistryWords, TokenWords
+from bench.peers.words import RegistryWords
 from registry.client import AsyncRegistry
 from registry.http.access import token_file
 from registry.http.access.grants import Right
@@ -73,7 +73,7 @@ def secured(
         servers = tuple(
             Server(one.url.replace("http:", "https:"), (one.pid,)) for one in cluster
         )
-        peer = Peer(NAME + SECURED, servers, TokenWords(token), token=token)
+        peer = Peer(NAME + SECURED, servers, RegistryWords(token=token), token=token)
         wait_until(
             lambda: all(try_ask(url, request("GET", "/ready")) for url in peer.urls),
             "ready replicas with TLS",
@@ -89,8 +89,13 @@ def login(setting: Setting, peer: Peer) -> dict[str, str]:
         # The name in its certificate.
         "SERVICE_REGISTRY_URL": ",".join(peer.urls).replace(LOOPBACK, "localhost"),
         "SERVICE_REGISTRY_TOKEN": peer.token,
-        "SERVICE_REGISTRY_CA_FILE": str(setting.folder / SECURED_FOLDER / "ca.pem"),
+        "SERVICE_REGISTRY_CA_FILE": str(authority_file(setting)),
     }
+
+
+def authority_file(setting: Setting) -> Path:
+    """Return the CA of a ``secured`` cluster."""
+    return setting.folder / SECURED_FOLDER / "ca.pem"
 
 
 def library(variables: Mapping[str, str], caller: str) -> AsyncRegistry:
@@ -154,13 +159,13 @@ def as_peer(
     return Peer(name, servers, words or RegistryWords())
 
 
-def with_token(folder: Path) -> tuple[dict[str, str], TokenWords]:
+def with_token(folder: Path) -> tuple[dict[str, str], RegistryWords]:
     """Write a tokens file; return the settings that use it, and requests that pass.
 
     The token may register and discover all services, as most tokens do.
     """
     settings, token = _tokens_file(folder, "*")
-    return settings, TokenWords(token)
+    return settings, RegistryWords(token=token)
 
 
 def _tokens_file(

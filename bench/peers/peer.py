@@ -21,12 +21,18 @@ SECURED = ", token and TLS"
 # Longer than any scenario: nothing ends by itself.
 LONG_TTL_S = 3_600
 # What all registrations have in common.
+METADATA = {"version": "1.2.3", "region": "eu"}
 BODY: dict[str, object] = {
     "port": 8080,
     "ttl_seconds": LONG_TTL_S,
     "health_endpoint": "",
-    "metadata": {"version": "1.2.3", "region": "eu"},
+    "metadata": METADATA,
 }
+
+
+def marked(marks: Mapping[str, str]) -> dict[str, object]:
+    """Return the field of a registration that has these marks."""
+    return {"metadata": {**METADATA, **marks}}
 
 
 class NotHere(Exception):
@@ -69,9 +75,11 @@ class Peer(msgspec.Struct, frozen=True):
     answers: list[bytes] = msgspec.field(default_factory=list)
     # What its clients must send; empty if it is open.
     token: str = ""
-    # Where others use the servers, our services have a prefix and shorter leases.
+    # Where others use the servers, our services have a prefix, shorter leases, and
+    # metadata that keeps alerts quiet.
     prefix: str = ""
     ttl_s: int = LONG_TTL_S
+    marks: Mapping[str, str] = {}
 
     @property
     def urls(self) -> tuple[str, ...]:

@@ -36,7 +36,7 @@ def program(setting: Setting, name: str, *, on_path: str = "") -> str:
 
 def certificate(folder: Path) -> Tls:
     """Write a server's certificate, with the same kind of key for every peer."""
-    return Authority(folder).issue("server", dns=("localhost",))
+    return Authority(folder).issue("server", dns=("localhost",), ips=(LOOPBACK,))
 
 
 @contextmanager

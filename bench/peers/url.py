@@ -1,10 +1,9 @@
 """Any server with the same HTTP API, given by URL: `--peer NAME=URL`, or `--url`.
 
-It belongs to its users. So what is registered there has names of its own, ends by
-itself soon, and is taken back before that as far as its ids are known.
+It belongs to its users. So its instances are marked as those of a load test, expire
+soon, and are deregistered before that as far as their ids are known.
 """
 
-import http.client
 import time
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -13,22 +12,26 @@ from urllib.parse import urlsplit
 import orjson
 import uvloop
 
-from bench.launchers.http import Reply, ask
-from bench.load import client
+from bench.peers.ours import NAME as OURS
 from bench.peers.peer import NotHere, Opening, Peer, Server, Setting
 from bench.peers.words import RegistryWords
+from registry.client.authorities import ca_file, tls_context
+from registry.client.credentials import Authorization
+from registry.loadtest.connection import Connection, Failed, Target
+from registry.loadtest.instances import MARKS, PREFIX, deregister, remove_all
 
-SCHEME = "http://"
+PORTS = {"http": 80, "https": 443}
 # Longer than any scenario needs what it registered once, at a slow cluster too.
 TTL_S = 600
-ASK_S = 3.0
-# Connections that deregister.
-TAKING_BACK = 16
+_HINTS = {
+    401: "; set SERVICE_REGISTRY_TOKEN or SERVICE_REGISTRY_TOKEN_FILE",
+    403: f"; the token must register and discover {PREFIX}*",
+}
 
 
 def is_url(text: str) -> bool:
     """Whether it is no program."""
-    return text.startswith(SCHEME)
+    return text.startswith(tuple(f"{scheme}://" for scheme in PORTS))
 
 
 def by_url(name: str, urls: str) -> Opening:
@@ -36,13 +39,12 @@ def by_url(name: str, urls: str) -> Opening:
 
     @contextmanager
     def opened(setting: Setting) -> Iterator[Peer]:
-        servers = tuple(Server(url) for url in split(name, urls))
-        for server in servers:
-            if not _is_registry(answered(name, server.url, "/services/any")):
-                raise NotHere(f"{name}: {server.url} answers, but is no registry")
-        prefix = f"bench-{time.time_ns() // 1000:x}-"
-        words = RegistryWords(prefix, TTL_S)
-        peer = Peer(name, servers, words, prefix=prefix, ttl_s=TTL_S)
+        target = reached(name, urls)
+        token = target.logins[target.urls[0]].removeprefix("Bearer ")
+        prefix = f"{PREFIX}{time.time_ns() // 1000:x}-"
+        words = RegistryWords(prefix, TTL_S, token, MARKS)
+        servers = tuple(map(Server, target.urls))
+        peer = Peer(name, servers, words, [], token, prefix, TTL_S, MARKS)
         setting.tell(
             f"{name}: registers services {prefix}* at {urls}; they are deregistered at "
             f"the end, and what is not ends by itself {TTL_S} s after its last sign"
@@ -50,29 +52,57 @@ def by_url(name: str, urls: str) -> Opening:
         try:
             yield peer
         finally:
-            _take_back(peer, words, setting)
+            ids = [orjson.loads(answer)["service_id"] for answer in peer.answers]
+            if left := uvloop.run(remove_all(target, ids, deregister)):
+                setting.tell(f"{name}: {left:,} instances are not deregistered")
 
     return opened
 
 
+def reached(name: str, urls: str) -> Target:
+    """Try each address. Only `--url` gets the user's token. Raises NotHere."""
+    addresses = split(name, urls)
+    try:
+        uses_tls = tls_context(addresses) is not None
+        token = Authorization(addresses) if name == OURS else None
+    except ValueError as error:
+        raise NotHere(f"{name}: {error}") from None
+    logins = {
+        url: token.header(url).get("Authorization", "") if token else ""
+        for url in addresses
+    }
+    target = Target(logins, ca_file() * uses_tls)
+    for number, url in enumerate(addresses):
+        try:
+            body = uvloop.run(_read(Connection(target, number)))
+        except Failed as error:
+            hint = _HINTS.get(error.status, "") * (name == OURS)
+            raise NotHere(f"{name}: a read at {url} failed ({error}){hint}") from None
+        if b'"instances"' not in body:
+            raise NotHere(f"{name}: {url} answers, but is no registry")
+    return target
+
+
 def split(name: str, urls: str) -> Sequence[str]:
     """Return each URL, always with a port. Raises NotHere with what is wrong in it."""
-    return [_checked(name, url) for url in urls.split(",")]
+    found = [_checked(name, url) for url in urls.split(",")]
+    if len({urlsplit(url).scheme for url in found}) > 1:
+        raise NotHere(f"{name}: give all URLs with https, or all with http")
+    return found
 
 
-def answered(name: str, url: str, path: str) -> Reply:
-    """Return what a server says. Raises NotHere if it says nothing."""
+async def _read(connection: Connection) -> bytes:
     try:
-        return ask(url, path, timeout_s=ASK_S)
-    except (OSError, http.client.HTTPException, ValueError) as error:
-        raise NotHere(f"{name}: {url} does not answer ({error})") from error
+        return (await connection.ask("GET", f"/services/{PREFIX}any")).body
+    finally:
+        connection.close()
 
 
 def _checked(name: str, url: str) -> str:
     if not url:
         raise NotHere(f"{name}: a URL is empty")
     if not is_url(url):
-        raise NotHere(f"{name}: {url!r} does not begin with {SCHEME}")
+        raise NotHere(f"{name}: {url!r} does not begin with http:// or https://")
     try:
         parts = urlsplit(url)
         host, port = parts.hostname, parts.port
@@ -82,22 +112,5 @@ def _checked(name: str, url: str) -> str:
         raise NotHere(f"{name}: {url!r} names no host, or port 0")
     if parts.path.strip("/") or parts.query or parts.fragment or parts.username:
         raise NotHere(f"{name}: {url!r} has more than a host and a port")
-    return SCHEME + (parts.netloc if port else f"{parts.netloc.rstrip(':')}:80")
-
-
-def _is_registry(reply: Reply) -> bool:
-    """Whether it is how our API lists a service without registrations."""
-    try:
-        document = orjson.loads(reply.body)
-    except orjson.JSONDecodeError:
-        return False
-    return isinstance(document, dict) and "instances" in document
-
-
-def _take_back(peer: Peer, words: RegistryWords, setting: Setting) -> None:
-    """Deregister what filled it. What fails ends by itself."""
-    requests = [words.deregister(answer) for answer in peer.answers]
-    try:
-        uvloop.run(client.run(peer.urls, requests, connections=TAKING_BACK))
-    except (OSError, RuntimeError, TimeoutError) as error:
-        setting.tell(f"{peer.name}: not all is deregistered ({error})")
+    own = parts.netloc if port else f"{parts.netloc.rstrip(':')}:{PORTS[parts.scheme]}"
+    return f"{parts.scheme}://{own}"

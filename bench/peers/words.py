@@ -1,63 +1,51 @@
 """How registries are asked: our HTTP API, and what answers always the same."""
 
+from collections.abc import Mapping
+
 import orjson
 
 from bench.load.stream import request
-from bench.peers.peer import BODY, LONG_TTL_S
+from bench.peers.peer import BODY, LONG_TTL_S, marked
 
 
 class RegistryWords:
     """The HTTP API of this registry, and of each that took it over.
 
-    Where others use the server, ``prefix`` keeps our services apart from theirs.
+    Where others use the server, ``prefix`` and ``marks`` keep our services apart.
     """
 
-    def __init__(self, prefix: str = "", ttl_s: int = LONG_TTL_S) -> None:
+    def __init__(
+        self,
+        prefix: str = "",
+        ttl_s: int = LONG_TTL_S,
+        token: str = "",
+        marks: Mapping[str, str] | None = None,
+    ) -> None:
         self._prefix = prefix
-        self._ttl_s = ttl_s
+        self._body = BODY | {"ttl_seconds": ttl_s, **marked(marks or {})}
+        self._login = f"Authorization: Bearer {token}\r\n".encode() if token else b""
+
+    def request(self, method: str, path: str, body: bytes = b"") -> bytes:
+        """Return any request, with the token."""
+        return request(method, path, body, headers=self._login)
 
     def register(self, service: str, host: str) -> bytes | None:
         """`POST /register`."""
-        name = self._prefix + service
-        body = BODY | {"name": name, "host": host, "ttl_seconds": self._ttl_s}
-        return request("POST", "/register", orjson.dumps(body))
+        body = self._body | {"name": self._prefix + service, "host": host}
+        return self.request("POST", "/register", orjson.dumps(body))
 
     def read(self, service: str) -> bytes:
         """`GET /services/NAME`."""
-        return request("GET", f"/services/{self._prefix}{service}")
+        return self.request("GET", f"/services/{self._prefix}{service}")
 
     def consistent_read(self, service: str) -> bytes | None:
         """The same with ``consistent=true``."""
-        return request("GET", f"/services/{self._prefix}{service}?consistent=true")
+        return self.read(f"{service}?consistent=true")
 
     def heartbeat(self, registered: bytes) -> bytes | None:
         """`POST /heartbeat/ID`, without a body."""
-        return request("POST", f"/heartbeat/{orjson.loads(registered)['service_id']}")
-
-    def deregister(self, registered: bytes) -> bytes:
-        """`DELETE /deregister/ID`, of what this is the answer to."""
         service_id = orjson.loads(registered)["service_id"]
-        return request("DELETE", f"/deregister/{service_id}")
-
-
-class TokenWords(RegistryWords):
-    """Our API, as the holder of a token asks."""
-
-    def __init__(self, token: str) -> None:
-        super().__init__()
-        self._line = f"\r\nAuthorization: Bearer {token}\r\n".encode()
-
-    def register(self, service: str, host: str) -> bytes | None:
-        """See ``Words``."""
-        asked = super().register(service, host)
-        return None if asked is None else self._signed(asked)
-
-    def read(self, service: str) -> bytes:
-        """See ``Words``."""
-        return self._signed(super().read(service))
-
-    def _signed(self, request: bytes) -> bytes:
-        return request.replace(b"\r\n", self._line, 1)
+        return self.request("POST", f"/heartbeat/{service_id}")
 
 
 class AloneWords(RegistryWords):

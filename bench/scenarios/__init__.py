@@ -37,13 +37,15 @@ SCENARIOS = {
     "consistent": _comparison("consistent", "etcd", "etcd fast", "consul"),
     "latency": Scenario("latency", takes_url=True),
     "heartbeats": _comparison("heartbeats", "idle", "seed"),
-    "registrations": _comparison(
-        "registrations", "idle", "etcd", "etcd fast", "consul", "seed"
+    "registrations": Scenario(
+        "registrations",
+        peers=("idle", "etcd", "etcd fast", "consul", "seed"),
+        takes_any_peer=True,
     ),
     "proofs": Scenario("proofs", peers=("last",)),
     "platform": Scenario("platform_day", takes_url=True, peers=("last",)),
     "platform-consul": Scenario("platform_consul", peers=("consul",)),
-    "capacity": Scenario("capacity"),
+    "capacity": Scenario("capacity", takes_url=True),
     "flood": Scenario("flood", takes_url=True),
     "failover": Scenario("failover", peers=("etcd",)),
     "recovery": Scenario("recovery"),

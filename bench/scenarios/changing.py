@@ -6,10 +6,10 @@ from bench.load import cores
 from bench.load.run import numbers
 from bench.load.spec import Load
 from bench.load.stream import NUMBER, Stream
+from bench.peers.clients import NativeClient
 from bench.peers.peer import SERVICE, Peer
 from bench.peers.table import opened_one
 from bench.runs.results import Outcome
-from bench.scenarios.filling import registered_as
 from bench.scenarios.ratios import cpus, rates
 from bench.scenarios.sides import (
     OURS,
@@ -64,11 +64,11 @@ def run(stage: Stage) -> Outcome:
 
 def changing(peer: Peer) -> bytes:
     """Return what registers one instance, each time with other metadata."""
-    instance = peer.words.register(SERVICE, "10.9.9.9")
-    assert instance is not None
-    own_id = f"{SERVICE}-changing-{numbers():x}"
+    own_id = f"{peer.prefix}{SERVICE}-changing-{numbers():x}"
     peer.answers.append(orjson.dumps({"service_id": own_id}))  # as it will be answered
-    return registered_as(instance, service_id=own_id, metadata=NEW)
+    fields = {"service_id": own_id, "metadata": {**NEW, **peer.marks}}
+    client = NativeClient(peer.token, peer.ttl_s, fields)
+    return client.register(peer.prefix + SERVICE, "10.9.9.9")
 
 
 def changes(urls: tuple[str, ...], again: bytes, wanted: Pace) -> Load:

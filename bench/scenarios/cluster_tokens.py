@@ -18,7 +18,7 @@ from bench.load.sockets import ask_all, try_ask
 from bench.load.stream import request
 from bench.peers.ours import NAME, as_peer, starting
 from bench.peers.peer import SERVICE, Peer
-from bench.peers.words import TokenWords
+from bench.peers.words import RegistryWords
 from bench.runs.results import Figure, Outcome, figure
 from bench.scenarios.sides import ONE_CORE, fill, writing
 from bench.scenarios.stage import Stage
@@ -50,7 +50,7 @@ def run(stage: Stage) -> Outcome:
         file.write_text(token_file.entry("ops", {}, admin=True, backup=True) % digest)
         settings = {"SERVICE_REGISTRY_TOKENS_FILE": str(file)}
         with starting(stage.folder / str(count), size=1, settings=settings) as cluster:
-            peer = as_peer(NAME, cluster, ONE_CORE, TokenWords(admin))
+            peer = as_peer(NAME, cluster, ONE_CORE, RegistryWords(token=admin))
             fill(peer, {SERVICE: INSTANCES})
             # Each creation searches the file, so the file grows last. Its administrator
             # does not read, and neither does one token of the cluster.

@@ -4,6 +4,7 @@ from collections.abc import Sequence
 
 import msgspec
 
+from bench.load.sockets import ask
 from bench.peers.peer import SERVICE, Peer
 from bench.peers.table import opened, opened_one
 from bench.runs.results import Figure, Outcome, figure
@@ -12,7 +13,6 @@ from bench.scenarios.sides import (
     OURS,
     RAW,
     Turns,
-    answer,
     cpu,
     fill,
     idle_percent,
@@ -74,7 +74,7 @@ def compare(
     """
     service = f"{SERVICE}-{count}"
     fill(mine, {service: count})
-    sent = answer(mine.urls[0], mine.words.read(service))
+    sent = ask(mine.urls[0], mine.words.read(service))
     there = len(listed(mine.urls[0], mine.words.read(service)))
     assert there == count, f"{there} instances are listed, not {count}"
     own = msgspec.structs.replace(

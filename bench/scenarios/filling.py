@@ -3,9 +3,9 @@
 from collections.abc import Iterable, Sequence
 
 import orjson
-import uvloop
 
-from bench.load import client
+from bench.load.answers import body_of
+from bench.load.sockets import ask_all
 from bench.load.stream import request
 from bench.peers.peer import LONG_TTL_S
 
@@ -50,14 +50,5 @@ def fill(urls: Sequence[str], first: int, until: int) -> None:
 
 
 def register(urls: Sequence[str], requests: Iterable[bytes]) -> list[bytes]:
-    """Send registrations to all; return the answers, about in their order."""
-    answers: list[bytes] = []
-    load = client.run(urls, requests, connections=CONNECTIONS, answers=answers)
-    uvloop.run(load)
-    return answers
-
-
-def registered_as(registration: bytes, **fields: object) -> bytes:
-    """Return a registration with other values in some fields of its body."""
-    body = orjson.loads(registration.partition(b"\r\n\r\n")[2]) | fields
-    return request("POST", "/register", orjson.dumps(body))
+    """Send registrations to all; return the bodies of the answers."""
+    return [*map(body_of, ask_all(urls, [*requests], CONNECTIONS))]

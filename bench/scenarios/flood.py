@@ -1,13 +1,16 @@
 """Readers flood every replica for a minute: there is no election, and writes go on."""
 
 import time
-from collections.abc import Sequence
 
-from bench.launchers.http import try_ask
+import orjson
+
+from bench.load.answers import body_of
 from bench.load.meter import CpuMeter
 from bench.load.run import as_sample, loads, numbers
+from bench.load.sockets import try_ask
 from bench.load.spec import Load
 from bench.load.stream import NUMBER, Stream
+from bench.peers.clients import NativeClient
 from bench.peers.peer import SERVICE, Peer
 from bench.peers.table import opened_one
 from bench.runs.results import Figure, Outcome, figure
@@ -30,7 +33,6 @@ HOST = f"h-{NUMBER.decode()}"
 WRITING = 8
 # The readers begin before the writer counts, and end after it.
 MARGIN_S = 1.0
-ASKED_S = 5.0
 
 
 def run(stage: Stage) -> Outcome:
@@ -41,10 +43,9 @@ def run(stage: Stage) -> Outcome:
 
 
 def _flood(stage: Stage, mine: Peer, seconds: float) -> Outcome:
-    urls = mine.urls
     fill(mine, {SERVICE: INSTANCES})
     stage.tell(f"reads at full rate for {seconds:g} s")
-    before = _term(urls)
+    before = _term(mine)
     meter, began_s = CpuMeter(mine.pids), time.monotonic()
     with (
         loads(*_readers(mine, seconds + MARGIN_S)) as readers,
@@ -53,7 +54,7 @@ def _flood(stage: Stage, mine: Peer, seconds: float) -> Outcome:
         wrote = writer.result()
         found = [reader.result() for reader in readers]
     used_s, took_s = meter.used_s(), time.monotonic() - began_s
-    elections = _term(urls) - before
+    elections = _term(mine) - before
     writes = as_sample("writes", 0, wrote, None)
     samples = [
         as_sample(f"reads of replica {number + 1}", 0, result, None)
@@ -108,10 +109,11 @@ def _writer(mine: Peer, seconds: float) -> Load:
     )
 
 
-def _term(urls: Sequence[str]) -> int:
+def _term(mine: Peer) -> int:
     """Return the newest term that any replica knows."""
-    replies = [try_ask(url, "/cluster", timeout_s=ASKED_S) for url in urls]
-    terms = [int(str(r["term"])) for r in replies if r is not None and r.status == 200]
+    asking = NativeClient(mine.token).request("GET", "/cluster")
+    replies = filter(None, (try_ask(url, asking) for url in mine.urls))
+    terms = [int(orjson.loads(body_of(reply))["term"]) for reply in replies]
     if not terms:
         raise RuntimeError("no replica tells its term")
     return max(terms)

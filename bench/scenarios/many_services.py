@@ -9,7 +9,7 @@ from bench.load.cores import ALL, LOAD, SERVER, pin
 from bench.load.fleet import fleet
 from bench.load.sockets import ask_all
 from bench.peers.clients import Client, ConsulClient, EurekaClient, NativeClient
-from bench.peers.peer import BODY, Peer
+from bench.peers.peer import Peer, marked
 from bench.peers.table import opened_one
 from bench.runs.results import Figure, Outcome, Sample, cost, figure
 from bench.scenarios import population
@@ -48,7 +48,7 @@ class _TaggingClient(NativeClient):
     def register(self, service: str, host: str) -> bytes:
         tags = [TAG] if int(host.rpartition(".")[2]) % PER_SERVICE < 3 else []
         own = {"name": service, "host": host, "ttl_seconds": self.ttl_s, "tags": tags}
-        return self.request("POST", "/register", BODY | own)
+        return self.request("POST", "/register", self._body | own)
 
 
 def run(stage: Stage) -> Outcome:
@@ -61,7 +61,10 @@ def run(stage: Stage) -> Outcome:
     for number, (protocol, kind) in enumerate(protocols.items()):
         own = msgspec.structs.replace(stage, folder=stage.folder / str(number))
         with opened_one(OURS, setting(own, ALL)) as mine:
-            turns, failed = _measure(stage, mine, protocol, kind(ttl_s=mine.ttl_s))
+            client = kind(mine.token, mine.ttl_s)
+            if stage.url:
+                client = _TaggingClient(mine.token, mine.ttl_s, marked(mine.marks))
+            turns, failed = _measure(stage, mine, protocol, client)
         samples += turns.samples
         figures += _figures(turns, protocol, (None, FLOOR))
         if protocol == NATIVE:

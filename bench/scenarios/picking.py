@@ -6,15 +6,15 @@ answer. What is leased or reported is no answer that was there before, and is to
 
 import orjson
 
-from bench.load.stream import request
+from bench.load.sockets import ask
 from bench.peers.peer import SERVICE, Peer
 from bench.peers.table import opened_one
+from bench.peers.words import RegistryWords
 from bench.runs.results import Outcome, figure
 from bench.scenarios.ratios import Limits, cpus, rates
 from bench.scenarios.sides import (
     OURS,
     Side,
-    answer,
     cpu,
     fill,
     interleaved,
@@ -76,13 +76,13 @@ def _sides(mine: Peer) -> list[Side]:
         "outcome": "success",
         "latency_ms": 12,
     }
+    request = RegistryWords(token=mine.token).request
     asked = {
         READ: read,
         PICK: request("GET", f"/route/{name}"),
         LEASED: request("GET", f"/route/{name}?lease=1&lease_ms={LEASE_MS}"),
         REPORT: request("POST", "/report", orjson.dumps(told)),
     }
-    for side, data in asked.items():
-        head = answer(mine.urls[0], data).partition(b"\r\n")[0]
-        assert head.split(b" ")[1].startswith(b"2"), f"{side}: {head!r}"
+    for data in asked.values():
+        ask(mine.urls[0], data)
     return [reading(mine, [data], side) for side, data in asked.items()]

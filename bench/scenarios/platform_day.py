@@ -8,7 +8,7 @@ import msgspec
 from bench.load.cores import ALL, LOAD
 from bench.load.fleet import Fleet, fleet
 from bench.peers.clients import NativeClient
-from bench.peers.peer import Peer
+from bench.peers.peer import Peer, marked
 from bench.peers.versions import LAST
 from bench.runs.results import Figure, Outcome, cost, ratio
 from bench.scenarios import population
@@ -48,10 +48,10 @@ def run(stage: Stage) -> Outcome:
     count = QUICK_INSTANCES if stage.quick else INSTANCES
     services = count // PER_SERVICE
     turns = 1 if stage.quick else stage.turns or TURNS
-    client = NativeClient(ttl_s=TTL_S)
     with ExitStack() as stack:
         sides = []
         for peer in stack.enter_context(population.ours_and_last(stage, ALL)):
+            client = NativeClient(peer.token, TTL_S, marked(peer.marks))
             stage.tell(f"{peer.name}: registering {count:,} instances")
             beats = population.beating(population.register(peer, client, range(count)))
             reads = population.polling(peer, client.read, services)

@@ -9,9 +9,8 @@ import msgspec
 import orjson
 
 from bench.load.answers import body_of
-from bench.load.cores import ALL
 from bench.load.fleet import SPARE_FILES, Fleet, Group, allow_all_files, group
-from bench.load.meter import CpuMeter, machine_idle_s
+from bench.load.meter import CpuMeter
 from bench.load.run import as_sample
 from bench.load.sockets import FIRST_CLIENT, ask_all
 from bench.load.spec import Result
@@ -141,11 +140,8 @@ class Turn(msgspec.Struct, frozen=True):
     results: list[Result]
     # Until the last answer.
     took_s: float
-    # CPU time over `took_s`: of each server, if it is known, and of the fleet.
+    # CPU time over `took_s` of each server, if it is known.
     cores: list[float]
-    load_cores: float
-    # The same for the time in which the machine's cores had nothing to do.
-    idle_cores: float
 
     @property
     def errors(self) -> int:
@@ -188,7 +184,6 @@ class Turn(msgspec.Struct, frozen=True):
 def take(peer: Peer, clients: Fleet, *rates_per_s: float, seconds: float) -> Turn:
     """Let a fleet have a turn. Raises RuntimeError if no request succeeded."""
     meters = [CpuMeter(server.pids) for server in peer.servers]
-    load_meter, idle_before_s = CpuMeter([clients.pid]), machine_idle_s(ALL)
     began_s = time.perf_counter()
     clients.start(*rates_per_s, seconds=seconds)
     clients.wait()
@@ -197,8 +192,6 @@ def take(peer: Peer, clients: Fleet, *rates_per_s: float, seconds: float) -> Tur
     turn = Turn(
         took_s=took_s,
         cores=[one / took_s for one in used_s if one is not None],
-        load_cores=(load_meter.used_s() or 0.0) / took_s,
-        idle_cores=(machine_idle_s(ALL) - idle_before_s) / took_s,
         results=clients.results(),
     )
     if not turn.rate_per_s:

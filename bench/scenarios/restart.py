@@ -5,13 +5,11 @@ import signal
 import time
 from itertools import islice
 
-import uvloop
-
 from bench.launchers.cluster import process_cluster
 from bench.launchers.http import metric
 from bench.launchers.replica import ReplicaProcess
 from bench.launchers.waiting import wait_until
-from bench.load import client
+from bench.load.sockets import ask_all
 from bench.runs.results import Outcome, cost, figure
 from bench.scenarios import large_catalog
 from bench.scenarios.stage import Stage
@@ -28,9 +26,9 @@ def run(stage: Stage) -> Outcome:
     """Kill and restart a follower, then all three."""
     size, folder = stage.size, stage.folder
     with process_cluster(folder) as cluster:
-        wanted = islice(large_catalog.requests(), size.registrations)
+        wanted = [*islice(large_catalog.requests(), size.registrations)]
         began_s = time.monotonic()
-        uvloop.run(client.run(cluster.urls, wanted, connections=size.connections))
+        ask_all(cluster.urls, wanted, size.connections)
         filled_s = time.monotonic() - began_s
         cluster.wait_caught_up()
         follower = cluster.others(cluster.leader())[0]

@@ -9,7 +9,7 @@ import orjson
 
 from bench.launchers.http import ask
 from bench.launchers.ports import LOOPBACK
-from bench.load import cores
+from bench.load import cores, sockets
 from bench.load.stream import request
 from bench.peers.peer import LONG_TTL_S, Peer
 from bench.peers.slow_service import slow_services
@@ -17,7 +17,7 @@ from bench.peers.table import opened_one
 from bench.runs.results import Figure, Outcome, figure, ratio
 from bench.scenarios.caller import share_of
 from bench.scenarios.calling import Calls, take
-from bench.scenarios.sides import OURS, Turns, answer, cpu, p99_us, setting, told
+from bench.scenarios.sides import OURS, Turns, cpu, p99_us, setting, told
 from bench.scenarios.stage import Stage
 
 NAME = "routing"
@@ -80,7 +80,8 @@ def _register(url: str, ports: list[int]) -> None:
 def _pick(mine: Peer, name: str) -> bytes:
     """Return the request for a pick by a policy, after it was answered so."""
     pick = request("GET", f"/route/{SERVICE}?lease=1&policy={name}")
-    document = orjson.loads(answer(mine.urls[0], pick).partition(b"\r\n\r\n")[2])
+    response = sockets.ask(mine.urls[0], pick)
+    document = orjson.loads(response.partition(b"\r\n\r\n")[2])
     assert document["policy"] == name, document
     _end(mine.urls[0], document["pick"])
     return pick

@@ -4,20 +4,17 @@ A shared machine is slow for some seconds and fast for others; then it is so for
 What a figure tells is the median of the ratios of single turns.
 """
 
-import socket
 import statistics
 from collections.abc import Callable, Mapping, Sequence
-from itertools import islice
-from urllib.parse import urlsplit
 
 import msgspec
 import orjson
-import uvloop
 
-from bench.load import client, cores
-from bench.load.answers import finished
+from bench.load import cores
+from bench.load.answers import body_of
 from bench.load.meter import CpuMeter, idle_share, wait_quiet
 from bench.load.run import as_sample, loads, numbers
+from bench.load.sockets import ask, ask_all
 from bench.load.spec import Load
 from bench.load.stream import Stream
 from bench.peers.peer import Peer, Setting
@@ -28,7 +25,6 @@ from bench.scenarios.stage import Stage
 OURS, RAW, IDLE = "ours", "raw", "idle"
 ONE_CORE, ALL_CORES = frozenset({cores.SERVER}), cores.ALL
 FILL_CONNECTIONS = 16
-ANSWER_S = 8.0
 # Of the time of a turn. A load that ran, or waited for its core, for longer was the
 # limit of servers that did so for less.
 BUSY = 0.9
@@ -262,7 +258,7 @@ def p99_us(one: Sample) -> float | None:
 
 
 def fill(peer: Peer, services: Mapping[str, int]) -> list[bytes]:
-    """Register so many instances of each service; return the answers, in any order.
+    """Register so many instances of each service; return the bodies of the answers.
 
     At the server that reads are sent to: it has them when it has answered.
     """
@@ -272,34 +268,13 @@ def fill(peer: Peer, services: Mapping[str, int]) -> list[bytes]:
         for n in range(count)
     ]
     wanted = [one for one in made if one is not None]
-    answers: list[bytes] = []
-    for start in range(0, len(wanted), 1000):
-        part = islice(wanted, start, start + 1000)
-        run = client.run(
-            [peer.urls[0]], part, connections=FILL_CONNECTIONS, answers=answers
-        )
-        uvloop.run(run)
+    answers = [*map(body_of, ask_all(peer.urls[0], wanted, FILL_CONNECTIONS))]
     peer.answers.extend(answers)
     return answers
 
 
 def listed(url: str, read: bytes) -> list[dict[str, object]]:
     """Return the instances that a server of ours lists."""
-    body = answer(url, read).partition(b"\r\n\r\n")[2]
+    body = body_of(ask(url, read))
     found: list[dict[str, object]] = orjson.loads(body)["instances"]
     return found
-
-
-def answer(url: str, request: bytes) -> bytes:
-    """Return a whole answer as it comes: head and body."""
-    parts = urlsplit(url)
-    address = (parts.hostname or "", parts.port or 80)
-    with socket.create_connection(address, timeout=ANSWER_S) as sock:
-        sock.sendall(request)
-        data = b""
-        while finished(data) is None:
-            more = sock.recv(65536)
-            if not more:
-                raise ConnectionError(f"{url} closed the connection: {data[:200]!r}")
-            data += more
-    return data

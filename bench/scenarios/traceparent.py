@@ -5,6 +5,7 @@ What remembers header blocks reads well until its clients are traced.
 
 import msgspec
 
+from bench.load.sockets import ask
 from bench.load.stream import TRACEPARENT
 from bench.peers.peer import SERVICE
 from bench.peers.table import opened_one
@@ -13,7 +14,6 @@ from bench.scenarios.ratios import Limits, cpus, rates
 from bench.scenarios.sides import (
     OURS,
     RAW,
-    answer,
     fill,
     interleaved,
     pace,
@@ -36,7 +36,7 @@ def run(stage: Stage) -> Outcome:
     with opened_one(OURS, setting(stage)) as mine:
         fill(mine, {SERVICE: INSTANCES})
         read = mine.words.read(SERVICE)
-        own = msgspec.structs.replace(setting(stage), answer=answer(mine.urls[0], read))
+        own = msgspec.structs.replace(setting(stage), answer=ask(mine.urls[0], read))
         traced = read.removesuffix(b"\r\n") + TRACEPARENT + b"\r\n"
         with opened_one(RAW, own) as raw:
             sides = [reading(peer, [traced]) for peer in (mine, raw)]
