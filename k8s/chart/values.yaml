@@ -245,6 +245,14 @@ jobs:
   podLabels: {}
   podAnnotations: {}
 
+# The Deployment NAME-test, in which you run `registry bench` and `registry drill`: docs/operations/testing.md.
+# Like the replicas' pods, it has the administrator's token.
+testPod:
+  enabled: false
+  resources:
+    requests: {cpu: 100m, memory: 256Mi}
+    limits: {memory: 4Gi}
+
 # Lets OpenShift choose the user and group ids.
 openshift: false
 # Overrides fields of the security context of all pods.

@@ -123,7 +123,7 @@ class Manifests:
     def servers(self) -> Iterator[Pods]:
         """Yield all objects that run replicas."""
         for pods in self.workloads():
-            if pods.spec["containers"][0].get("args", [])[:1] != ["sync"]:
+            if pods.spec["containers"][0]["name"] not in ("sync", "test"):
                 yield pods
 
     def workloads(self) -> Iterator[Pods]:

@@ -58,7 +58,7 @@ spec:
   podSelector:
     matchLabels: {{ toJson $ownPods.podSelector.matchLabels }}
     matchExpressions:
-      - {key: app.kubernetes.io/component, operator: In, values: [backup, doctor]}
+      - {key: app.kubernetes.io/component, operator: In, values: [backup, doctor{{ if (.Values.testPod).enabled }}, test{{ end }}]}
   policyTypes: [Egress]
   egress:
     - ports: {{ toJson $dns }}

@@ -52,6 +52,7 @@ EVERYTHING = SECURE | {
     "networkPolicy": {"clients": [{"podSelector": {}}]},
     "dns": ON | {"clusterIP": "10.96.0.53"},
     "xds": ON,
+    "testPod": ON,
     "ingress": ON | {"host": "registry.example", "className": "a", "tlsSecret": "b"},
     "monitoring": {"serviceMonitor": True, "alerts": True, "dashboard": True},
     "config": {"load_balancing": {"strategy": "p2c"}},

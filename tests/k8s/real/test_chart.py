@@ -194,6 +194,34 @@ def test_canary_gets_its_share_by_the_labels_of_its_pod(blue):
     blue.wait_well()
 
 
+def test_the_test_pod_runs_a_load_test_and_a_drill(blue, tell):
+    page = "docs/operations/testing.md"
+    start, bench, drill, delete, _ = steps("In Kubernetes", page)
+    small = "bench --yes --up-to 500 --for 12 --checked 50 --p99-ms 2000"
+    blue.paste(start)
+
+    said = blue.paste(
+        replaced(bench, {" -it": "", "registry bench": f"registry {small}"})
+    )
+    assert "carries 500 instances" in said
+    assert said.strip() in (blue.kubernetes.folder / "bench.html").read_text()
+
+    said = blue.paste(f"""
+        {replaced(drill.strip(), {" -it": ""})} --yes 2> drill.log &
+        until grep -q "is running" drill.log; do kill -0 $!; sleep 1; done
+        leader=$(grep -oP "leader, \\K[^.]+" drill.log)
+        {replaced(delete, {"LEADER": "$leader"})}
+        wait $!
+        tail -2 drill.log
+    """)
+    tell(said)
+    assert said.startswith("Passed 1 fault")
+    assert "took the lead from" in said
+    blue.paste(UPGRADE)
+    assert "blue-test" not in blue.paste("kubectl -n $ns get deployments")
+    blue.wait_well()
+
+
 def test_no_request_fails_in_an_upgrade_and_a_rollback(blue, tmp_path, tell):
     """The client logs in as a ServiceAccount, so each new pod needs keys at once."""
     chart = shutil.copytree(K8S / "chart", tmp_path / "chart")
