@@ -26,6 +26,10 @@ scrape_configs:
       - url: http://registry:8100/sd/prometheus
         refresh_interval: 15s
     relabel_configs:
+      # The instances of `registry bench` and `registry drill` serve no metrics.
+      - source_labels: [__meta_registry_metadata_registry_test]
+        regex: .+
+        action: drop
       - source_labels: [__meta_registry_service]
         target_label: service
       - source_labels: [__meta_registry_zone]

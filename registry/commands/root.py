@@ -12,6 +12,7 @@ from registry.support.wording.redaction import redact
 COMMANDS = {
     "apply": "change.settings.apply:apply",
     "audit": "operate.audit:audit",
+    "bench": "testing.bench:bench",
     "breakers": "change.breakers:breakers",
     "callers": "look.callers:callers",
     "canary": "change.canary.command:canary",
@@ -25,6 +26,7 @@ COMMANDS = {
     "docs": "get_started.manual.command:docs",
     "doctor": "diagnose.doctor.command:doctor",
     "drain": "change.registrations:drain",
+    "drill": "testing.drill:drill",
     "dump": "change.settings.dump:dump",
     "envoy-config": "connect.envoy.command:envoy_config",
     "expect": "change.expect:expect",
@@ -95,9 +97,9 @@ TASKS = {
         "systemd, chart-setup": "Set up a replica under systemd, or Helm's secrets.",
         "token, audit": "Manage tokens; show what they have changed.",
         "certificate, keygen": "Create the replicas' certificates and Raft key.",
-        "member": "Add, remove and list replicas.",
-        "upgrade": "Follow a rolling upgrade, and finalize it.",
+        "member, upgrade": "Add or remove replicas; follow a rolling upgrade.",
         "snapshot, recover": "Save and restore backups; recover from one replica.",
+        "bench, drill": "Test a cluster under load, and under faults.",
         "hana": "Set up and check the shipping of logs to SAP HANA.",
     },
     "Get started": {

@@ -1,5 +1,6 @@
 """Options that several commands share, and the types of their values."""
 
+import math
 import re
 from collections.abc import Callable
 from typing import Any, TypeVar
@@ -42,6 +43,16 @@ class _InWords:
 
 class Count(_InWords, click.IntRange):
     """A range of whole numbers."""
+
+
+class Number(_InWords, click.FloatRange):
+    """A range of numbers that may have a fraction."""
+
+    def convert(self, value: Any, param: Parameter | None, ctx: Context | None) -> Any:
+        """Click takes NaN for a number of any range."""
+        if math.isnan(number := super().convert(value, param, ctx)):
+            self.fail(f"{value!r} is not a number", param, ctx)
+        return number
 
 
 class _InSeconds(_InWords):

@@ -20,14 +20,17 @@ from cluster.raft.nearness import Nearness
 from cluster.replica import Replica
 from cluster.state_machine import Applied
 from cluster.storage import files
+from cluster.transport.connection import Connection
 from registry.cli import main
 from registry.coordination.keys.barriers import SharedBarriers
 from registry.discovery.reads import Consistency, Discovery, Provenance
 from registry.health.leases.clock import LeaseClock
+from registry.health.leases.expiry_queue import Countdown, ExpiryQueue
 from registry.http.access.cluster_tokens import ClusterTokens
 from registry.node.leader_duties import Duties
 from registry.protocols.consul.keys import session_terms
 from registry.replication.confirmations import Confirmations
+from registry.replication.consensus import ReplicaConsensus
 from registry.state.catalog import machine
 from registry.state.catalog.commands import Deregister
 from registry.state.catalog.outcomes import Code, Outcome, encode
@@ -39,6 +42,7 @@ HASTE_S = 0.001
 SKIP_EACH = 20
 # Of so many consistent reads a replica breaks at one.
 FAIL_EACH = 20
+LAG_S = 0.01
 
 _under_way: set[asyncio.Task[Applied]] = set()
 
@@ -122,11 +126,36 @@ def _lose_one_write() -> None:
     numbers = count()
 
     def losing(state: State, position: int, command: Deregister) -> Outcome:
-        if command.service_id.startswith("kept-") and next(numbers) == 0:
+        if command.service_id.startswith(("kept-", "loadtest-")) and next(numbers) == 0:
             return Outcome(Code.OK)
         return deregister(state, position, command)
 
     machine._HANDLERS[Deregister] = losing
+
+
+def _read_without_barrier() -> None:
+    """A consistent read of a service is answered from the replica's own state."""
+    setattr(ReplicaConsensus, "barrier", lambda *_, **__: asyncio.sleep(0))  # noqa: B010
+
+
+def _delay_the_network() -> None:
+    """No defect by itself: replicas hear each other late, as between zones."""
+    receive = Connection.data_received
+
+    def delayed(self: Connection, data: bytes) -> None:
+        asyncio.get_running_loop().call_later(LAG_S, receive, self, data)
+
+    setattr(Connection, "data_received", delayed)  # noqa: B010
+
+
+def _shorten_leases() -> None:
+    """Each lease ends after two thirds of its time."""
+    at = ExpiryQueue._ends_s
+
+    def ends_s(self: ExpiryQueue, countdown: Countdown) -> float:
+        return at(self, countdown) - countdown.lasts_s / 3
+
+    setattr(ExpiryQueue, "_ends_s", ends_s)  # noqa: B010
 
 
 def _break_at_some_reads() -> None:
@@ -171,6 +200,9 @@ DEFECTS: dict[str, Callable[[], None]] = {
     "skip-syncs": _skip_syncs,
     "skip-some-deregisters": _skip_some_deregisters,
     "lose-one-write": _lose_one_write,
+    "read-without-barrier": _read_without_barrier,
+    "delay-the-network": _delay_the_network,
+    "shorten-leases": _shorten_leases,
     "break-at-some-reads": _break_at_some_reads,
     "take-the-plain-ttl": _take_the_plain_ttl,
     "read-keys-without-barrier": _read_keys_without_barrier,

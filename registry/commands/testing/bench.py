@@ -1,0 +1,205 @@
+"""`registry bench`: how much does a cluster carry?"""
+
+import os
+import sys
+from typing import TextIO
+
+import click
+import msgspec
+
+from registry.commands.arguments.options import Count, Number, Seconds
+from registry.commands.asking.replicas import parse_urls, target_options
+from registry.commands.failures import WrongSetting
+from registry.commands.module_command import module_command
+from registry.commands.printing.output import note, print_result
+from registry.commands.testing import session
+from registry.loadtest.bench import worker
+from registry.loadtest.bench.page import page, step_row
+from registry.loadtest.bench.platform import CALLED, MAX_INSTANCES, Mix
+from registry.loadtest.bench.results import OTHER_P99_MS, Period
+from registry.loadtest.bench.run import Bench, Plan, steps
+
+FIRST, STEP_S, HOLD_S = 500, 20.0, 60.0
+MAX_PROCESSES = 64
+# Without a terminal, a long step shows a line so often.
+PROGRESS_EACH_S = 60
+_USUAL = Mix()
+_SIZE, _PERCENT = Count(1, MAX_INSTANCES), Number(0, 100)
+
+
+@click.command(context_settings={"show_default": True})
+@click.option(
+    "--instances", type=_SIZE, help="Hold this size, instead of taking steps."
+)
+@click.option("--from", "first", type=_SIZE, help=f"The first step. Default: {FIRST}.")
+@click.option("--up-to", "last", type=_SIZE, help="The last step.")
+@click.option(
+    "--for",
+    "seconds",
+    type=Seconds(1, 86_400),
+    help=f"How long each size is held. Default: {STEP_S:g}s, or {HOLD_S:g}s with"
+    " --instances.",
+)
+@click.option(
+    "--p99-ms", type=Count(1, 5_000), default=100, help="The limit for lookups."
+)
+@click.option(
+    "--ttl",
+    "ttl_seconds",
+    type=Seconds(3, 300),
+    default=_USUAL.ttl_seconds,
+    help="The lease of an instance, with three heartbeats in it.",
+)
+@click.option(
+    "--lookups",
+    "lookups_per_second",
+    type=Number(0, 100),
+    metavar="RATE",
+    default=_USUAL.lookups_per_second,
+    help="Lookups of each instance in a second.",
+)
+@click.option(
+    "--callers",
+    "callers_pct",
+    type=_PERCENT,
+    metavar="PERCENT",
+    default=_USUAL.callers_pct,
+    help="Instances that watch services, and report calls.",
+)
+@click.option(
+    "--restarts",
+    "restarts_pct_per_minute",
+    type=_PERCENT,
+    metavar="PERCENT",
+    default=_USUAL.restarts_pct_per_minute,
+    help="Instances that end and start again in a minute.",
+)
+@click.option(
+    "--checked",
+    "checked_pct",
+    type=_PERCENT,
+    metavar="PERCENT",
+    default=_USUAL.checked_pct,
+    help="Instances with a health check, at ports that this command opens.",
+)
+@click.option(
+    "--check-host",
+    metavar="HOST",
+    help="Where the replicas reach these ports. Default: the address that it connects"
+    " from.",
+)
+@click.option(
+    "--processes",
+    type=Count(1, MAX_PROCESSES),
+    help="Processes that make the load. Default: half the cores, at most 4.",
+)
+@click.option(
+    "--html",
+    type=click.File("w", encoding="utf-8", lazy=False),
+    metavar="FILE",
+    help="Write a page with charts; - is stdout.",
+)
+@session.shared_options
+@target_options
+def bench(
+    url: str, output: str, instances: int | None, first: int | None, last: int | None,
+    seconds: float | None, p99_ms: int, check_host: str | None,
+    processes: int | None, html: TextIO | None, prefix: str, *, yes: bool,
+    **mix: float,
+) -> None:  # fmt: skip
+    """Load test: find out how many instances a cluster carries.
+
+    It plays a platform, and grows it in steps until a limit is missed. It stops when
+    the cluster suffers, and removes its instances. Exit codes: 0 a size has passed, 1
+    none has, 3 unknown.
+
+    \b
+    Examples:
+      registry bench --html bench.html
+      registry bench --instances 5000 --for 10m --checked 50
+    """
+    if instances and (first or last):
+        raise WrongSetting(
+            "--instances holds one size, so it takes no --from or --up-to"
+        )
+    if first and last and first > last:
+        raise WrongSetting("--from is larger than --up-to")
+    is_page_shown = html is not None and html.name == "<stdout>"
+    if is_page_shown and output == "json":
+        raise WrongSetting("stdout takes either --html - or --output json")
+    plan = Plan(
+        Mix(**mix),
+        [instances] if instances else [*steps(first or FIRST, last or MAX_INSTANCES)],
+        seconds or (HOLD_S if instances else STEP_S),
+        p99_ms,
+        prefix,
+        module_command(worker.__name__),
+        processes or max(1, min(4, (os.cpu_count() or 1) // 2)),
+        check_host or "",
+    )
+    urls, rights = parse_urls(url), ["register", "discover"]
+    status = session.prepare(
+        urls, prefix, rights + ["report"] * bool(mix["callers_pct"])
+    )
+    session.confirm(status, *_announced(plan, urls), yes=yes)
+    result = session.run(
+        urls, lambda target, stopped: Bench(target, plan, stopped, _Progress()).run()
+    )
+    if not result.is_clean:
+        note(session.NOT_CLEAN)
+    if html is not None:
+        html.write(page(result, _described(plan)))
+    if is_page_shown:
+        note(result.summary)
+    else:
+        print_result(output, msgspec.to_builtins(result), result.summary)
+    if not result.carries:
+        is_unknown = result.limit in ("generator", "interrupted")
+        sys.exit(session.INCONCLUSIVE if is_unknown else 1)
+
+
+def _announced(plan: Plan, urls: list[str]) -> list[str]:
+    first, last = plan.sizes[0], plan.sizes[-1]
+    sizes = f"{first:,} instances, and more in steps, up to {last:,}. Each size lasts"
+    if first == last:
+        sizes = f"{first:,} instances, for"
+    return [
+        f"This puts load on {', '.join(urls)}: {sizes} {plan.seconds:g} s.",
+        _described(plan),
+        f"The services are named {plan.prefix}*, and raise no alerts. Real clients may"
+        " get slower responses. The load stops when the cluster suffers.",
+    ]
+
+
+def _described(plan: Plan) -> str:
+    mix = plan.mix
+    return (
+        f"Each instance has a connection, a lease of {mix.ttl_seconds:g} s, and"
+        f" {mix.lookups_per_second:g} lookups a second. {mix.callers_pct:g} % watch"
+        f" {CALLED} services and report calls, {mix.checked_pct:g} % have a check, and"
+        f" {mix.restarts_pct_per_minute:g} % restart each minute. A size passes if no"
+        f" request fails, and the p99 is at most {plan.p99_ms:g} ms for lookups and"
+        f" {OTHER_P99_MS:,.0f} ms for the rest."
+    )
+
+
+class _Progress:
+    """A row on stderr for each step. In a terminal, the last row shows each second."""
+
+    def __init__(self) -> None:
+        self._shown_s: float | None = None
+
+    def __call__(self, period: Period, is_step: bool) -> None:
+        row, is_terminal = step_row(period), sys.stderr.isatty()
+        widths = [max(len(name), 7) for name in row]
+        if self._shown_s is None:
+            self._shown_s = 0.0
+            note("", "Times are the p99 in ms; the last column is the generator's CPU.")
+            click.echo(" ".join(map(str.rjust, row, widths)), err=True)
+        line = " ".join(map(str.rjust, row.values(), widths))
+        is_due = period.at_seconds >= self._shown_s + PROGRESS_EACH_S
+        if is_step or (is_due and not is_terminal):
+            self._shown_s = period.at_seconds
+            click.echo(line, err=True)
+        elif is_terminal:
+            click.echo(f"{line}\r", nl=False, err=True)

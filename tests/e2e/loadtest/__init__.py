@@ -1,0 +1,1 @@
+"""`registry bench` and `registry drill` against real replicas."""
