@@ -17,7 +17,6 @@ import msgspec
 from registry.client.asking.reasons import reason
 from registry.client.watching.event_stream import Event, EventParser, Garbage
 from registry.support.outbound import client_tls
-from registry.support.outbound.resolver import SystemResolver
 from registry.wire.reading import decode
 
 T = TypeVar("T")
@@ -69,6 +68,9 @@ class Target:
     """A cluster's addresses. ``logins`` has the header `Authorization` for each."""
 
     def __init__(self, logins: Mapping[str, str], ca_file: str = "") -> None:
+        # It imports aiohttp, which would slow down the shell's completion.
+        from registry.support.outbound.resolver import SystemResolver
+
         self.logins, self.ca_file = logins, ca_file
         self.urls: Sequence[str] = list(logins)
         self.tls = client_tls.verifying(ca_file)

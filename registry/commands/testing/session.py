@@ -8,7 +8,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import TypeVar
 
 import click
-import uvloop
 
 from registry.client.authorities import ca_file
 from registry.commands.arguments.options import F
@@ -21,7 +20,6 @@ from registry.loadtest.drill.faults import sign_in
 from registry.loadtest.instances import PREFIX
 from registry.state.catalog.rules import SchemaOf
 from registry.support.names.prefix_patterns import matches_tree
-from registry.support.private_apis.uvloop_repair import RepairedUvloop
 from registry.support.wording.enumerations import listed
 from registry.wire.cluster import Access, Cluster
 
@@ -93,6 +91,10 @@ def confirm(status: Cluster, *lines: str, yes: bool) -> None:
 
 def run(urls: list[str], test: Callable[[Target, asyncio.Event], Awaitable[T]]) -> T:
     """Run a test. The first Ctrl-C sets its event, and a second ends the process."""
+    import uvloop
+
+    from registry.support.private_apis.uvloop_repair import RepairedUvloop
+
     token = authorization_for(urls)
 
     def logins() -> dict[str, str]:

@@ -15,12 +15,10 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 import msgspec
-import uvloop
 
 from registry.loadtest.bench.platform import Platform, Share
 from registry.loadtest.bench.tally import Series, Tally
 from registry.loadtest.connection import Failed, Target
-from registry.support.private_apis.uvloop_repair import RepairedUvloop
 
 TICK_S = 1.0
 # Either side gives the other up after this time.
@@ -113,6 +111,10 @@ async def _measure_delay(platform: Platform) -> None:
 
 
 if __name__ == "__main__":
+    import uvloop
+
+    from registry.support.private_apis.uvloop_repair import RepairedUvloop
+
     _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
     for files in (_MACOS_FILES, most):
         with suppress(ValueError, OSError):

@@ -13,6 +13,9 @@ from registry.support.wording.enumerations import listed
 from registry.wire.cluster import LEADER_SILENT, Cluster
 
 QUIET_S = 3.0
+# A leader that stops hands over first, and then looks well while its clients leave.
+# systemd and Kubernetes give it so long.
+STOP_S = 30.0
 # Followers hear each other once a second.
 SILENT_MS = 3_000
 # Clients may feel a fault so much earlier than the drill sees it.
@@ -54,6 +57,9 @@ class Faults:
         self._recent: deque[tuple[float, Effect, float]] = deque()
         self._sign_s, self._sign_index = 0.0, 0
         self._applied: dict[str, int] = {}
+        # In the current fault: the replicas that have lost the lead, or were away.
+        self._replaced: set[str | None] = set()
+        self._away: set[str] = set()
 
     def felt(self, effect: Effect, value: float, now_s: float) -> None:
         """Note an effect on the drill's clients."""
@@ -79,20 +85,23 @@ class Faults:
             old, new = self.status.leader, status.leader
             how = "was elected again" if new == old else f"took the lead from {old}"
             self.trouble(f"{new} {how}", now_s)
+            self._replaced |= {old} - {new}
         if status.leader and status.term >= self.status.term:
             self.status = status
         if sign := sign_in(status):
             self.trouble(sign, now_s)
+            self._away.update(_away_in(status))
         self._applied = {one.node_id: one.index or 0 for one in status.members}
 
     def end(self, now_s: float) -> Fault | None:
         """End the current fault, and return it, if all replicas are back."""
         fault, applied = self.current, min(self._applied.values(), default=0)
-        if not fault or now_s < self._sign_s + QUIET_S or applied < self._sign_index:
+        quiet_s = QUIET_S if self._replaced <= self._away else STOP_S
+        if not fault or now_s < self._sign_s + quiet_s or applied < self._sign_index:
             return None
         fault.seconds = round(self._sign_s - fault.at_seconds, 1)
         self.ended.append(fault)
-        self.current = None
+        self.current, self._replaced, self._away = None, set(), set()
         return fault
 
 
@@ -103,11 +112,15 @@ def sign_in(status: Cluster) -> str:
         return f"{status.node_id} was away"
     if not status.hears_leader:
         return f"{status.node_id} heard no leader"
-    away = [
+    away = _away_in(status)
+    return f"{listed(away)} {'were' if away[1:] else 'was'} away" if away else ""
+
+
+def _away_in(status: Cluster) -> list[str]:
+    return [
         one.node_id
         for one in status.members
         if not (one.connected and one.votes)
         or (one.contact_age_ms or 0) > SILENT_MS
         or _NOT_BACK.intersection(one.degraded or ())
     ]
-    return f"{listed(away)} {'were' if away[1:] else 'was'} away" if away else ""

@@ -2,6 +2,7 @@
 
 import os
 import signal
+import subprocess
 
 import pytest
 
@@ -51,9 +52,8 @@ def test_a_hanging_leader_shows_as_a_pause_of_writes(cluster):
     with started(cluster.urls, *DRILL, "--faults", 1) as process:
         wait_until(lambda: count_instances(cluster) > 40, "writes", deadline_s=60)
         leader = cluster.leader()
-        with frozen(leader):
-            others = cluster.others(leader)
-            wait_until(lambda: "leader" in [n.told("role") for n in others], "election")
+        with frozen(leader), pytest.raises(subprocess.TimeoutExpired):
+            process.wait(5)
         code, result = ended(process)
 
     assert (code, result["verdict"]) == (0, "passed"), result

@@ -215,8 +215,8 @@ def test_the_test_pod_runs_a_load_test_and_a_drill(blue, tell):
         tail -2 drill.log
     """)
     tell(said)
-    assert said.startswith("Passed 1 fault")
-    assert "took the lead from" in said
+    for words in ("Passed 1 fault", "took the lead from", "was away"):
+        assert words in said
     blue.paste(UPGRADE)
     assert "blue-test" not in blue.paste("kubectl -n $ns get deployments")
     blue.wait_well()

@@ -62,7 +62,7 @@ def test_only_the_help_of_upgrade_speaks_of_versions() -> None:
         if not name.startswith("registry upgrade"):
             found += [line for line in text.splitlines() if VERSION_NOTE.search(line)]
 
-    assert [line.split()[0] for line in found] == ["upgrade"], found
+    assert found == []
 
 
 def examples_of(command: click.Command) -> list[list[str]]:

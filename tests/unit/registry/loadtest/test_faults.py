@@ -3,7 +3,7 @@
 import pytest
 from msgspec.structs import replace
 
-from registry.loadtest.drill.faults import QUIET_S, Faults, sign_in
+from registry.loadtest.drill.faults import QUIET_S, STOP_S, Faults, sign_in
 from registry.loadtest.drill.run import Inconclusive, filled
 from registry.wire.cluster import Cluster
 from registry.wire.reading import read
@@ -48,10 +48,21 @@ def test_a_quick_handover_is_a_fault_with_the_pause_that_came_before_its_sign():
     faults.seen(status(), 5.2)  # A late response.
     faults.seen(status(term=2, leader="b"), 5.3)
 
-    fault = faults.end(5.1 + QUIET_S)
+    fault = faults.end(5.1 + STOP_S)
 
     assert (fault.signs, fault.write_pause_seconds) == (["b took the lead from a"], 0.2)
     assert faults.overall.write_pause_seconds == 0.9
+
+
+def test_a_leader_that_hands_over_and_stops_later_is_one_fault():
+    faults = Faults(status(leader="c"))
+    faults.seen(status(term=2), 1.0)
+    assert faults.end(9.0) is None
+
+    faults.seen(status(term=2, c={"connected": False}), 10.0)
+    faults.seen(status(term=2), 12.0)
+
+    assert faults.end(10.0 + QUIET_S).signs == ["a took the lead from c", "c was away"]
 
 
 def leading(node_id, raft):
