@@ -20,7 +20,7 @@ from bench.scenarios.sides import ALL_CORES, setting
 from bench.scenarios.stage import Stage
 from registry.commands.module_command import module_command
 from registry.loadtest.bench import worker
-from registry.loadtest.bench.platform import MAX_INSTANCES, Mix
+from registry.loadtest.bench.mix import MAX_INSTANCES, Mix
 from registry.loadtest.bench.results import Period
 from registry.loadtest.bench.run import Bench, Plan, steps
 from registry.loadtest.bench.tally import OF_CLUSTER, Series
@@ -52,7 +52,7 @@ def run(stage: Stage) -> Outcome:
     if stage.quick:
         sizes, seconds, p99_ms = [*QUICK_SIZES], QUICK_STEP_S, QUICK_P99_MS
     mix = Mix(checked_pct=0.0 if stage.url else 100.0)
-    plan = Plan(mix, sizes, seconds, p99_ms, PREFIX, module_command(worker.__name__))
+    plan = Plan(mix, sizes, seconds, p99_ms, PREFIX, module_command(worker.MODULE))
     with ExitStack() as stack:
         if stage.url:
             target, pids = reached(OURS, stage.url), ()
@@ -82,9 +82,9 @@ class _Meter:
         replicas_s = [cpu_s([pid]) for pid in self._pids]
         workers_s = sum(map(children_cpu_s, self._pids))
         self._uses.append(_Use(time.monotonic(), replicas_s, workers_s))
-        self._stage.tell(f"{period.instances:,} instances")
         if is_step:
             at = f"at {period.instances:,} instances"
+            self._stage.tell(at)
             self.figures += [
                 msgspec.structs.replace(one, name=f"{one.name} {at}")
                 for one in (*_figures(period), *self._costs(period.seconds))

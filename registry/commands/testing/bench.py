@@ -14,8 +14,8 @@ from registry.commands.module_command import module_command
 from registry.commands.printing.output import note, print_result
 from registry.commands.testing import session
 from registry.loadtest.bench import worker
+from registry.loadtest.bench.mix import CALLED, MAX_INSTANCES, Mix
 from registry.loadtest.bench.page import page, step_row
-from registry.loadtest.bench.platform import CALLED, MAX_INSTANCES, Mix
 from registry.loadtest.bench.results import OTHER_P99_MS, Period
 from registry.loadtest.bench.run import Bench, Plan, steps
 
@@ -133,7 +133,7 @@ def bench(
         seconds or (HOLD_S if instances else STEP_S),
         p99_ms,
         prefix,
-        module_command(worker.__name__),
+        module_command(worker.MODULE),
         processes or max(1, min(4, (os.cpu_count() or 1) // 2)),
         check_host or "",
     )

@@ -17,8 +17,8 @@ body { font: 16px/1.5 system-ui, sans-serif; max-width: 56rem; margin: 2rem auto
 h2 { font-size: 1.1rem; margin: 2rem 0 .25rem }
 .summary { font-size: 1.3rem; font-weight: 600 }
 .wide { overflow-x: auto }
-table { border-collapse: collapse; font-variant-numeric: tabular-nums }
-th, td { padding: .2rem .6rem; text-align: right; border-bottom: 1px solid #8884 }
+table { font-size: 14px; border-collapse: collapse; font-variant-numeric: tabular-nums }
+th, td { padding: .2rem .5rem; text-align: right; border-bottom: 1px solid #8884 }
 svg { width: 100%; min-width: 34rem }
 svg text { font-size: 13px; fill: currentColor }
 line { stroke: #8884 }

@@ -20,6 +20,7 @@ from registry.client.calling import reporter
 from registry.client.picking.outcomes import SUCCESS
 from registry.client.presence.keeper import SHARE
 from registry.client.watching.event_stream import Event, Garbage
+from registry.loadtest.bench.mix import CALLED, CALLS, Share
 from registry.loadtest.bench.tally import Series, Tally
 from registry.loadtest.connection import TIMEOUT_S, Connection, Failed, Target
 from registry.loadtest.instances import HOSTS, deregister, registration, remove_all
@@ -29,39 +30,11 @@ PER_SERVICE = 5
 # The catalog remembers a bounded number of ended services, and ours must not displace
 # the real ones. Beyond this number, services get more instances.
 MAX_SERVICES = 5_000
-MAX_INSTANCES = 125_000
-# A caller watches so many services, and reports so many calls to each instance.
-CALLED, CALLS = 5, 2
 # With this interval, a replica would warn of a shorter lease.
 CHECK_EACH_S, CHECKED_TTL_S = 10.0, 45.0
 RETRY_S = 1.0
 _FIRST_SOURCE = IPv4Address("127.64.0.1")
 _OK = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
-
-
-class Mix(Struct, frozen=True):
-    """What each instance does. The percentages are of all instances."""
-
-    ttl_seconds: float = 30.0
-    lookups_per_second: float = 0.2
-    callers_pct: float = 20.0
-    restarts_pct_per_minute: float = 5.0
-    checked_pct: float = 0.0
-
-
-class Share(Struct, frozen=True):
-    """The part of a run that one of its ``processes`` plays."""
-
-    mix: Mix
-    # Names begin with ``prefix``. The id and the port belong to this run alone.
-    prefix: str
-    run_id: str
-    port: int
-    # Where the replicas reach us, and the address to listen on.
-    check_host: str
-    listen_host: str
-    process: int
-    processes: int
 
 
 class _Registered(Struct):

@@ -4,7 +4,7 @@ from typing import Literal
 
 from msgspec import Struct
 
-from registry.loadtest.bench.platform import Mix
+from registry.loadtest.bench.mix import Mix
 from registry.loadtest.bench.tally import OF_CLUSTER, Series, Tally
 from registry.loadtest.connection import OWN_CAUSES
 

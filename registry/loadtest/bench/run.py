@@ -12,16 +12,18 @@ from msgspec import Struct
 
 from registry.loadtest.bench import results
 from registry.loadtest.bench.guard import Guard
-from registry.loadtest.bench.platform import Mix, Share
+from registry.loadtest.bench.mix import Mix, Share
 from registry.loadtest.bench.results import Ended, Period, Result
-from registry.loadtest.bench.tally import Tally
+from registry.loadtest.bench.tally import Series, Tally
 from registry.loadtest.bench.worker import STALLED, TICK_S, Worker
 from registry.loadtest.connection import Connection, Failed, Target
 from registry.wire.cluster import Cluster
 
-# Each second adds a tenth of the instances, within these bounds. So a guard that looks
-# once a second is never far behind.
+# Each second adds at most a tenth of the instances, within these bounds. So a guard
+# that looks once a second is never far behind.
 LEAST_ADDED, MOST_ADDED = 50, 300
+# The growth is halved if a tenth of the starts take longer.
+QUICK_START_MS = 50.0
 MAX_POINTS = 300
 _ROUND = (10, 12, 15, 20, 25, 30, 40, 50, 60, 80)
 
@@ -34,7 +36,7 @@ class Plan(Struct, frozen=True):
     seconds: float
     p99_ms: float
     prefix: str
-    # The command that runs ``worker.py``, and how often.
+    # The command that runs ``worker_main.py``, and how often.
     worker_command: Sequence[str]
     processes: int = 1
     check_host: str = ""
@@ -58,6 +60,17 @@ def steps(first: int, last: int) -> Iterator[int]:
             yield size
             size = following
     yield last
+
+
+def next_growth(added: int, size: int, second: Tally) -> int:
+    """Return how many instances to start in the next second.
+
+    A TLS handshake costs as much as minutes of an instance's requests. At a fixed
+    rate, the growth would be the limit, and not the size.
+    """
+    is_quick = second.percentile(Series.REGISTRATIONS, 90) <= QUICK_START_MS
+    wanted = added + LEAST_ADDED // 2 if is_quick else added // 2
+    return max(LEAST_ADDED, min(wanted, MOST_ADDED, size // 10))
 
 
 class Bench:
@@ -115,10 +128,11 @@ class Bench:
         return guard
 
     async def _step(self, size: int, guard: Guard) -> None:
+        added = LEAST_ADDED
         while self._size < size:
-            added = min(MOST_ADDED, max(LEAST_ADDED, self._size // 10))
             self._size = min(size, self._size + added)
-            await self._tick(guard, Tally())
+            await self._tick(guard, second := Tally())
+            added = next_growth(added, self._size, second)
         await self._tick(guard, Tally())  # The last ones have just been started.
         held, began_s = Tally(), self._ticked_s
         try:

@@ -2,8 +2,8 @@
 
 import pytest
 
+from registry.loadtest.bench.mix import Mix
 from registry.loadtest.bench.page import page
-from registry.loadtest.bench.platform import Mix
 from registry.loadtest.bench.results import (
     Ended,
     Period,
@@ -12,6 +12,7 @@ from registry.loadtest.bench.results import (
     judge_step,
     summary,
 )
+from registry.loadtest.bench.run import next_growth
 from registry.loadtest.bench.tally import Series, Tally
 
 
@@ -69,3 +70,10 @@ def test_the_page_keeps_text_as_text_and_loads_nothing(points):
     text = page(result, "<i>")
 
     assert not any(word in text for word in ("<i>", "<script", "src=", "href=", "url("))
+
+
+def test_the_growth_slows_down_when_instances_wait_to_connect():
+    assert next_growth(200, 5_000, tally(registrations=10)) > 200
+    assert next_growth(200, 5_000, tally(registrations=400)) == 100
+    assert next_growth(50, 5_000, tally(registrations=400)) == 50
+    assert next_growth(200, 1_000, tally(registrations=10)) == 100

@@ -1,0 +1,32 @@
+"""What a run plays, and the part of each of its processes."""
+
+from msgspec import Struct
+
+MAX_INSTANCES = 125_000
+# A caller watches so many services, and reports so many calls to each instance.
+CALLED, CALLS = 5, 2
+
+
+class Mix(Struct, frozen=True):
+    """What each instance does. The percentages are of all instances."""
+
+    ttl_seconds: float = 30.0
+    lookups_per_second: float = 0.2
+    callers_pct: float = 20.0
+    restarts_pct_per_minute: float = 5.0
+    checked_pct: float = 0.0
+
+
+class Share(Struct, frozen=True):
+    """The part of a run that one of its ``processes`` plays."""
+
+    mix: Mix
+    # Names begin with ``prefix``. The id and the port belong to this run alone.
+    prefix: str
+    run_id: str
+    port: int
+    # Where the replicas reach us, and the address to listen on.
+    check_host: str
+    listen_host: str
+    process: int
+    processes: int

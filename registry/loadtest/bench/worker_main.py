@@ -1,0 +1,68 @@
+"""A process of the load generator. It follows the orders of ``worker.py``."""
+
+import asyncio
+import gc
+import os
+import resource
+import sys
+import time
+from contextlib import suppress
+
+import msgspec
+import uvloop
+
+from registry.loadtest.bench.platform import Platform
+from registry.loadtest.bench.tally import Series, Tally
+from registry.loadtest.bench.worker import SILENCE_S, TICK_S, Order
+from registry.loadtest.connection import Target
+from registry.support.private_apis.uvloop_repair import RepairedUvloop
+
+LOOK_S = 0.01
+# If the hard limit of open files is infinite, macOS allows this many.
+_MACOS_FILES = 10_240
+
+
+async def _work() -> int:
+    orders, loop = asyncio.StreamReader(), asyncio.get_running_loop()
+    await loop.connect_read_pipe(
+        lambda: asyncio.StreamReaderProtocol(orders), sys.stdin
+    )
+    platform, cpu_s, at_s = None, time.process_time(), time.monotonic()
+    with suppress(TimeoutError, BrokenPipeError):
+        while line := await asyncio.wait_for(orders.readline(), SILENCE_S):
+            order = msgspec.json.decode(line, type=Order)
+            if platform is None:
+                platform = Platform(Target(order.logins, order.ca_file), order.share)
+                delays = asyncio.create_task(_measure_delay(platform))
+            else:
+                busy = (time.process_time() - cpu_s) / (time.monotonic() - at_s)
+                platform.tally.record(Series.CPU, 100 * busy)
+            cpu_s, at_s = time.process_time(), time.monotonic()
+            platform.target.logins = order.logins
+            tally, platform.tally = platform.tally, Tally()
+            os.write(sys.stdout.fileno(), msgspec.json.encode(tally) + b"\n")
+            await platform.grow(order.size, TICK_S)
+    if platform is None:
+        return 0
+    delays.cancel()
+    return 1 if await platform.stop() else 0
+
+
+async def _measure_delay(platform: Platform) -> None:
+    due_s = time.monotonic()
+    while True:
+        await asyncio.sleep(due_s - time.monotonic())
+        # After a pause, each look that was missed counts, as each request does.
+        while (late_s := time.monotonic() - due_s) >= 0:
+            platform.tally.record(Series.DELAY, 1_000 * late_s)
+            due_s += LOOK_S
+
+
+if __name__ == "__main__":
+    _, most = resource.getrlimit(resource.RLIMIT_NOFILE)
+    for files in (_MACOS_FILES, most):
+        with suppress(ValueError, OSError):
+            resource.setrlimit(resource.RLIMIT_NOFILE, (files, most))
+    # A full collection of many clients would look like a pause of the cluster.
+    gc.set_threshold(700, 10, 1_000)
+    sys.exit(uvloop.run(_work(), loop_factory=RepairedUvloop))
