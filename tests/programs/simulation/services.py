@@ -18,7 +18,7 @@ from typing import Protocol
 
 from msgspec.structs import astuple, replace
 
-from registry.model import Check, NamedCheck, ServiceId, ServiceName, Status
+from registry.model import TEST_KEY, Check, NamedCheck, ServiceId, ServiceName, Status
 from registry.state.catalog.commands import Key, Register
 from tests.programs.simulation.spellings import address, spelled
 
@@ -63,6 +63,8 @@ class Traits:
     has_named_probes: bool = False
     # No probe ever passes; only its heartbeats prove its life.
     fails_every_probe: bool = False
+    # It has the mark of a load test, so no mass expiry counts it.
+    is_test: bool = False
 
     @property
     def is_lenient(self) -> bool:
@@ -239,6 +241,7 @@ class SimService:
             ttl_seconds=traits.ttl_s,
             check=traits.check,
             initial_status=traits.initial_status,
+            metadata={TEST_KEY: "true"} if traits.is_test else {},
         )
         if traits.has_named_probes and traits.check is not None:
             probes = tuple(NamedCheck(*astuple(traits.check), id=i) for i in "ab")
@@ -298,6 +301,7 @@ def draw_traits(number: int, random: Random) -> Traits:
         beats=beats,
         check=check,
         initial_status=Status.STARTING if starts else Status.HEALTHY,
+        is_test=number % 5 == 4,
     )
 
 
