@@ -17,8 +17,8 @@ ServiceName = NewType("ServiceName", str)
 # The name of a registration that describes a machine: see ``instances.machines``.
 NO_SERVICE = ServiceName("")
 
-# A key of metadata. The leader leaves such instances out of a mass expiry.
-TEST_KEY = "registry-test"
+# An item of metadata. The leader leaves such instances out of a mass expiry.
+TEST_KEY, TEST_VALUE = "registry-test", "true"
 
 # It joins a name and its datacenter: see ``remote_names``.
 MARK = "@"

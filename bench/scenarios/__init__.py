@@ -37,10 +37,8 @@ SCENARIOS = {
     "consistent": _comparison("consistent", "etcd", "etcd fast", "consul"),
     "latency": Scenario("latency", takes_url=True),
     "heartbeats": _comparison("heartbeats", "idle", "seed"),
-    "registrations": Scenario(
-        "registrations",
-        peers=("idle", "etcd", "etcd fast", "consul", "seed"),
-        takes_any_peer=True,
+    "registrations": _comparison(
+        "registrations", "idle", "etcd", "etcd fast", "consul", "seed"
     ),
     "proofs": Scenario("proofs", peers=("last",)),
     "platform": Scenario("platform_day", takes_url=True, peers=("last",)),

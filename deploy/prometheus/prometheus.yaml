@@ -28,7 +28,7 @@ scrape_configs:
     relabel_configs:
       # The instances of `registry bench` and `registry drill` serve no metrics.
       - source_labels: [__meta_registry_metadata_registry_test]
-        regex: .+
+        regex: "true"
         action: drop
       - source_labels: [__meta_registry_service]
         target_label: service

@@ -39,7 +39,7 @@ _OWN_ERRORS = {
     errno.EADDRNOTAVAIL: "no more local ports",
     errno.ENOBUFS: "no more network buffers",
 }
-OWN_CAUSES = frozenset(_OWN_ERRORS.values())
+OWN_CAUSES = tuple(_OWN_ERRORS.values())
 
 
 class Failed(Exception):
@@ -118,13 +118,14 @@ class Connection:
         """Follow a stream as the library does. Raises Failed if it breaks."""
         headers = "Accept: text/event-stream\r\nX-Registry-Policies: 1\r\n"
         headers += f"Last-Event-ID: {last_id}\r\n" if last_id else ""
-        parser = EventParser()
+        # A new stream begins with the lists, unless something on the way buffers it.
+        parser, silence_s = EventParser(), SILENCE_S if last_id else TIMEOUT_S
         with self._failing():
             async with asyncio.timeout(TIMEOUT_S):
                 pieces = _pieces(*await self._send("GET", path, headers, b""))
             while True:
-                async with asyncio.timeout(SILENCE_S):
-                    piece = await anext(pieces, None)
+                async with asyncio.timeout(silence_s):
+                    piece, silence_s = await anext(pieces, None), SILENCE_S
                 if piece is None:
                     raise EOFError
                 for event in parser.feed(piece):

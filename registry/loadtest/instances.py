@@ -6,14 +6,14 @@ from ipaddress import IPv4Network
 from typing import TypeVar
 
 from registry.loadtest.connection import Connection, Failed, Target
-from registry.model import TEST_KEY
+from registry.model import TEST_KEY, TEST_VALUE
 from registry.state.catalog.outages.declarations import EXPECT
 
 T = TypeVar("T")
 
 PREFIX = "loadtest-"
 # With this metadata, the end of an instance is no outage, and no mass expiry.
-MARKS = {EXPECT: "0", TEST_KEY: "true"}
+MARKS = {EXPECT: "0", TEST_KEY: TEST_VALUE}
 # RFC 2544 reserves these addresses for benchmarks.
 HOSTS = IPv4Network("198.18.0.0/15")
 REMOVED_AT_ONCE = 16

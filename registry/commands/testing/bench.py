@@ -2,7 +2,6 @@
 
 import os
 import sys
-from typing import TextIO
 
 import click
 import msgspec
@@ -16,7 +15,7 @@ from registry.commands.testing import session
 from registry.loadtest.bench import worker
 from registry.loadtest.bench.mix import CALLED, MAX_INSTANCES, Mix
 from registry.loadtest.bench.page import page, step_row
-from registry.loadtest.bench.results import OTHER_P99_MS, Period
+from registry.loadtest.bench.results import OTHER_P99_MS, UNKNOWN, Period
 from registry.loadtest.bench.run import Bench, Plan, steps
 
 FIRST, STEP_S, HOLD_S = 500, 20.0, 60.0
@@ -95,7 +94,7 @@ _SIZE, _PERCENT = Count(1, MAX_INSTANCES), Number(0, 100)
 )
 @click.option(
     "--html",
-    type=click.File("w", encoding="utf-8", lazy=False),
+    type=click.Path(dir_okay=False, writable=True, readable=False, allow_dash=True),
     metavar="FILE",
     help="Write a page with charts; - is stdout.",
 )
@@ -104,7 +103,7 @@ _SIZE, _PERCENT = Count(1, MAX_INSTANCES), Number(0, 100)
 def bench(
     url: str, output: str, instances: int | None, first: int | None, last: int | None,
     seconds: float | None, p99_ms: int, check_host: str | None,
-    processes: int | None, html: TextIO | None, prefix: str, *, yes: bool,
+    processes: int | None, html: str | None, prefix: str, *, yes: bool,
     **mix: float,
 ) -> None:  # fmt: skip
     """Load test: find out how many instances a cluster carries.
@@ -124,7 +123,9 @@ def bench(
         )
     if first and last and first > last:
         raise WrongSetting("--from is larger than --up-to")
-    is_page_shown = html is not None and html.name == "<stdout>"
+    is_page_shown = html == "-"
+    if html and not is_page_shown and not _can_write(html):
+        raise WrongSetting(f"--html {html}: that folder is missing, or not writable")
     if is_page_shown and output == "json":
         raise WrongSetting("stdout takes either --html - or --output json")
     plan = Plan(
@@ -147,15 +148,19 @@ def bench(
     )
     if not result.is_clean:
         note(session.NOT_CLEAN)
-    if html is not None:
-        html.write(page(result, _described(plan)))
     if is_page_shown:
         note(result.summary)
     else:
         print_result(output, msgspec.to_builtins(result), result.summary)
+    if html:
+        with click.open_file(html, "w", encoding="utf-8") as file:
+            file.write(page(result, _described(plan)))
     if not result.carries:
-        is_unknown = result.limit in ("generator", "interrupted")
-        sys.exit(session.INCONCLUSIVE if is_unknown else 1)
+        sys.exit(session.INCONCLUSIVE if result.limit in UNKNOWN else 1)
+
+
+def _can_write(path: str) -> bool:
+    return os.path.exists(path) or os.access(os.path.dirname(path) or ".", os.W_OK)
 
 
 def _announced(plan: Plan, urls: list[str]) -> list[str]:

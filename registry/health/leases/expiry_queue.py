@@ -18,7 +18,7 @@ from typing import NamedTuple
 from registry.health.leases.apply_times import ApplyTimes
 from registry.health.leases.check_plan import CheckSettings, lease_s
 from registry.health.leases.deadlines import Deadlines
-from registry.model import TEST_KEY, CheckState, ServiceId
+from registry.model import TEST_KEY, TEST_VALUE, CheckState, ServiceId
 from registry.state.catalog.records import POSITION_BITS, Lease
 from registry.state.catalog.views import Catalog
 
@@ -74,7 +74,7 @@ class ExpiryQueue:
             if lease is not None and not lease.expired and service_id not in at_risk:
                 own = lease.registration
                 ttl_s = own.ttl_seconds
-                if ttl_s and not own.has_any_check and TEST_KEY not in own.metadata:
+                if ttl_s and not own.has_any_check and not _is_test(lease):
                     if lease.renewed_at >> POSITION_BITS != index:
                         index = lease.renewed_at >> POSITION_BITS
                         applied_s = self._apply_times.at(index)
@@ -187,7 +187,7 @@ class ExpiryQueue:
             self._forget(service_id)
             return False
         lasts_s, ends_s = countdown.lasts_s, self._ends_s(countdown)
-        if not countdown.is_heartbeat_only or TEST_KEY in lease.registration.metadata:
+        if not countdown.is_heartbeat_only or _is_test(lease):
             self._heartbeat_only.discard(service_id)
             self._at_risk.pop(service_id, None)
             next_s = ends_s
@@ -210,3 +210,7 @@ class ExpiryQueue:
         self._deadlines.drop(service_id)
         self._heartbeat_only.discard(service_id)
         self._at_risk.pop(service_id, None)
+
+
+def _is_test(lease: Lease) -> bool:
+    return lease.registration.metadata.get(TEST_KEY) == TEST_VALUE

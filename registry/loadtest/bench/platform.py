@@ -38,6 +38,7 @@ _OK = b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"
 
 
 class _Registered(Struct):
+    host: str = ""
     metadata: dict[str, object] = {}
 
 
@@ -209,21 +210,25 @@ class _Instance:
         connection = Connection(self._platform.target, self._number, self._source)
         names = sorted({one.name for one in self._called})
         path, last_id = f"/events?service={'&service='.join(names)}", ""
+        seen: dict[str, object] = {}
         while True:
             # A stream's first block has what was registered before it began.
             is_live = False
             try:
                 async for event in connection.events(path, last_id):
-                    if is_live and event.kind == "instance":
-                        self._see(event)
+                    if event.kind == "instance":
+                        self._see(event, seen, is_live=is_live)
                     last_id, is_live = event.id or last_id, is_live or bool(event.id)
             except (Failed, Garbage) as error:
-                self._platform.tally.fail(str(error))
+                self._platform.tally.fail(f"{error}, at an event stream")
                 await asyncio.sleep(RETRY_S)
 
-    def _see(self, event: Event) -> None:
-        sent = event.decoded(_Registered).metadata.get(self._platform.share.run_id)
-        if isinstance(sent, str):
+    def _see(self, event: Event, seen: dict[str, object], *, is_live: bool) -> None:
+        """Time a new registration. Other changes of an instance repeat its time."""
+        instance = event.decoded(_Registered)
+        sent = instance.metadata.get(self._platform.share.run_id)
+        is_new, seen[instance.host] = seen.get(instance.host) != sent, sent
+        if is_live and is_new and isinstance(sent, str):
             took_ms = 1_000 * (time.time() - float(sent))
             self._platform.tally.record(Series.EVENTS, took_ms)
 

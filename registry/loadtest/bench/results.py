@@ -15,7 +15,10 @@ BUSY_PCT = 85.0
 FAILING_SHARE, SLOW_PERCENTILE = 0.01, 90
 
 # What has ended a run. With "size", nothing was missed.
-Limit = Literal["size", "cluster", "quota", "generator", "interrupted"]
+Limit = Literal["size", "cluster", "quota", "token", "generator", "interrupted"]
+# With these, a run says nothing about the cluster's limit.
+UNKNOWN: tuple[Limit, ...] = ("token", "generator", "interrupted")
+_OF_TOKEN = ("401", "403", "429")
 
 
 class Ended(Exception):
@@ -98,8 +101,11 @@ def judge_second(tally: Tally, p99_ms: float) -> None:
 
 def blamed(tally: Tally, p99_ms: float, cause: str) -> Ended:
     """Blame the cluster only if the generator has kept up."""
-    if own := OWN_CAUSES.intersection(tally.failures):
-        return Ended("generator", f"it had {min(own)}")
+    for failure in sorted(tally.failures):
+        if failure.startswith(OWN_CAUSES):
+            return Ended("generator", f"it had {failure}")
+        if failure.startswith(_OF_TOKEN):
+            return Ended("token", failure)
     if (cpu_pct := tally.percentile(Series.CPU, 75)) > BUSY_PCT:
         return Ended("generator", f"a process used {min(cpu_pct, 100):.0f} % of a core")
     # A latency includes the delay twice: at the request, and at the response.
@@ -116,6 +122,11 @@ def summary(carries: int, size: int, end: Ended) -> str:
         return f"The cluster {carried}; no limit was missed."
     if end.limit == "interrupted":
         return f"Interrupted at {size:,} instances; the limit is unknown.{before}"
+    if end.limit == "token":
+        return (
+            f"The token was refused at {size:,} instances ({end}). So the cluster's"
+            f" limit is unknown.{before} Use a token that lasts, without `per_second`."
+        )
     if end.limit == "generator":
         return (
             f"The load generator was the limit at {size:,} instances: {end}. So the"

@@ -152,6 +152,7 @@ class Bench:
             await guard.look()
             await asyncio.sleep(since_s + TICK_S - time.monotonic())
         except Failed as error:
+            tally.fail(str(error))
             trouble = Ended("cluster", f"a replica failed a request ({error})")
         except Ended as end:
             trouble = end

@@ -7,6 +7,7 @@ killed or suspended, and no load ever runs without supervision.
 
 import asyncio
 from collections.abc import Sequence
+from contextlib import suppress
 
 import msgspec
 
@@ -17,6 +18,8 @@ from registry.loadtest.connection import Failed, Target
 TICK_S = 1.0
 # Either side gives the other up after this time.
 SILENCE_S = 15.0
+# Instances that are not removed by then expire instead.
+CLEANUP_S = 300.0
 MAX_LINE_BYTES = 1024 * 1024
 STALLED = "a process of the load generator has ended or stalled"
 MODULE = "registry.loadtest.bench.worker_main"
@@ -60,9 +63,17 @@ class Worker:
             line = await asyncio.wait_for(self._results.readline(), SILENCE_S)
             return msgspec.json.decode(line, type=Tally)
         except (OSError, RuntimeError, msgspec.DecodeError):
+            self._kill()
             raise Failed(STALLED) from None
 
     async def stop(self) -> bool:
-        """Wait for its cleanup, which has its own deadline. True if nothing is left."""
+        """Wait for its cleanup. True if nothing is left."""
         self._orders.close()
+        with suppress(TimeoutError):
+            await asyncio.wait_for(self._process.wait(), CLEANUP_S)
+        self._kill()
         return await self._process.wait() == 0
+
+    def _kill(self) -> None:
+        with suppress(ProcessLookupError):
+            self._process.kill()

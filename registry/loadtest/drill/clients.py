@@ -16,6 +16,7 @@ from zlib import crc32
 
 from msgspec import Struct
 
+from registry.errors import UnknownServiceId
 from registry.loadtest.connection import Connection, Failed, Target
 from registry.loadtest.drill.faults import Faults
 from registry.loadtest.drill.judge import Leases, Writes
@@ -36,6 +37,8 @@ RETURN_S = 2.0
 RETRY_S = 0.2
 # No fault explains these.
 _FATAL = (403, 429, 507)
+# An ingress without endpoints may send a 404, too.
+_UNKNOWN_ID = f"404 {UnknownServiceId.code}"
 
 
 class _Listed(Struct):
@@ -208,7 +211,13 @@ class Clients:
     async def _renew(self, number: int, connection: Connection) -> None:
         service_id, sent_s = f"{self._leased}-{number}", self.now_s()
         if self.leases.has_begun(service_id):
-            index = (await connection.ask("POST", f"/heartbeat/{service_id}")).log_index
+            try:
+                reply = await connection.ask("POST", f"/heartbeat/{service_id}")
+            except Failed as error:
+                if str(error) == _UNKNOWN_ID:
+                    self.leases.vanished(service_id, self.now_s())
+                raise
+            index = reply.log_index
         else:
             index = await _register(connection, self._leased, number, LEASE_TTL_S)
         self.leases.renewed(service_id, index, sent_s)

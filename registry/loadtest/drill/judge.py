@@ -98,6 +98,7 @@ class Leases:
         self._judged: set[tuple[str, int]] = set()
         # The id, and the most time that can have passed since its renewal.
         self.early: list[tuple[str, float]] = []
+        self.lost: list[str] = []
         self.renewals = self.reads = 0
 
     def has_begun(self, service_id: str) -> bool:
@@ -108,6 +109,13 @@ class Leases:
         """The cluster has acknowledged a renewal."""
         self._renewals[service_id].append((index, sent_s))
         self.renewals += 1
+
+    def vanished(self, service_id: str, now_s: float) -> None:
+        """A heartbeat has found no registration, so the lease must begin again."""
+        renewals = self._renewals[service_id]
+        if now_s - renewals[-1][1] < self._sure_s:
+            self.lost.append(service_id)
+        renewals.clear()
 
     def expired(self, service_id: str, index: int, now_s: float) -> None:
         """The history shows an expiry, which was at ``now_s`` or before."""

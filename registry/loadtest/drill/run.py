@@ -184,6 +184,7 @@ def _result(clients: Clients, doubt: str, *, is_clean: bool) -> Result:
         ]
         for one in (True, False)
     )
+    lost += [f"the registration of {one}" for one in leases.lost]
     early = [
         f"{one} expired within {after_s:.1f} s of a renewal for {LEASE_TTL_S:g} s"
         for one, after_s in leases.early

@@ -110,6 +110,20 @@ def test_a_generator_that_stands_still_is_not_held_against_the_cluster(cluster):
     assert "the cluster's limit is unknown" in result["summary"]
 
 
+def test_a_later_change_of_an_instance_is_no_slow_event(cluster):
+    line = ("--instances", 5, "--callers", 100, "--restarts", 0, "--for", 6)
+    with started(cluster.urls, *BENCH, *line) as process:
+        wait_for_instances(cluster, 5)
+        with pytest.raises(subprocess.TimeoutExpired):
+            process.wait(2)
+        one = read(cluster, "/services/loadtest-a-0")["instances"][0]["service_id"]
+        for command in ("drain", "undrain"):
+            assert run(cluster.urls, command, one, token="ops")[0] == 0
+        code, result = ended(process)
+
+    assert (code, result["limit"]) == (0, "size"), result
+
+
 def test_it_stops_at_once_when_a_replica_hangs(cluster):
     with started(cluster.urls, *BENCH, "--instances", 20, "--for", 600) as process:
         wait_for_instances(cluster, 20)
@@ -171,3 +185,12 @@ def test_a_terminal_gets_a_question_whose_default_is_no(cluster, typed, code):
     os.close(keyboard)
     os.close(terminal)
     assert (got, "carries 5 instances" in said) == (code, code == 0), said
+
+
+def test_an_earlier_page_is_kept_if_nothing_begins(cluster, tmp_path):
+    (page := tmp_path / "bench.html").write_text("earlier")
+
+    assert run(cluster.urls, "bench", "--html", page)[0] == 2
+    assert page.read_text() == "earlier"
+    code, said = run(cluster.urls, *BENCH, "--html", tmp_path / "no" / "bench.html")
+    assert (code, "folder is missing" in said) == (2, True)

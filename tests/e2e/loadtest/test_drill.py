@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from bench.launchers.waiting import wait_until
+from bench.launchers.waiting import wait_for, wait_until
 from tests.e2e.loadtest.own_cluster import (
     Restarter,
     Service,
@@ -15,6 +15,7 @@ from tests.e2e.loadtest.own_cluster import (
     ended,
     frozen,
     own_cluster,
+    read,
     run,
     started,
 )
@@ -112,3 +113,17 @@ def test_a_planted_defect_is_found(tmp_path, defect, kind):
     assert result[kind]["count"]
     if defect != "skip-some-deregisters":  # There, each replica loses other writes.
         assert [one for one in KINDS if result[one]["count"]] == [kind]
+
+
+def test_a_lease_that_vanishes_is_a_lost_write(cluster):
+    def find_lease():
+        names = [one["service_name"] for one in read(cluster, "/services")["services"]]
+        return next((f"{one}-0" for one in names if one.endswith("-leases")), None)
+
+    with started(cluster.urls, *DRILL, "--for", 6) as process:
+        lease = wait_for(find_lease, "the leases", deadline_s=60)
+        assert run(cluster.urls, "deregister", lease)[0] == 0
+        code, result = ended(process)
+
+    assert code == 1, result
+    assert result["lost_writes"]["examples"] == [f"the registration of {lease}"]

@@ -1,8 +1,11 @@
 """The load generator reads each framing of a response, and names each failure."""
 
+import asyncio
+
 import pytest
 
-from registry.loadtest.connection import Failed
+from registry.loadtest import connection
+from registry.loadtest.connection import Connection, Failed, Target
 from tests.programs.fuzz.load_responses import SAMPLES, read
 
 
@@ -28,3 +31,21 @@ def test_a_stream_ends_with_its_end_event():
 def test_a_failure_names_its_cause(response, cause):
     with pytest.raises(Failed, match=f"^{cause}$"):
         read(response)
+
+
+def test_a_stream_that_a_proxy_buffers_fails_like_a_request(monkeypatch):
+    monkeypatch.setattr(connection, "TIMEOUT_S", 0.2)
+
+    async def send_only_headers(reader, writer):
+        writer.write(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
+        await reader.read()
+        writer.close()
+
+    async def follow():
+        async with await asyncio.start_server(send_only_headers, "127.0.0.1") as server:
+            url = f"http://127.0.0.1:{server.sockets[0].getsockname()[1]}"
+            events = Connection(Target({url: ""})).events("/events")
+            await asyncio.wait_for(anext(events), connection.SILENCE_S / 2)
+
+    with pytest.raises(Failed):
+        asyncio.run(follow())

@@ -77,3 +77,12 @@ def test_the_growth_slows_down_when_instances_wait_to_connect():
     assert next_growth(200, 5_000, tally(registrations=400)) == 100
     assert next_growth(50, 5_000, tally(registrations=400)) == 50
     assert next_growth(200, 1_000, tally(registrations=10)) == 100
+
+
+@pytest.mark.parametrize("failure", ["429 too_many_requests", "401 token_expired"])
+def test_a_refused_token_says_nothing_about_the_cluster(failure):
+    with pytest.raises(Ended) as ended:
+        judge_step(tally(failure), 100)
+
+    assert ended.value.limit == "token"
+    assert "limit is unknown" in summary(0, 500, ended.value)
