@@ -14,11 +14,13 @@ from registry.commands.printing.output import note, print_result
 from registry.commands.testing import session
 from registry.loadtest.bench import worker
 from registry.loadtest.bench.mix import CALLED, MAX_INSTANCES, Mix
-from registry.loadtest.bench.page import page, step_row
+from registry.loadtest.bench.page import LEGEND, page, step_row
 from registry.loadtest.bench.results import OTHER_P99_MS, UNKNOWN, Period
 from registry.loadtest.bench.run import Bench, Plan, steps
 
 FIRST, STEP_S, HOLD_S = 500, 20.0, 60.0
+# A missing check shows only after its interval.
+CHECKED_S = 15.0
 MAX_PROCESSES = 64
 # Without a terminal, a long step shows a line so often.
 PROGRESS_EACH_S = 60
@@ -123,6 +125,10 @@ def bench(
         )
     if first and last and first > last:
         raise WrongSetting("--from is larger than --up-to")
+    if mix["checked_pct"] and seconds and seconds < CHECKED_S:
+        raise WrongSetting(
+            f"--checked needs --for {CHECKED_S:g}s or more to see checks"
+        )
     is_page_shown = html == "-"
     if html and not is_page_shown and not _can_write(html):
         raise WrongSetting(f"--html {html}: that folder is missing, or not writable")
@@ -199,7 +205,7 @@ class _Progress:
         widths = [max(len(name), 7) for name in row]
         if self._shown_s is None:
             self._shown_s = 0.0
-            note("", "Times are the p99 in ms; the last column is the generator's CPU.")
+            note("", LEGEND)
             click.echo(" ".join(map(str.rjust, row, widths)), err=True)
         line = " ".join(map(str.rjust, row.values(), widths))
         is_due = period.at_seconds >= self._shown_s + PROGRESS_EACH_S

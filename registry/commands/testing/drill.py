@@ -4,6 +4,7 @@ import math
 import shlex
 import shutil
 import sys
+from functools import partial
 
 import click
 import msgspec
@@ -32,7 +33,8 @@ _EXIT_CODES = {"passed": 0, "failed": 1, "inconclusive": session.INCONCLUSIVE}
     "--for",
     "seconds",
     type=Seconds(1, 86_400),
-    help=f"End after this time. Default without a COMMAND: {BY_HAND_S / 60:g}m.",
+    help="End after this time, once all replicas are back. Default without a COMMAND:"
+    f" {BY_HAND_S / 60:g}m.",
 )
 @click.option(
     "--patience",
@@ -69,7 +71,7 @@ def drill(
     status = session.prepare(urls, prefix, ("register", "discover"))
     ends = [f"{faults} fault{'s' * (faults > 1)}"] if faults else []
     ends += [f"{seconds:g} s"] if seconds else []
-    causes = f"Cause faults yourself, such as a kill of the leader, {status.leader}."
+    causes = f"The leader is '{status.leader}'. Kill it, or cause any other fault."
     if command:
         causes = f"Whenever all replicas are there, it runs `{shlex.join(command)}`."
     session.confirm(
@@ -81,9 +83,12 @@ def drill(
         f"It ends after {' or '.join(ends)}, or at Ctrl-C.",
         yes=yes,
     )
-    note("", "The drill is running.")
+    begun = partial(note, "", "The drill is running.")
     result = session.run(
-        urls, lambda target, stopped: Drill(target, plan, status, stopped, _show).run()
+        urls,
+        lambda target, stopped: Drill(
+            target, plan, status, stopped, begun, _show
+        ).run(),
     )
     if not result.is_clean:
         note(session.NOT_CLEAN)
@@ -100,6 +105,6 @@ def _show(number: int, fault: Fault) -> None:
     note(
         f"Fault {number}, at {fault.at_seconds:.0f} s: {'; '.join(fault.signs)}.",
         f"  Writes paused for {fault.write_pause_seconds:.2f} s,"
-        f" {fault.failed_lookups:,} lookups failed, watchers were current within"
+        f" {fault.failed_lookups:,} lookups failed, watchers had each write within"
         f" {fault.watcher_delay_seconds:.2f} s, and {back}.",
     )

@@ -49,6 +49,15 @@ def shared_options(command: F) -> F:
 
 def prepare(urls: list[str], prefix: str, rights: Sequence[str]) -> Cluster:
     """Return the cluster's state. Raises CommandFailed unless a test can begin."""
+    try:
+        return _prepare(urls, prefix, rights)
+    except CommandFailed as error:
+        if error.exit_code == CommandFailed.exit_code:  # That is for findings.
+            raise WrongSetting(error.message, error.problem) from None
+        raise
+
+
+def _prepare(urls: list[str], prefix: str, rights: Sequence[str]) -> Cluster:
     if not _PREFIX(prefix):
         raise WrongSetting(
             f"--prefix {prefix!r} must be 1 to 64 letters, digits or ._-"
@@ -60,8 +69,12 @@ def prepare(urls: list[str], prefix: str, rights: Sequence[str]) -> Cluster:
             raise CommandFailed(f"the token may not {right} {prefix}*").with_hint(
                 f"choose another --prefix, or: registry token create {create}"
             )
-    # Each address must work, or the test would take that for its own result.
-    found = [ask([url], "GET", "/cluster", has="members").read(Cluster) for url in urls]
+    try:
+        found = [ask([u], "GET", "/cluster", has="members").read(Cluster) for u in urls]
+    except Unavailable as error:
+        _, *reasons = error.message.splitlines()
+        lines = ("a test needs every given address, but one has failed", *reasons)
+        raise Unavailable("\n".join(lines), error.problem) from None
     for status in found:
         if status.cluster_id != found[0].cluster_id:
             raise WrongSetting("the addresses belong to different clusters")
@@ -86,7 +99,10 @@ def confirm(status: Cluster, *lines: str, yes: bool) -> None:
     if not yes:
         if not sys.stdin.isatty():
             raise WrongSetting("nothing was started; to start, add --yes")
-        click.confirm("Start?", abort=True, err=True)
+        try:
+            click.confirm("Start?", abort=True, err=True)
+        except click.Abort:
+            raise WrongSetting("nothing was started") from None
 
 
 def run(urls: list[str], test: Callable[[Target, asyncio.Event], Awaitable[T]]) -> T:
@@ -129,7 +145,7 @@ def run(urls: list[str], test: Callable[[Target, asyncio.Event], Awaitable[T]]) 
     try:
         return uvloop.run(main(), loop_factory=RepairedUvloop)
     except Failed as error:
-        failure = CommandFailed if error.status // 100 == 4 else Unavailable
+        failure = WrongSetting if error.status // 100 == 4 else Unavailable
         hint = f"; {GIVE_A_TOKEN}" * (error.status == 401)
         raise failure(f"the test could not begin: {error}{hint}") from None
 

@@ -33,7 +33,7 @@ class Guard:
 
     async def _look_at(self, number: int) -> None:
         # Behind a load balancer, a new connection may lead to another replica.
-        connection = Connection(self._target, number)
+        connection, url = Connection(self._target, number), self._target.urls[number]
         try:
             async with asyncio.timeout(TIMEOUT_S):
                 status = (await connection.ask("GET", "/cluster")).read(Cluster)
@@ -45,7 +45,9 @@ class Guard:
                 with suppress(Failed):  # Replicas before 0.6.0 do not say.
                     uses = (await connection.ask("GET", "/limits")).read(Limits).limits
         except TimeoutError:
-            raise Failed(f"no response within {TIMEOUT_S:g} s") from None
+            raise Failed(f"no response within {TIMEOUT_S:g} s, at {url}") from None
+        except Failed as error:
+            raise Failed(f"{error}, at {url}", error.status) from None
         finally:
             connection.close()
         for use in uses:

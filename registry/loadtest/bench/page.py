@@ -25,6 +25,10 @@ line { stroke: #8884 }
 polyline { fill: none; stroke-width: 2; stroke-linejoin: round }
 .key { margin-right: 1rem; white-space: nowrap }
 """
+LEGEND = (
+    "Times are the 99th percentile, in ms. Replicas collect heartbeats for up to"
+    " 250 ms. The last column is the CPU of the generator."
+)
 _NAMES = {Series.DELAY: "the generator's own delay", Series.CHECKS: "checks (lateness)"}
 
 # Seconds, and a value.
@@ -61,8 +65,7 @@ def page(result: Result, described: str) -> str:
 <p>Cluster: {escape(", ".join(result.urls))}</p>
 <p>{escape(described)}</p>
 <h2>Steps</h2>
-<p>Times are the 99th percentile, in milliseconds. The last column is the CPU of the
-generator's busier processes.</p>
+<p>{escape(LEGEND)}</p>
 <div class="wide"><table>{"".join(table)}</table></div>
 {_chart("Instances", sizes)}
 {_chart("99th percentile, in milliseconds", _lines(points, "p99_ms"), is_log=True)}

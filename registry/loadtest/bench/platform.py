@@ -159,12 +159,12 @@ class _Instance:
     ) -> bool:
         if self._platform.is_stopping:
             await asyncio.Future()  # Until ``stop`` cancels it.
-        due_s = due_s or time.monotonic()
+        due_s, url = due_s or time.monotonic(), self._connection.url
         async with self._busy:
             try:
                 await request()
             except Failed as error:
-                self._platform.tally.fail(str(error))
+                self._platform.tally.fail(f"{error}, at {url}")
                 return False
         self._platform.tally.record(series, 1_000 * (time.monotonic() - due_s))
         return True

@@ -116,7 +116,7 @@ def blamed(tally: Tally, p99_ms: float, cause: str) -> Ended:
 
 def summary(carries: int, size: int, end: Ended) -> str:
     """Return the sentence that ends a run."""
-    carried = f"carries {carries:,} instances"
+    carried = f"carries {carries:,} instance{'s' * (carries > 1)}"
     before = f" It carried {carries:,} instances before." if carries else ""
     if end.limit == "size":
         return f"The cluster {carried}; no limit was missed."
@@ -140,7 +140,7 @@ def summary(carries: int, size: int, end: Ended) -> str:
 def _failed(tally: Tally) -> str:
     count, failures = sum(tally.failures.values()), tally.failures
     cause = max(failures, key=failures.__getitem__)
-    return f"{count:,} request{'s' * (count > 1)} failed ({cause})"
+    return f"requests failed ({count:,} in all; most often: {cause})"
 
 
 def _slow(series: Series, percent: int, took_ms: float) -> str:

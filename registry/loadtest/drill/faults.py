@@ -89,8 +89,11 @@ class Faults:
         if status.leader and status.term >= self.status.term:
             self.status = status
         if sign := sign_in(status):
+            if status.node_id in self._away:  # It has yet to hear of the others.
+                sign = f"{status.node_id} was away"
+            elif 2 * len(away := _away_in(status)) < len(status.members):
+                self._away.update(away)
             self.trouble(sign, now_s)
-            self._away.update(_away_in(status))
         self._applied = {one.node_id: one.index or 0 for one in status.members}
 
     def end(self, now_s: float) -> Fault | None:
@@ -110,9 +113,10 @@ def sign_in(status: Cluster) -> str:
     # Such a replica's view of the others says nothing about them.
     if not status.caught_up:
         return f"{status.node_id} was away"
+    if 2 * len(away := _away_in(status)) >= len(status.members):
+        return f"{status.node_id} heard no majority"
     if not status.hears_leader:
         return f"{status.node_id} heard no leader"
-    away = _away_in(status)
     return f"{listed(away)} {'were' if away[1:] else 'was'} away" if away else ""
 
 

@@ -62,7 +62,7 @@ class Inconclusive(Exception):
 
 
 class Drill:
-    """Runs a plan. ``show`` gets each fault when it has ended."""
+    """Runs a plan. Calls ``begun`` before the first fault, and ``show`` after each."""
 
     def __init__(
         self,
@@ -70,9 +70,11 @@ class Drill:
         plan: Plan,
         first: Cluster,
         stopped: asyncio.Event,
+        begun: Callable[[], None],
         show: Callable[[int, Fault], None],
     ) -> None:
-        self._plan, self._stopped, self._show = plan, stopped, show
+        self._plan, self._stopped = plan, stopped
+        self._begun, self._show = begun, show
         self._clients = Clients(target, plan.prefix, first)
         self._faults = self._clients.faults
 
@@ -109,13 +111,14 @@ class Drill:
             return is_warm and faults.current is None and clients.are_current
 
         while await self._wait(is_whole, plan.patience_s) and not is_over():
-            count = len(faults.ended)
+            if not (count := len(faults.ended)):
+                self._begun()
             if not plan.command:
                 await self._wait(lambda: bool(faults.current) or is_over())
                 continue
             await self._cause_fault()
             if not await self._wait(
-                lambda: bool(faults.current) or len(faults.ended) > count,  # noqa: B023
+                lambda: bool(faults.current) or len(faults.ended) > count,
                 SHOWS_S,
             ):
                 self._give_up("the command has caused no fault that it could see")
@@ -190,9 +193,9 @@ def _result(clients: Clients, doubt: str, *, is_clean: bool) -> Result:
         for one, after_s in leases.early
     ]
     found = {
-        "acknowledged writes were lost": lost,
-        "writes were missed by a stale consistent read": stale,
-        "leases expired although they were renewed": early,
+        "Acknowledged writes that were lost": lost,
+        "Writes that a consistent read has missed": stale,
+        "Leases that expired although they were renewed": early,
     }
     checked = {
         "writes": writes.acknowledged,
@@ -205,10 +208,10 @@ def _result(clients: Clients, doubt: str, *, is_clean: bool) -> Result:
     count = len(faults.ended)
     summary = f"Passed {count} fault{'s' * (count > 1)}: {nothing}."
     if broken := [f"{what}: {len(each):,}" for what, each in found.items() if each]:
-        verdict, summary = "failed", f"FAILED. So many {'; '.join(broken)}."
+        verdict, summary = "failed", f"FAILED. {'. '.join(broken)}."
     elif doubt:
         verdict = "inconclusive"
-        summary = f"The drill is no pass, as {doubt}. It found {nothing}."
+        summary = f"The drill has no verdict, as {doubt}. It found {nothing}."
     lost_writes, stale_reads, early_expiries = (
         Findings(len(each), each[:MAX_EXAMPLES]) for each in found.values()
     )

@@ -5,10 +5,12 @@ import pty
 import re
 import signal
 import subprocess
+from contextlib import closing
 
 import pytest
 
 from bench.launchers.http import ask
+from bench.launchers.ports import ReservedPorts
 from bench.launchers.waiting import wait_until
 from bench.load.meter import children
 from tests.e2e.loadtest.own_cluster import (
@@ -45,17 +47,22 @@ def test_it_plays_the_whole_mix_through_one_address_and_leaves_nothing(
     with (
         Service(cluster) as service,
         started(
-            [service.url], *BENCH, *mix, "--from", 30, "--up-to", 50, "--for", 6,
+            [service.url], *BENCH, *mix, "--instances", 50, "--for", 15,
             "--checked", 40, "--processes", 2, "--html", tmp_path / "bench.html",
         ) as process,
     ):  # fmt: skip
         code, result = ended(process)
 
     assert (code, result["carries"], result["limit"]) == (0, 50, "size"), result
-    assert [step["instances"] for step in result["steps"]] == [30, 50]
-    measured = {name for step in result["steps"] for name in step["series"]}
-    assert measured >= {"lookups", "heartbeats", "reports", "events", "checks"}
-    assert 60 < result["steps"][1]["series"]["lookups"]["per_second"] < 140
+    (step,) = result["steps"]
+    assert step["series"].keys() >= {
+        "lookups",
+        "heartbeats",
+        "reports",
+        "events",
+        "checks",
+    }
+    assert 60 < step["series"]["lookups"]["per_second"] < 140
     metrics = ask(cluster["a"].url, "/metrics", headers=cluster["a"].headers).body
     assert re.search(rb'reported_calls_total{outcome="success"} [1-9]', metrics)
     page = (tmp_path / "bench.html").read_text()
@@ -170,11 +177,16 @@ def test_nothing_begins_without_a_yes_or_the_permissions(cluster, command):
     assert (code, "add --yes" in said, "loadtest-*" in said) == (2, True, True)
 
     code, said = run(cluster.urls, command, "--yes", "--prefix", "shop-")
-    assert (code, "the token may not register shop-*" in said) == (1, True)
+    assert (code, "the token may not register shop-*" in said) == (2, True)
+
+    with closing(ReservedPorts()) as ports:
+        dead = f"https://127.0.0.1:{ports.take()}"
+        code, said = run([*cluster.urls, dead], command, "--yes")
+    assert (code, "every given address" in said, dead in said) == (3, True, True)
     assert count_instances(cluster) == 0
 
 
-@pytest.mark.parametrize(("typed", "code"), [(b"y\n", 0), (b"\n", 1)])
+@pytest.mark.parametrize(("typed", "code"), [(b"y\n", 0), (b"\n", 2)])
 def test_a_terminal_gets_a_question_whose_default_is_no(cluster, typed, code):
     keyboard, terminal = pty.openpty()
     os.write(keyboard, typed)

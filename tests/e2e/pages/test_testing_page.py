@@ -14,7 +14,7 @@ def test_a_load_test_and_a_drill_on_a_laptop(cluster, shell, tmp_path):
     bench, drill = steps("On a laptop", "docs/operations/testing.md")
 
     said = shell.run(
-        replaced(bench.strip(), ours) + " --up-to 50 --for 1 --p99-ms 5000"
+        replaced(bench.strip(), ours) + " --from 20 --up-to 50 --for 1 --p99-ms 5000"
     )
     assert said == "The cluster carries 50 instances; no limit was missed.\n"
     assert said.strip() in (shell.folder / "bench.html").read_text()

@@ -197,7 +197,7 @@ def test_canary_gets_its_share_by_the_labels_of_its_pod(blue):
 def test_the_test_pod_runs_a_load_test_and_a_drill(blue, tell):
     page = "docs/operations/testing.md"
     start, bench, drill, delete, _ = steps("In Kubernetes", page)
-    small = "bench --yes --up-to 500 --for 12 --checked 50 --p99-ms 2000"
+    small = "bench --yes --up-to 500 --for 15 --checked 50 --p99-ms 2000"
     blue.paste(start)
 
     said = blue.paste(
@@ -209,7 +209,7 @@ def test_the_test_pod_runs_a_load_test_and_a_drill(blue, tell):
     said = blue.paste(f"""
         {replaced(drill.strip(), {" -it": ""})} --yes 2> drill.log &
         until grep -q "is running" drill.log; do kill -0 $!; sleep 1; done
-        leader=$(grep -oP "leader, \\K[^.]+" drill.log)
+        leader=$(grep -oP "leader is '\\K[^']+" drill.log)
         {replaced(delete, {"LEADER": "$leader"})}
         wait $!
         tail -2 drill.log

@@ -32,6 +32,18 @@ def test_a_replica_that_has_just_started_does_not_blame_the_others():
     assert sign_in(started) == "b was away"
 
 
+def test_a_replica_that_was_frozen_does_not_blame_the_others():
+    faults = Faults(status())
+    faults.seen(status(c={"contact_age_ms": 4_000}), 1.0)
+    thawed = replace(status(), node_id="c")
+    for member in thawed.members[:2]:
+        member.contact_age_ms = 8_000
+        faults.seen(thawed, 5.0)
+
+    assert faults.current.signs == ["c was away"]
+    assert sign_in(thawed) == "c heard no majority"
+
+
 def test_a_replica_with_an_empty_disk_is_not_back():
     faults = Faults(status())
     faults.seen(status(c={"votes": False}), 1.0)

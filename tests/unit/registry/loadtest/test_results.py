@@ -31,7 +31,7 @@ def tally(failure="", **values):
     [
         (tally(lookups=180), "12,000 instances; at 15,000 the p99 of lookups was 18"),
         (tally(heartbeats=1_500), "at 15,000 the p99 of heartbeats was 1,5"),
-        (tally("503 overloaded"), "at 15,000 1 request failed (503 overloaded)"),
+        (tally("503 overloaded"), "failed (1 in all; most often: 503 overloaded)"),
         (tally(lookups=180, cpu=97), "generator was the limit at 15,000"),
         (tally(lookups=180, delay=70), "generator was the limit at 15,000"),
         (tally("no more local ports"), "generator was the limit at 15,000"),
