@@ -5,6 +5,7 @@ import random
 import secrets
 import string
 import time
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from itertools import count
 
@@ -90,6 +91,8 @@ class Bench:
         self._size = 0
         self._began_s = self._ticked_s = self._point_s = time.monotonic()
         self._point = Tally()
+        # The requests that a pause of the generator has delayed end in later seconds.
+        self._delays = deque[Tally](maxlen=3)
 
     async def run(self) -> Result:
         """Run, and remove all instances. Raises Failed if it cannot begin."""
@@ -134,7 +137,7 @@ class Bench:
             await self._tick(guard, second := Tally())
             added = next_growth(added, self._size, second)
         await self._tick(guard, Tally())  # The last ones have just been started.
-        held, began_s = Tally(), self._ticked_s
+        held, began_s, delay = Tally(), self._ticked_s, self._delays[-1]
         try:
             while self._ticked_s < began_s + self._plan.seconds - TICK_S / 2:
                 await self._tick(guard, held)
@@ -142,6 +145,7 @@ class Bench:
             if held.buckets:
                 self._result.steps.append(self._period(held, began_s))
                 self._show(self._result.steps[-1], True)
+        held.add(delay)
         results.judge_step(held, self._plan.p99_ms)
 
     async def _tick(self, guard: Guard, step: Tally) -> None:
@@ -174,6 +178,10 @@ class Bench:
             self._result.timeline.append(self._period(self._point, self._point_s))
             self._point, self._point_s = Tally(), self._ticked_s
         self._show(self._period(tally, since_s), False)
+        delay = Tally({Series.DELAY: tally.buckets.get(Series.DELAY, {})})
+        for earlier in self._delays:
+            tally.add(earlier)
+        self._delays.append(delay)
         if trouble and trouble.limit == "cluster":
             raise results.blamed(tally, plan.p99_ms, str(trouble))
         if trouble:

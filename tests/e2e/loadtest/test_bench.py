@@ -118,7 +118,7 @@ def test_a_generator_that_stands_still_is_not_held_against_the_cluster(cluster):
 
 
 def test_a_later_change_of_an_instance_is_no_slow_event(cluster):
-    line = ("--instances", 5, "--callers", 100, "--restarts", 0, "--for", 6)
+    line = ("--instances", 5, "--callers", 100, "--restarts", 0, "--for", 10)
     with started(cluster.urls, *BENCH, *line) as process:
         wait_for_instances(cluster, 5)
         with pytest.raises(subprocess.TimeoutExpired):

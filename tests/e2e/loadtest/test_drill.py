@@ -6,7 +6,9 @@ import subprocess
 
 import pytest
 
+from bench.launchers.http import ask
 from bench.launchers.waiting import wait_for, wait_until
+from registry.loadtest.drill.clients import LEASES
 from tests.e2e.loadtest.own_cluster import (
     Restarter,
     Service,
@@ -22,6 +24,7 @@ from tests.e2e.loadtest.own_cluster import (
 
 DRILL = ("drill", "--yes", "--output", "json")
 KINDS = ("lost_writes", "stale_reads", "early_expiries")
+pytestmark = pytest.mark.realtime
 
 
 @pytest.fixture(scope="module")
@@ -84,7 +87,6 @@ def test_followers_that_lag_are_no_finding(tmp_path):
     assert [one for one in KINDS if result[one]["count"]] == []
 
 
-@pytest.mark.realtime
 @pytest.mark.parametrize(
     ("words", "why"),
     [(("--for", 3), "it saw no fault"), (("--", "false"), "the command exited with 1")],
@@ -117,12 +119,20 @@ def test_a_planted_defect_is_found(tmp_path, defect, kind):
 
 def test_a_lease_that_vanishes_is_a_lost_write(cluster):
     def find_lease():
-        names = [one["service_name"] for one in read(cluster, "/services")["services"]]
-        return next((f"{one}-0" for one in names if one.endswith("-leases")), None)
+        for one in read(cluster, "/services")["services"]:
+            if one["service_name"].endswith("-leases") and one["instances"] == LEASES:
+                return f"{one['service_name']}-0"
+        return None
 
-    with started(cluster.urls, *DRILL, "--for", 6) as process:
+    with started(cluster.urls, *DRILL) as process:
         lease = wait_for(find_lease, "the leases", deadline_s=60)
-        assert run(cluster.urls, "deregister", lease)[0] == 0
+        leader = cluster.leader()
+        path = f"/deregister/{lease}"
+        assert (
+            ask(leader.url, path, method="DELETE", headers=leader.headers).status == 200
+        )
+        wait_for(find_lease, "its new registration", deadline_s=60)
+        os.killpg(process.pid, signal.SIGINT)
         code, result = ended(process)
 
     assert code == 1, result
