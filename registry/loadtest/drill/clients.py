@@ -6,6 +6,7 @@ stops only some of them, and the pause of writes is the cluster's own.
 
 import asyncio
 import math
+import random
 import secrets
 import time
 from collections import deque
@@ -178,8 +179,11 @@ class Clients:
 
     async def _read_after_write(self, connection: Connection) -> None:
         """A replica is most likely to lack a write right after it."""
-        self._has_written.clear()
-        await self._has_written.wait()
+        # In step with the writers, it would always follow a write at the same replica.
+        await asyncio.sleep(random.uniform(0, len(self._lanes) / WRITES_PER_S))
+        if not self._is_stopping:
+            self._has_written.clear()
+            await self._has_written.wait()
         await self._read(connection)
 
     async def _read(self, connection: Connection) -> None:
