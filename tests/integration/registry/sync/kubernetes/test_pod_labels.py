@@ -156,6 +156,7 @@ async def test_without_the_right_no_copy_is_relabelled_and_no_dead_pod_stays():
         await source.updated.wait()
         reconciler = Reconciler(source, at.target(), repr, ttl_s=60)
         await reconciler.reconcile()
+        assert not source.error
         await reconciler.report(is_stopping=True)
         listed = (await at.api.get("/services/web?status=all")).json["instances"]
         return {
@@ -164,7 +165,7 @@ async def test_without_the_right_no_copy_is_relabelled_and_no_dead_pod_stays():
 
     async with platform() as at:
         async with api.followed(reads_pods=True) as source:
-            assert len(await synced(at, source)) == 3
+            assert len(await synced(at, source)) == 3, source.listing()
         api.answers[PODS] = 403, '{"message": "cannot list pods"}'
         api.put(slice_of(member(A), member(B, serving=False), member(new)))
         async with api.followed(reads_pods=True) as source:
