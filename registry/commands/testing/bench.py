@@ -190,7 +190,7 @@ def _described(plan: Plan) -> str:
         f" {CALLED} services and report calls, {mix.checked_pct:g} % have a check, and"
         f" {mix.restarts_pct_per_minute:g} % restart each minute. A size passes if no"
         f" request fails, and the p99 is at most {plan.p99_ms:g} ms for lookups and"
-        f" {OTHER_P99_MS:,.0f} ms for the rest."
+        f" {max(OTHER_P99_MS, plan.p99_ms):,.0f} ms for the rest."
     )
 
 

@@ -8,7 +8,7 @@ from registry.loadtest.bench.mix import Mix
 from registry.loadtest.bench.tally import OF_CLUSTER, Series, Tally
 from registry.loadtest.connection import OWN_CAUSES
 
-# The limit on the p99 of everything but lookups.
+# The limit on the p99 of everything but lookups, unless theirs is higher.
 OTHER_P99_MS = 1_000.0
 BUSY_PCT = 85.0
 # One second's requests show that the cluster suffers if so many fail, or are that slow.
@@ -84,7 +84,7 @@ def judge_step(tally: Tally, p99_ms: float) -> None:
         raise blamed(tally, p99_ms, _failed(tally))
     for series in OF_CLUSTER:
         took_ms = tally.percentile(series, 99)
-        if took_ms > (p99_ms if series is Series.LOOKUPS else OTHER_P99_MS):
+        if took_ms > max(p99_ms, 0 if series is Series.LOOKUPS else OTHER_P99_MS):
             raise blamed(tally, p99_ms, _slow(series, 99, took_ms))
 
 

@@ -86,3 +86,10 @@ def test_a_refused_token_says_nothing_about_the_cluster(failure):
 
     assert ended.value.limit == "token"
     assert "limit is unknown" in summary(0, 500, ended.value)
+
+
+def test_no_series_has_a_stricter_limit_than_lookups():
+    judge_step(tally(registrations=1_500), 2_000)
+
+    with pytest.raises(Ended):
+        judge_step(tally(registrations=2_500), 2_000)
