@@ -229,7 +229,6 @@ class Clients:
     async def _read_expiries(self, connection: Connection, query: str = "") -> None:
         """The next heartbeat revives an expired instance, but the history keeps it."""
         reply = await connection.ask("GET", f"/services/{self._leased}/history{query}")
-        self.leases.reads += 1
         for line in reply.read(History).history:
             if kind_of(line.cause) is CauseKind.LEASE_EXPIRED:
                 self.leases.expired(line.service_id, line.index, self.now_s())

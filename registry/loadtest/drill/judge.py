@@ -99,7 +99,7 @@ class Leases:
         # The id, and the most time that can have passed since its renewal.
         self.early: list[tuple[str, float]] = []
         self.lost: list[str] = []
-        self.renewals = self.reads = 0
+        self.renewals = 0
 
     def has_begun(self, service_id: str) -> bool:
         """True if the cluster has acknowledged the registration."""
