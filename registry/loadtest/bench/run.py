@@ -20,11 +20,11 @@ from registry.loadtest.bench.worker import STALLED, TICK_S, Worker
 from registry.loadtest.connection import Connection, Failed, Target
 from registry.wire.cluster import Cluster
 
-# Each second adds at most a tenth of the instances, within these bounds. So a guard
-# that looks once a second is never far behind.
-LEAST_ADDED, MOST_ADDED = 50, 300
+# The instances that start in a second. It is at most a tenth of them, or ``FEW``, so a
+# guard that looks once a second is never far behind.
+LEAST_ADDED, FEW, MOST_ADDED = 5, 50, 300
 # The growth is halved if a tenth of the starts take longer.
-QUICK_START_MS = 50.0
+QUICK_START_MS = 200.0
 MAX_POINTS = 300
 _ROUND = (10, 12, 15, 20, 25, 30, 40, 50, 60, 80)
 
@@ -70,8 +70,8 @@ def next_growth(added: int, size: int, second: Tally) -> int:
     rate, the growth would be the limit, and not the size.
     """
     is_quick = second.percentile(Series.REGISTRATIONS, 90) <= QUICK_START_MS
-    wanted = added + LEAST_ADDED // 2 if is_quick else added // 2
-    return max(LEAST_ADDED, min(wanted, MOST_ADDED, size // 10))
+    wanted = added + LEAST_ADDED if is_quick else added // 2
+    return max(LEAST_ADDED, min(wanted, MOST_ADDED, max(FEW, size // 10)))
 
 
 class Bench:
@@ -88,7 +88,7 @@ class Bench:
         self._stopped, self._show = stopped, show
         self._result = Result(list(target.urls), plan.mix, plan.p99_ms)
         self._workers: list[Worker] = []
-        self._size = 0
+        self._size, self._added = 0, LEAST_ADDED
         self._began_s = self._ticked_s = self._point_s = time.monotonic()
         self._point = Tally()
         # The requests that a pause of the generator has delayed end in later seconds.
@@ -131,11 +131,10 @@ class Bench:
         return guard
 
     async def _step(self, size: int, guard: Guard) -> None:
-        added = LEAST_ADDED
         while self._size < size:
-            self._size = min(size, self._size + added)
+            self._size = min(size, self._size + self._added)
             await self._tick(guard, second := Tally())
-            added = next_growth(added, self._size, second)
+            self._added = next_growth(self._added, self._size, second)
         await self._tick(guard, Tally())  # The last ones have just been started.
         held, began_s, delay = Tally(), self._ticked_s, self._delays[-1]
         try:

@@ -75,7 +75,7 @@ def test_the_page_keeps_text_as_text_and_loads_nothing(points):
 def test_the_growth_slows_down_when_instances_wait_to_connect():
     assert next_growth(200, 5_000, tally(registrations=10)) > 200
     assert next_growth(200, 5_000, tally(registrations=400)) == 100
-    assert next_growth(50, 5_000, tally(registrations=400)) == 50
+    assert next_growth(5, 5_000, tally(registrations=400)) == 5
     assert next_growth(200, 1_000, tally(registrations=10)) == 100
 
 
