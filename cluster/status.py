@@ -115,6 +115,8 @@ class Condition:
     # have the same digest. Older versions send none. Only peers may see the digest,
     # since an attacker could use it to check guesses of a weak token.
     access_digest: str = field(default="", repr=False)
+    # True while the replica's clients wait too long. Older versions never say so.
+    is_overloaded: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -60,7 +60,7 @@ def secured(
 ) -> Iterator[Peer]:
     """Run a cluster that needs TLS and a token for ``names``; it logs at `info`."""
     folder = setting.own_folder(SECURED_FOLDER)
-    tokens, token = _tokens_file(folder, names, *more_rights, with_keys=True)
+    tokens, token = tokens_file(folder, names, *more_rights, with_keys=True)
     files = certificate(folder)
     tls = {
         "SERVICE_REGISTRY_TLS_CERT_FILE": str(files.cert_file),
@@ -164,11 +164,11 @@ def with_token(folder: Path) -> tuple[dict[str, str], RegistryWords]:
 
     The token may register and discover all services, as most tokens do.
     """
-    settings, token = _tokens_file(folder, "*")
+    settings, token = tokens_file(folder, "*")
     return settings, RegistryWords(token=token)
 
 
-def _tokens_file(
+def tokens_file(
     folder: Path, names: str, *more_rights: Right, with_keys: bool = False
 ) -> tuple[dict[str, str], str]:
     token, digest = token_file.mint()

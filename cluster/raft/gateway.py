@@ -408,7 +408,13 @@ class Gateway:
     def _on_condition(self, peer: str, message: wire.Condition) -> None:
         sync_p99_s = message.sync_p99_us / 1e6 or None
         degraded = tuple(message.degraded)
-        said = Condition(message.version, sync_p99_s, degraded, message.access_digest)
+        said = Condition(
+            message.version,
+            sync_p99_s,
+            degraded,
+            message.access_digest,
+            is_overloaded=message.is_overloaded,
+        )
         self.peers.said(peer, said, is_near=message.is_near)
 
     # -- sending
@@ -479,6 +485,7 @@ class Gateway:
             [code[: wire.MAX_WORD] for code in condition.degraded[: wire.MAX_CODES]],
             is_near=self._node.nearness.is_near(),
             access_digest=condition.access_digest[: wire.MAX_WORD],
+            is_overloaded=condition.is_overloaded,
         )
         for peer in sorted(knowing):
             self.put(peer, message)

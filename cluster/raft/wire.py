@@ -211,6 +211,8 @@ class Condition(Message, frozen=True, gc=False, tag=19, forbid_unknown_fields=Fa
     is_near: bool = False
     # A digest that is equal on replicas that admit the same clients. Since 0.5.0.
     access_digest: Word = ""
+    # True while the sender's clients wait too long. Since 0.7.0.
+    is_overloaded: bool = False
 
 
 class IndexQuery(Message, frozen=True, gc=False, tag=20):

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 
-from registry.wire.cluster import PartlyReachable
+from registry.wire.cluster import CpuLimit, PartlyReachable
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,5 +37,6 @@ class Vitals:
     # This setting must be the same at all replicas.
     consul_agent_per_machine: bool = False
     has_tokens: bool = False
+    cpu_limit: CpuLimit | None = None
     # Whether each peer has our tokens, by id. Silent and older peers are missing.
     same_tokens: Mapping[str, bool] = field(default_factory=dict)

@@ -25,9 +25,9 @@ from registry.http.connections.open_files import (
     connections_allowed,
     read_limit,
 )
+from registry.http.connections.request_queue import Priority
 from registry.http.connections.sockets import detect_dead_peers
-from registry.http.connections.tls_queue import QueuedHandshake
-from registry.http.connections.turn_queue import Share, TurnQueue
+from registry.http.connections.tls_queue import HandshakeQueues, QueuedHandshake
 from registry.http.context import ServerContext
 from registry.http.fast.fast_path import FastPath
 from registry.http.fast.protocol import FastProtocol
@@ -100,17 +100,25 @@ class ApiServer:
             shutdown_timeout=stop_within_s * ANSWERING_SHARE,
         )
         self._connections = Connections(
-            max_connections=limit, stuck_s=stuck_s, counters=context.metrics
+            max_connections=limit,
+            stuck_s=stuck_s,
+            counters=context.metrics,
+            overload=context.overload,
         )
         context.quotas.add_source(self._uses)
         self._tls = tls
         if tls is not None:
             tls.sslobject_class = HalfClosingTls
-        self._handshakes = TurnQueue(
-            Share(1, 1, HANDSHAKE_S),
+        self._handshakes = HandshakeQueues(
+            HANDSHAKE_S,
             context.clock,
             partial(context.metrics.observe_shed, "handshake"),
         )
+        context.overload.queues += [
+            self._handshakes.others.waited_s,
+            self._fast_path.queue.waited_s,
+            context.queues[Priority.FIRST].waited_s,
+        ]
         self._admin_socket = admin_socket
         self._listener: asyncio.Server | None = None
         # Listeners on further descriptors of the same sockets.
@@ -238,8 +246,10 @@ class ApiServer:
             return pending
         loop = asyncio.get_running_loop()
 
-        def make_tls(tcp: asyncio.Transport) -> asyncio.BufferedProtocol:
-            pending.tcp = tcp
+        def make_tls(
+            tcp: asyncio.Transport, on_probe: Callable[[], None]
+        ) -> asyncio.BufferedProtocol:
+            pending.tcp, pending.on_probe = tcp, on_probe
             tls = ending_in_turn(tls_protocol(loop))(
                 loop,
                 pending,

@@ -4,12 +4,27 @@ import os
 from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
+from typing import NamedTuple
+
+
+class CpuQuota(NamedTuple):
+    """A limit of CPU time."""
+
+    cores: float
+    # The length of all periods so far in which the limit was reached.
+    throttled_s: float
 
 
 def cores(root: Path = Path("/")) -> float:
     """Return how many cores this process may use, by its affinity and its quota."""
     affinity = getattr(os, "sched_getaffinity", None)
-    found: list[float] = [len(affinity(0)) if affinity else os.cpu_count() or 1]
+    usable = len(affinity(0)) if affinity else os.cpu_count() or 1
+    return min([usable, *[quota.cores for quota in cpu_quotas(root)]])
+
+
+def cpu_quotas(root: Path = Path("/")) -> list[CpuQuota]:
+    """Return each limit of CPU time that applies to this process."""
+    found = []
     for folder in _folders("cpu", root):
         for names in (["cpu.max"], ["cpu.cfs_quota_us", "cpu.cfs_period_us"]):
             # Without a limit, the quota is "max" or -1.
@@ -17,8 +32,16 @@ def cores(root: Path = Path("/")) -> float:
                 text = " ".join((folder / name).read_text() for name in names)
                 quota_us, period_us = map(int, text.split())
                 if quota_us > 0:
-                    found.append(quota_us / period_us)
-    return min(found)
+                    throttled_s = _throttled_periods(folder) * period_us / 1e6
+                    found.append(CpuQuota(quota_us / period_us, throttled_s))
+    return found
+
+
+def _throttled_periods(folder: Path) -> int:
+    with suppress(OSError, ValueError):
+        words = (folder / "cpu.stat").read_text().split()
+        return int(words[words.index("nr_throttled") + 1])
+    return 0
 
 
 def memory_limits_bytes(root: Path) -> Iterator[int]:

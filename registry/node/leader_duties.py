@@ -62,7 +62,9 @@ class Duties(Listener):
         self._clock = context.clock
         self._lease_clock = lease_clock = LeaseClock()
         self._apply_times = ApplyTimes()
-        self._clock_feed = LeaseClockFeed(lease_clock, context.clock, context.view)
+        self._clock_feed = LeaseClockFeed(
+            lease_clock, context.clock, context.view, context.overload
+        )
         self._expiry = LeaseExpiry(context, lease_clock, self._apply_times, settings)
         self._record_expiry = RecordExpiry(
             context, self._apply_times, self._lease_time_s
@@ -150,6 +152,8 @@ class Duties(Listener):
     def counters(self) -> dict[str, float]:
         """Return the values of metrics."""
         counters = {**self._expiry.counters(), **self.monitor.counters()}
+        postponed_s = self._clock_feed.postponement.total_s
+        counters["registry_expiry_postponed_seconds_total"] = postponed_s
         if (held := self._silent_syncs.held) is not None:
             counters["registry_evictions_held"] = 1.0
             counters["registry_leases_silent"] += held

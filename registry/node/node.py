@@ -72,6 +72,7 @@ from registry.node.reload import Reload
 from registry.node.replica import EXIT_FATAL, FLUSH_S, Replication, end_process
 from registry.node.routing import Routing
 from registry.node.signals import Signals
+from registry.node.throttling import Throttling
 from registry.node.tls_and_tokens import CHECK_CA_INVALID, Protection
 from registry.ports import ClusterView
 from registry.protocols import PROTOCOLS, known_ids
@@ -340,8 +341,10 @@ class RegistryNode:
             ),
         )
         machine.make_room = self._memory.make_room
+        self._throttling = Throttling()
         self._add_metrics()
         self.api = self._make_api()
+        self.replication.is_overloaded = lambda: shared.overload.is_present
         self.replication.access_digest = self.protection.gate.digest
         self.replication.degraded = lambda: all_degraded(
             self.consensus.view(), self._problems(), self._metrics
@@ -463,6 +466,8 @@ class RegistryNode:
         context.watchers.is_outgrowing = connections.is_outgrowing
         tasks: dict[str, Callable[[], Awaitable[None]]] = {
             "memory": self._memory.run,
+            "overload": context.overload.run,
+            "throttling": self._throttling.run,
             "connections": partial(connections.run, context, self.api, xds),
             "activity": context.activity.run,
             "callers": self._callers.run,
@@ -560,12 +565,14 @@ class RegistryNode:
         metrics.build = (VERSION, str(SCHEMA), platform.python_version())
         metrics.register_source(
             self._context.hosts.counters,
+            self._context.overload.counters,
             self.replication.counters,
             self.duties.counters,
             self.workers.counters,
             self.routing.counters,
             self._callers.counters,
             self._memory.counters,
+            self._throttling.counters,
             self._check_memory.counters,
             lambda: {"registry_tasks": float(len(asyncio.all_tasks(loop)))},
         )
@@ -602,6 +609,7 @@ class RegistryNode:
             ip_addresses=replication.ip_addresses(),
             reasons=self._reasons() | reasons(self.consensus.view()),
             consul_agent_per_machine=self._config.consul.agent_per_machine,
+            cpu_limit=self._throttling.latest,
         )
 
     def _view_with_problems(self) -> ClusterView:
@@ -611,7 +619,8 @@ class RegistryNode:
     def _problems(self) -> tuple[str, ...]:
         """Return the codes of all problems outside the cluster itself."""
         shipping = () if self._shipper is None else self._shipper.problems()
-        scarce = (*self.api.problems(), *self._memory.problems())
+        overload = self._context.overload.problems()
+        scarce = (*self.api.problems(), *self._memory.problems(), *overload)
         return (*self.duties.problems(), *scarce, *shipping, *self._reasons())
 
     def _reasons(self) -> dict[str, str]:

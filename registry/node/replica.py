@@ -133,6 +133,7 @@ class Replication:
         self.degraded: Callable[[], Sequence[str]] = tuple
         # Returns the digest of its tokens, for the others to compare.
         self.access_digest: Callable[[], str] = str
+        self.is_overloaded: Callable[[], bool] = bool
         surroundings = Surroundings(
             files=DirectoryFiles(directory),
             log_worker=ThreadWorker(loop, name="log"),
@@ -174,8 +175,13 @@ class Replication:
             self.removal.set_result(reason)
 
     def _condition(self) -> Condition:
-        degraded = tuple(self.degraded())
-        return Condition(VERSION, self.syncs.p99_s(), degraded, self.access_digest())
+        return Condition(
+            VERSION,
+            self.syncs.p99_s(),
+            tuple(self.degraded()),
+            self.access_digest(),
+            is_overloaded=self.is_overloaded(),
+        )
 
     def counters(self) -> dict[str, float]:
         """Return the metrics by name."""

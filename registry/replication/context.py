@@ -1,7 +1,7 @@
 """What the use cases and the background tasks of one replica share."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Protocol
 
 from msgspec.structs import replace
@@ -13,6 +13,7 @@ from registry.errors import (
     TooManySyncs,
 )
 from registry.limits.budgets.pacer import Pacer
+from registry.limits.overload import Overload
 from registry.limits.quotas.quotas import Quotas
 from registry.limits.quotas.shared_limits import Limit, Thing
 from registry.ports import Applied, Clock, ClusterView, DutyObserver, RoutingObserver
@@ -74,6 +75,7 @@ class ReplicaContext:
     observer: Observer
     # Uniform in [0, 1). For jitter and picks, not for secrets.
     random: Callable[[], float]
+    overload: Overload = field(default_factory=Overload)
 
     def write_rules(self) -> SchemaRules:
         """Return the catalog's rules, or those that a new cluster will agree on."""

@@ -180,6 +180,10 @@ GROUPS: dict[str, dict[str, Row]] = {
         "registry_connections_cut_off_total": (COUNTER, "Connections closed because the"
             " client sent or read nothing, or to make room for a lighter user"),
         "registry_requests_waiting": (GAUGE, "Requests queued because of overload"),
+        "registry_overloaded_seconds_total": (COUNTER, "Time in which heartbeats had to"
+            " wait over 0.5 s for this replica, or it refused connections"),
+        "registry_cpu_throttled_ratio": (GAUGE, "Share of the last 30 s in which the"
+            " replica reached its CPU limit; 0 without a limit"),
         "registry_requests_shed_total": (COUNTER, "Requests refused with 503 after too"
             " long in the queue", "kind"),
     },
@@ -328,6 +332,8 @@ GROUPS: dict[str, dict[str, Row]] = {
             " many leases expired or copies failed at once"),
         "registry_leases_silent": (GAUGE, "Silent leases and copies during a hold,"
             " unless drained or their service may be empty"),
+        "registry_expiry_postponed_seconds_total": (COUNTER, "Time that did not count"
+            " for leases, sessions and locks, because a voter was overloaded"),
         "registry_eviction_holds_total": (COUNTER, "Holds of evictions"),
         "registry_revivals_total": (COUNTER, "Expired registrations revived by a"
             " heartbeat"),

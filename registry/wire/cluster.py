@@ -174,6 +174,17 @@ class XdsPort(Struct, frozen=True, gc=False):
     needs_certificate: bool
 
 
+class CpuLimit(Struct):
+    """The replica's CPU limit.
+
+    `throttled_share` is the share of the kernel's periods in the last 30 s in which the
+    replica reached the limit, and was stopped.
+    """
+
+    cores: float
+    throttled_share: float
+
+
 class Cluster(Struct):
     """The cluster, as the replica that answers sees it.
 
@@ -224,6 +235,7 @@ class Cluster(Struct):
     outdated_peers: list[str]
     xds: XdsPort | UnsetType = UNSET
     token_store: TokenUsage | UnsetType = UNSET
+    cpu_limit: CpuLimit | UnsetType = UNSET
 
     @property
     def hears_leader(self) -> bool:

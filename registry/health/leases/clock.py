@@ -4,11 +4,15 @@
     loop busy, SIGSTOP, machine asleep            -> that span does not count
     unable (no leader, no quorum, no commits)     -> it stops, and owes the time that it
                                                      counted before this was noticed
+    a voter is overloaded (`postponement.py`)     -> that span does not count
 
 So a lease never ends early by a span in which it could not have been renewed (I4),
 whatever the reason was. Each replica has a clock of its own, and only differences have
 a meaning. Pure: the caller gives the monotonic time.
 """
+
+from collections.abc import Callable
+from math import inf
 
 # A span between two observations that is longer does not count.
 LONGEST_SPAN_S = 0.25
@@ -35,6 +39,8 @@ class LeaseClock:
         self._debt_s = 0.0
         # Since when the clock has run without a break; None while it stands.
         self._steady_from_s: float | None = None
+        # When a span was last postponed. Other replicas may have counted it.
+        self.postponed_s = -inf
 
     def observe(self, now_s: float, *, able: bool, unnoticed_s: float = 0.0) -> None:
         """Count the time since the last observation, if it counts.
@@ -59,6 +65,11 @@ class LeaseClock:
         self._able = able
         self._doubt_s = max(0.0, min(unnoticed_s, 1.0)) if able else 0.0
         self._observed_s = now_s
+
+    def postpone(self, now_s: float, takes: Callable[[float], bool]) -> None:
+        """Before ``observe``: leave out the last span, if ``takes`` wants its length."""
+        if self._able and (span_s := self._span_s(now_s)) and takes(span_s):
+            self._observed_s = self.postponed_s = now_s
 
     def read(self, now_s: float) -> float:
         """Return lease time, at most LONGEST_SPAN_S ahead of what will be counted."""

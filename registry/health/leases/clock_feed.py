@@ -7,8 +7,11 @@ disk space.
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 
 from registry.health.leases.clock import LeaseClock
+from registry.health.leases.postponement import Postponement
+from registry.limits.overload import Overload
 from registry.ports import Clock, ClusterView
 
 EACH_S = 0.05
@@ -26,8 +29,13 @@ class LeaseClockFeed:
     """A background task of every replica."""
 
     def __init__(
-        self, lease_clock: LeaseClock, clock: Clock, view: Callable[[], ClusterView]
+        self,
+        lease_clock: LeaseClock,
+        clock: Clock,
+        view: Callable[[], ClusterView],
+        overload: Overload | None = None,
     ) -> None:
+        self.postponement = Postponement(overload or Overload())
         self._lease_clock = lease_clock
         self._clock = clock
         self._view = view
@@ -46,6 +54,7 @@ class LeaseClockFeed:
 
     def observe(self) -> None:
         now_s, view = self._clock.now_s(), self._view()
+        self._lease_clock.postpone(now_s, partial(self.postponement.takes, view, now_s))
         # Progress is measured by the applied index. The commit index may count this
         # replica's copy before it is on disk.
         if view.applied_index != self._applied_index:

@@ -215,6 +215,7 @@ class LeaseExpiry(Listener):
         steady_s = self._lease_clock.steady_s(now_s)
         if not steady_s:  # The proof may be refused.
             return 0.0
+        steady_s = min(steady_s, now_s - self._lease_clock.postponed_s)
         if (
             registration.has_lenient_check
             and self._catalog.instances.slot_of(registration).status

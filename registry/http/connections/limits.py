@@ -18,6 +18,7 @@ import structlog
 from registry.http.connections import sockets
 from registry.http.connections.half_close import allow_half_close
 from registry.limits.budgets.holdings import Holdings
+from registry.limits.overload import Overload
 from registry.telemetry.counters import Counters
 
 # A connection is checked this many times within the time for which it may be stuck.
@@ -79,6 +80,8 @@ class Connection(asyncio.Protocol):
     user: str | None = None
     # Where it is counted; None while it is young, and after its end.
     held: Holdings[Closable] | None = None
+    # Tells the queue of handshakes that this client sends probes.
+    on_probe: Callable[[], None] | None = None
     _unsent_bytes = _acked_bytes = _stuck_checks = 0
 
     def belong_to(self, user: str) -> None:
@@ -174,12 +177,14 @@ class PendingConnection(asyncio.Protocol):
         self._ready = ready
         # With TLS: the transport below it.
         self.tcp: asyncio.Transport | None = None
+        self.on_probe: Callable[[], None] | None = None
 
     def connection_made(self, transport: asyncio.BaseTransport) -> None:
         """Hand over to the protocol that speaks HTTP."""
         protocol = self._ready(self)
         transport.set_protocol(protocol)
         if self.tcp is not None and isinstance(protocol, Connection):
+            protocol.on_probe = self.on_probe
             allow_half_close(self.tcp, transport, protocol.end_input)
         protocol.connection_made(transport)
 
@@ -188,8 +193,14 @@ class Connections:
     """Admits connections up to a limit, and closes those that are stuck."""
 
     def __init__(
-        self, *, max_connections: int, stuck_s: float, counters: Counters
+        self,
+        *,
+        max_connections: int,
+        stuck_s: float,
+        counters: Counters,
+        overload: Overload,
     ) -> None:
+        self._overload = overload
         self._max_connections = max_connections
         # How many fit into the memory; see ``shed``.
         self._fitting = max_connections
@@ -245,6 +256,7 @@ class Connections:
         )
         if is_spare and beyond >= self._spare:
             self._counters.observe_connection_refused()
+            self._overload.has_refused = True
             self._warn("Connections refused: too many are open")
             return RefusedConnection()
 

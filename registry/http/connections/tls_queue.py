@@ -8,23 +8,56 @@ one in the same moment. All at once they would keep the leader from its follower
 client enters the queue with its first bytes, as silent connections cost nothing. It
 leaves the queue when it disconnects, or clients that reconnect again and again would
 fill it.
+
+A probe must not wait among a crowd, or the platform would take the replica out of
+service. Its request comes only after the handshake, so probers are recognized by their
+earlier probes, and have a queue of their own.
 """
 
 import asyncio
 from collections.abc import Callable
+from functools import partial
 from typing import cast
 
 from registry.http.connections import plain_requests, sockets
 from registry.http.connections.limits import Closable
-from registry.http.connections.turn_queue import TurnQueue
+from registry.http.connections.turn_queue import Share, TurnQueue
 from registry.limits.budgets.holdings import Holdings
+from registry.ports import Clock
+from registry.support.bounded_map import BoundedMap
 from registry.support.private_apis.tls import release_pages
 
 # After so many bytes reading pauses: a ClientHello is much smaller.
 MAX_HELLO_BYTES = 64 * 1024
+# The header of a TLS record ends with its length.
+RECORD_HEADER_BYTES = 5
+MAX_PROBERS = 256
 
-# Makes the protocol that speaks TLS over a transport.
-MakeTls = Callable[[asyncio.Transport], asyncio.BufferedProtocol]
+# Makes the protocol that speaks TLS over a transport. It also gets the function to call
+# if the connection turns out to be a probe.
+MakeTls = Callable[[asyncio.Transport, Callable[[], None]], asyncio.BufferedProtocol]
+
+
+class HandshakeQueues:
+    """One queue for the clients that have lately sent a probe, one for all others.
+
+    A client is an address together with the size of its ClientHello. The size tells a
+    proxy's own probes from the connections that it passes on.
+    """
+
+    def __init__(
+        self, within_s: float, clock: Clock, on_refused: Callable[[], None]
+    ) -> None:
+        self.others, self._probes = (
+            TurnQueue(Share(1, 1, within_s), clock, on_refused) for _ in range(2)
+        )
+        self._probers: BoundedMap[tuple[str, bytes], None] = BoundedMap(MAX_PROBERS)
+
+    def of(self, remote: str, hello: bytes) -> tuple[TurnQueue, Callable[[], None]]:
+        """Return a client's queue, and a function that notes it as a prober."""
+        client = remote, hello[:RECORD_HEADER_BYTES]
+        queue = self._probes if client in self._probers else self.others
+        return queue, partial(self._probers.put, client, None)
 
 
 class QueuedHandshake(asyncio.Protocol):
@@ -36,7 +69,7 @@ class QueuedHandshake(asyncio.Protocol):
 
     def __init__(
         self,
-        queue: TurnQueue,
+        queues: HandshakeQueues,
         make_tls: MakeTls,
         held: Holdings[Closable],
         *,
@@ -48,7 +81,7 @@ class QueuedHandshake(asyncio.Protocol):
         self._held = held
         self.remote, self.idle_since_s = "", 0.0
         self.user: str | None = None
-        self._queue = queue
+        self._queues = queues
         self._make_tls: MakeTls | None = make_tls
         self._within_s = within_s
         self._transport: asyncio.Transport | None = None
@@ -90,10 +123,11 @@ class QueuedHandshake(asyncio.Protocol):
             return
         self._timer.cancel()
         self._held.remove(self)
-        if self._queue.enter():
+        queue, self._on_probe = self._queues.of(self.remote, self._received)
+        if queue.enter():
             self._begin()
             return
-        self._waiter = self._queue.wait()
+        self._waiter = queue.wait()
         self._waiter.add_done_callback(self._leave_queue)
 
     def connection_lost(self, exc: BaseException | None) -> None:
@@ -134,7 +168,7 @@ class QueuedHandshake(asyncio.Protocol):
         if transport.is_closing():
             return
         transport.pause_reading()
-        protocol = self._make_tls(transport)
+        protocol = self._make_tls(transport, self._on_probe)
         # After a failure a traceback keeps this object alive. Without this line, the
         # object would keep its place among the connections.
         self._make_tls = None

@@ -7,19 +7,26 @@
 Raft runs on the same loop, and followers miss a leader after a few tenths of a second.
 So no number of clients may make a turn long. Waiting costs nothing, while a refused
 client sends its request again at once.
+
+A short queue is first come, first served. In a long one, the oldest client is about to
+give up, so serving it first would waste all work, and the queue would never get shorter.
+So a long queue serves the newest first (adaptive LIFO). A part of the starts still goes
+to the oldest, so that a patient client gets its turn.
 """
 
 import asyncio
 from collections import OrderedDict
 from collections.abc import Callable
-from math import inf
 from typing import NamedTuple
 
 from registry.errors import Overloaded
+from registry.limits.overload import LONG_WAIT_S
 from registry.ports import Clock
 
 # Only so many are refused in one turn, because a refusal takes time, too.
 MAX_REFUSED_PER_TURN = 16
+# In a long queue, one of so many starts goes to the oldest.
+OLDEST_EVERY = 8
 
 
 class Share(NamedTuple):
@@ -34,7 +41,7 @@ class Share(NamedTuple):
 
 
 class TurnQueue:
-    """First come, first served.
+    """The work that waits for a share of the event loop.
 
     Invariant: the next period of ``turns`` is scheduled while work waits, or has
     entered in the present one.
@@ -51,7 +58,8 @@ class TurnQueue:
         self.room: float = share.starts
         # The turns until the next period; 0: no period is scheduled.
         self._turns_left = 0
-        # Each piece of waiting work, with its deadline.
+        self._starts = 0
+        # Each piece of waiting work, with the time of its arrival.
         self._waiting: OrderedDict[asyncio.Future[None] | Callable[[], None], float] = (
             OrderedDict()
         )
@@ -59,6 +67,11 @@ class TurnQueue:
     def __len__(self) -> int:
         """Return how many wait."""
         return len(self._waiting)
+
+    def waited_s(self) -> float:
+        """Return how long the oldest has waited."""
+        now_s = self._clock.now_s()
+        return now_s - next(iter(self._waiting.values()), now_s)
 
     def enter(self, *, is_small: bool = False) -> bool:
         """Return True if a piece of work may start now."""
@@ -75,7 +88,7 @@ class TurnQueue:
         It fails with Overloaded after ``max_wait_s``. Cancel it to leave the queue.
         """
         waiter: asyncio.Future[None] = self._loop.create_future()
-        self._waiting[waiter] = self._clock.now_s() + self._share.max_wait_s
+        self._waiting[waiter] = self._clock.now_s()
         waiter.add_done_callback(self._remove)
         self._schedule()
         return waiter
@@ -97,7 +110,7 @@ class TurnQueue:
 
     def call(self, start: Callable[[], None]) -> None:
         """Call ``start`` as soon as there is room, however long that takes."""
-        self._waiting[start] = inf
+        self._waiting.setdefault(start, self._clock.now_s())
         self._schedule()
 
     def _remove(self, waiter: "asyncio.Future[None]") -> None:
@@ -121,14 +134,19 @@ class TurnQueue:
                 self._schedule()
 
     def _start_waiting(self) -> None:
-        refused, now_s = 0, self._clock.now_s()
+        refused, max_wait_s = 0, self._share.max_wait_s
         while self._waiting and self.room > 0 and refused < MAX_REFUSED_PER_TURN:
-            waiter, until_s = self._waiting.popitem(last=False)
+            waited_s = self.waited_s()
+            is_in_time = waited_s <= max_wait_s
+            self._starts += is_in_time
+            is_long = is_in_time and waited_s > LONG_WAIT_S
+            takes_newest = is_long and self._starts % OLDEST_EVERY != 0
+            waiter, _ = self._waiting.popitem(last=takes_newest)
             if not isinstance(waiter, asyncio.Future):
                 waiter()
             elif waiter.done():
                 continue
-            elif now_s <= until_s:
+            elif is_in_time:
                 waiter.set_result(None)
                 self.room -= 1
             else:

@@ -82,6 +82,7 @@ from registry.http.request import ConnectionPeer, Sent
 MAX_HELD_BYTES = 64 * 1024
 # After an answer, aiohttp needs some turns of the loop until it waits for a request.
 MAX_TURNS = 4
+PROBES = (b"GET /health", b"GET /ready")
 
 
 class FastProtocol(Connection):
@@ -299,6 +300,8 @@ class FastProtocol(Connection):
 
     def _pass_on(self, data: bytes) -> None:
         if self._aiohttp is None or self._borders is None:
+            if self.on_probe is not None and data.startswith(PROBES):
+                self.on_probe()
             self._aiohttp = ApiProtocol(self._settings, self._forget, self.belong_to)
             self._aiohttp.connection_made(self.transport)
             self._aiohttp.pace = self.pace

@@ -143,6 +143,11 @@ def _counts_stalls() -> None:
     _replace(LeaseClock, "sure", read)
 
 
+def _counts_overloads() -> None:
+    """Lease time runs while overloaded replicas take no heartbeat."""
+    _replace(LeaseClock, "postpone", lambda *_: None)
+
+
 def _asks_no_other() -> None:
     """A monitor that believes its own probes alone."""
 
@@ -697,6 +702,7 @@ MISTAKES: dict[str, tuple[Callable[[], None], str]] = {
     "proposes-for-the-gone": (_proposes_for_the_gone, "catalog"),
     "batches-forget-history": (_batches_forget_history, "catalog"),
     "counts-stalls": (_counts_stalls, "leases"),
+    "counts-overloads": (_counts_overloads, "overloads"),
     "asks-no-other": (_asks_no_other, "leases"),
     "checks-prove-nothing": (_checks_prove_nothing, "leases"),
     "takes-nothing-over": (_takes_nothing_over, "leases"),

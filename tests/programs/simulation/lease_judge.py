@@ -106,6 +106,7 @@ class LeaseJudge:
         self._last_position = 0
         self._last_commit_s = 0.0
         self._able_s = 0.0
+        self._is_overloaded = False
 
     def at(self, host: str, port: int) -> SimService:
         """Return the service behind an address."""
@@ -138,7 +139,15 @@ class LeaseJudge:
     def able_s(self) -> float:
         """Return for how long the cluster has been able to commit by now."""
         silent_s = self._now_s() - self._last_commit_s
-        return self._able_s + min(silent_s, ABLE_GAP_S)
+        return self._able_s + (0 if self._is_overloaded else min(silent_s, ABLE_GAP_S))
+
+    def set_overloaded(self, is_overloaded: bool) -> None:
+        """No heartbeat is taken during an overload, so its time is not good."""
+        if is_overloaded != self._is_overloaded:
+            # Until the next commit, nothing shows that the cluster can commit.
+            self._able_s = self.able_s() - (0 if is_overloaded else ABLE_GAP_S)
+            self._last_commit_s = self._now_s() - ABLE_GAP_S
+            self._is_overloaded = is_overloaded
 
     def probed(self, key: Key, *, passed: bool, leads_term: int | None) -> None:
         """A probe had its answer from the service itself; None: of a follower."""

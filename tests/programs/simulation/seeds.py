@@ -31,6 +31,7 @@ from tests.programs.simulation.list_machine import ListMachine
 from tests.programs.simulation.lock_clients import LockWorkload
 from tests.programs.simulation.lock_replica import LockReplica, SimLocksCatalog
 from tests.programs.simulation.outage_clients import OutageWorkload
+from tests.programs.simulation.overloads import OverloadedReplica, OverloadWorkload
 from tests.programs.simulation.profiles import (
     Conditions,
     draw,
@@ -143,6 +144,12 @@ def lenient_stage() -> Stage:
     return Stage(parts.machine, parts.workload, parts.replica, SCHEMA, draw_for_leases)
 
 
+def overload_stage() -> Stage:
+    """Make the stage of one run with duties and overloaded replicas."""
+    parts = LeaseStage(make_workload=OverloadWorkload, make_replica=OverloadedReplica)
+    return Stage(parts.machine, parts.workload, parts.replica, SCHEMA, draw_for_leases)
+
+
 def moving_stage() -> Stage:
     """Make the stage of one run with duties, while the members change."""
     return replace(lease_stage(), draw=draw_for_moving)
@@ -166,6 +173,7 @@ WORKLOADS: dict[str, Callable[[], Stage]] = {
     "links": link_stage,
     "outages": outage_stage,
     "lenient": lenient_stage,
+    "overloads": overload_stage,
     "moving": moving_stage,
     "calls": call_stage,
     "keys": key_stage,

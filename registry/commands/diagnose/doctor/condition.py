@@ -24,6 +24,8 @@ from registry.wire.findings import Finding
 from registry.wire.versions import NONE_YET
 
 SKEW_S = 1.0
+# A replica that reaches its CPU limit more often is throttled.
+THROTTLED_SHARE = 0.2
 
 # What a replica waits for while too few replicas run.
 AWAITED = (WaitingCode.LEADER, WaitingCode.FOUNDING, *DISK_WAS_EMPTY)
@@ -108,6 +110,17 @@ def disks(state: ClusterState) -> Iterator[Finding]:
         free = status.disk_free_bytes, status.disk_free_inodes
         yield from rules.scarce_room(status.node_id, status.degraded, *free)
         yield from rules.slow_disk(status.node_id, status.sync_p99_ms)
+
+
+def throttled(state: ClusterState) -> Iterator[Finding]:
+    """Replicas that a CPU limit keeps stopping."""
+    for status in state.statuses:
+        if (limit := status.cpu_limit) and limit.throttled_share >= THROTTLED_SHARE:
+            yield finding(
+                "cpu_throttled",
+                f"{status.node_id}: it is throttled by its CPU limit of {limit.cores:g}"
+                f" cores, which it reaches {limit.throttled_share:.0%} of the time",
+            )
 
 
 def clocks(state: ClusterState) -> Iterator[Finding]:

@@ -3,6 +3,8 @@
 from collections.abc import Sequence
 from typing import cast
 
+from msgspec import UNSET
+
 from registry.diagnosis.cluster_findings import cluster_findings
 from registry.diagnosis.vitals import Vitals
 from registry.ports import ClusterView, Condition, MemberView
@@ -60,6 +62,7 @@ def cluster_answer(
         datacenter=datacenter,
         waiting_code=view.waiting_code,
         outdated_peers=list(view.outdated_peers),
+        cpu_limit=vitals.cpu_limit or UNSET,
     )
 
 

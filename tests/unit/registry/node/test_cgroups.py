@@ -5,7 +5,9 @@ from pathlib import Path
 
 import pytest
 
-from registry.node.cgroups import cores
+from registry.node.cgroups import CpuQuota, cores, cpu_quotas
+from registry.node.throttling import LOOKS, Throttling
+from registry.wire.cluster import CpuLimit
 
 QUOTA, PERIOD = "cpu/cpu.cfs_quota_us", "cpu/cpu.cfs_period_us"
 
@@ -31,3 +33,28 @@ def test_the_lowest_of_affinity_and_quotas_counts(
         (tmp_path / name).write_text(f"{text}\n")
 
     assert cores(tmp_path) == expected
+
+
+def test_a_quota_tells_how_long_it_has_throttled(tmp_path):
+    (tmp_path / "proc/self").mkdir(parents=True)
+    (tmp_path / "proc/self/cgroup").write_text("0::/\n")
+    (group := tmp_path / "sys/fs/cgroup").mkdir(parents=True)
+    (group / "cpu.max").write_text("50000 100000\n")
+    (group / "cpu.stat").write_text("nr_periods 90\nnr_throttled 30\n")
+
+    assert cpu_quotas(tmp_path) == [CpuQuota(0.5, 3.0)]
+
+
+def test_only_recent_throttling_counts():
+    quotas = [CpuQuota(0.5, 0.0)]
+    throttling = Throttling(lambda: quotas)
+    throttling.look(0)
+    quotas[0] = CpuQuota(0.5, 0.8)
+    throttling.look(1)
+    assert throttling.latest == CpuLimit(0.5, 0.8)
+    for now_s in range(2, LOOKS + 2):
+        throttling.look(now_s)
+    assert throttling.latest == CpuLimit(0.5, 0.0)
+    quotas.clear()
+    throttling.look(99)
+    assert throttling.latest is None

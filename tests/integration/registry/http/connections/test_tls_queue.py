@@ -17,7 +17,7 @@ from bench.launchers.certificates import Authority
 from registry.http.access.certificates import Certificates
 from registry.http.connections.limits import Closable
 from registry.http.connections.plain_requests import MAX_HEADERS_BYTES
-from registry.http.connections.tls_queue import QueuedHandshake
+from registry.http.connections.tls_queue import HandshakeQueues, QueuedHandshake
 from registry.http.connections.turn_queue import Share, TurnQueue
 from registry.limits.budgets.holdings import Holdings
 from tests.support.api.harness import LOOPBACK
@@ -33,7 +33,13 @@ Run = Callable[[Coroutine[object, object, None]], None]
 on_both_loops = pytest.mark.parametrize("run", [asyncio.run, uvloop.run])
 
 
-def _nobody(_tcp: asyncio.Transport) -> asyncio.BufferedProtocol:
+def _only(queue):
+    queues = HandshakeQueues(60.0, LoopClock(), lambda: None)
+    queues.others = queue
+    return queues
+
+
+def _nobody(*_) -> asyncio.BufferedProtocol:
     raise AssertionError("no handshake may begin")
 
 
@@ -43,7 +49,7 @@ def test_disconnected_clients_leave_the_tls_queue(run: Run) -> None:
         queue = TurnQueue(NEVER, LoopClock(), lambda: None)
         assert queue.enter()
         server = await asyncio.get_running_loop().create_server(
-            lambda: QueuedHandshake(queue, _nobody, Holdings(), within_s=60.0),
+            lambda: QueuedHandshake(_only(queue), _nobody, Holdings(), within_s=60.0),
             LOOPBACK,
             0,
         )
@@ -68,7 +74,9 @@ async def _plain_exchange(*pieces: bytes, within_s: float = 60.0) -> bytes:
     queue = TurnQueue(NEVER, LoopClock(), lambda: None)
     held = Holdings[Closable]()
     server = await asyncio.get_running_loop().create_server(
-        lambda: QueuedHandshake(queue, _nobody, held, within_s=within_s), LOOPBACK, 0
+        lambda: QueuedHandshake(_only(queue), _nobody, held, within_s=within_s),
+        LOOPBACK,
+        0,
     )
 
     def exchange() -> bytes:
@@ -170,7 +178,9 @@ class UsedBuffer(asyncio.BufferedProtocol):
 async def test_a_handshake_releases_the_unused_pages_of_its_buffer():
     tls, queue = UsedBuffer(), TurnQueue(NEVER, LoopClock(), lambda: None)
     server = await asyncio.get_running_loop().create_server(
-        lambda: QueuedHandshake(queue, lambda _: tls, Holdings(), within_s=60.0),
+        lambda: QueuedHandshake(
+            _only(queue), lambda *_: tls, Holdings(), within_s=60.0
+        ),
         LOOPBACK,
         0,
     )

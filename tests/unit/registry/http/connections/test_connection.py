@@ -16,6 +16,7 @@ from registry.http.connections.limits import (
 )
 from registry.http.fast.fast_path import FastPath
 from registry.http.fast.protocol import FastProtocol
+from registry.limits.overload import Overload
 from tests.support.api.surface import context_of
 from tests.support.api.use_cases import UseCases
 from tests.support.until import STEP_DEADLINE_S
@@ -63,8 +64,12 @@ class Stage:
     def __init__(self, *, most: int = 10) -> None:
         context = context_of(UseCases())
         self.counts = context.metrics.counts
+        self.overload = Overload()
         self.connections = Connections(
-            max_connections=most, stuck_s=30.0, counters=context.metrics
+            overload=self.overload,
+            max_connections=most,
+            stuck_s=30.0,
+            counters=context.metrics,
         )
         settings = ConnectionSettings(
             node_id="a",

@@ -5,8 +5,11 @@ import asyncio
 import pytest
 
 from bench.fakes.clock import FakeClock
-from registry.http.connections.tls_queue import MAX_HELLO_BYTES, QueuedHandshake
-from registry.http.connections.turn_queue import Share, TurnQueue
+from registry.http.connections.tls_queue import (
+    MAX_HELLO_BYTES,
+    HandshakeQueues,
+    QueuedHandshake,
+)
 from registry.limits.budgets.holdings import Holdings
 from tests.support.fakes.recording_wire import Wire
 
@@ -45,12 +48,13 @@ class Port:
         self.clock = FakeClock()
         self.shed = 0
         self.handshakes: list[Handshake] = []
-        self._queue = TurnQueue(Share(1, 1, PATIENCE_S), self.clock, self._observe)
+        self._queue = HandshakeQueues(PATIENCE_S, self.clock, self._observe)
 
     def _observe(self) -> None:
         self.shed += 1
 
-    def _make_tls(self, _tcp: asyncio.Transport) -> Handshake:
+    def _make_tls(self, _tcp, on_probe) -> Handshake:
+        self.on_probe = on_probe
         self.handshakes.append(Handshake())
         return self.handshakes[-1]
 
@@ -160,3 +164,18 @@ async def test_plain_requests_get_a_400_unless_the_client_may_know_https_address
     assert wire.is_closing()
     assert not port.handshakes
     await asyncio.sleep(0)
+
+
+async def test_a_client_that_has_sent_a_probe_does_not_wait_among_the_crowd():
+    port, probers_hello = Port(), b"98765"
+    port.connect().feed(probers_hello)
+    port.on_probe()
+    for _ in range(20):
+        port.connect().feed(HELLO)
+    port.connect().feed(probers_hello)
+    for _ in range(20):
+        port.connect().feed(HELLO)
+
+    assert [one.taken for one in port.handshakes] == [probers_hello] * 2
+    while len(port.handshakes) < 42:
+        await asyncio.sleep(0)

@@ -6,9 +6,11 @@ from bench.fakes.clock import FakeClock
 from registry.errors import Overloaded
 from registry.http.connections.turn_queue import (
     MAX_REFUSED_PER_TURN,
+    OLDEST_EVERY,
     Share,
     TurnQueue,
 )
+from registry.limits.overload import LONG_WAIT_S
 from tests.support.until import STEP_DEADLINE_S
 
 MAX_WAIT_S = 2.0
@@ -141,3 +143,19 @@ async def test_a_defect_in_one_callback_does_not_stop_the_others() -> None:
         await called.wait()
 
     assert len(reported) == 1
+
+
+async def test_a_long_queue_serves_the_newest_first_but_also_the_oldest():
+    crowd = Crowd(Share(1, 1, MAX_WAIT_S))
+    assert crowd.queue.enter()
+    for number in range(100):
+        crowd.queue.wait().add_done_callback(
+            lambda _, n=number: crowd.started.append(n)
+        )
+    crowd.clock.advance(LONG_WAIT_S + 0.1)
+    while len(crowd.started) < 100:
+        await turns(1)
+
+    first = crowd.started[: 2 * OLDEST_EVERY]
+    assert [n for n in first if n > 50] == list(range(99, 101 - 2 * OLDEST_EVERY, -1))
+    assert [n for n in first if n < 50] == [0, 1]

@@ -24,7 +24,13 @@ from registry.commands.diagnose.doctor.reachability import (
     may_have_leader,
 )
 from registry.wire.advice import ADVICE, COMPLAINTS
-from registry.wire.cluster import KeyUsage, LockUsage, PartlyReachable, TokenUsage
+from registry.wire.cluster import (
+    CpuLimit,
+    KeyUsage,
+    LockUsage,
+    PartlyReachable,
+    TokenUsage,
+)
 from tests.support.fakes.cluster_documents import (
     CUT_OFF,
     IDS,
@@ -137,6 +143,7 @@ FINDINGS = [
     ("inodes_nearly_used", {"b": {"disk_free_inodes": 999}}, "free inodes"),
     ("inodes_low", {"b": {"degraded": ("disk_low", "inodes_low")}}, "`df -i`"),
     ("slow_disk", {"b": {"sync_p99_ms": 250.0}}, "a disk of its own"),
+    ("cpu_throttled", {"b": {"cpu_limit": CpuLimit(0.5, 0.2)}}, "remove the limit"),
     ("mixed_versions", {"b": {"version": "1.1"}}, "finish the upgrade"),
     ("mixed_versions", {"b": {"schema": 5}}, "finish the upgrade"),
     ("mixed_consul_agents", {"b": {"consul_agent_per_machine": True}}, "same value"),

@@ -1,0 +1,46 @@
+"""Stops lease time while a voter is overloaded, but not for long.
+
+An overloaded replica may not take its clients' renewals, so that time must not count
+against them (I4). But dead instances stay listed meanwhile, and one throttled follower
+or one noisy client must not hide an outage. So the stops are limited. Each replica
+decides for its own clock, from what the voters report each second.
+"""
+
+from collections import deque
+
+from registry.limits.overload import Overload
+from registry.ports import ClusterView
+
+# Lease time stops for at most MOST_S in any WINDOW_S.
+MOST_S, WINDOW_S = 60.0, 600.0
+
+
+class Postponement:
+    """Invariant: ``_spent_s`` is the sum of the spans in ``_stops``."""
+
+    def __init__(self, own: Overload) -> None:
+        self._own = own
+        # The end and the length of each span that did not count, the oldest first.
+        self._stops: deque[tuple[float, float]] = deque()
+        self._spent_s = 0.0
+        self.total_s = 0.0
+
+    def _is_wanted(self, view: ClusterView) -> bool:
+        """True if a voter is overloaded. A silent peer has no condition."""
+        return any(
+            self._own.is_present
+            if voter.node_id == view.node_id
+            else voter.condition is not None and voter.condition.is_overloaded
+            for voter in view.voters
+        )
+
+    def takes(self, view: ClusterView, now_s: float, span_s: float) -> bool:
+        """Return True if the span that ends now must not count as lease time."""
+        while self._stops and self._stops[0][0] < now_s - WINDOW_S:
+            self._spent_s -= self._stops.popleft()[1]
+        if self._spent_s + span_s > MOST_S or not self._is_wanted(view):
+            return False
+        self._stops.append((now_s, span_s))
+        self._spent_s += span_s
+        self.total_s += span_s
+        return True

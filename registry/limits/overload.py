@@ -1,0 +1,72 @@
+"""Notices when this replica is overloaded: a heartbeat would wait too long for its turn.
+
+That is so while the event loop is late, a queue on a heartbeat's way is long, or
+connections are refused. One long turn is no overload, so two looks in a row must agree.
+Leases then stand still (`health/leases/postponement.py`).
+"""
+
+import asyncio
+from collections.abc import Callable
+from math import inf
+
+import structlog
+
+OVERLOADED = "overloaded"
+# Impatient clients give up after a second or two.
+LONG_WAIT_S = 0.5
+LOOK_EVERY_S = 0.1
+# An overload counts for this long after its last sign. The peers hear of it once a
+# second, and clients that gave up need a moment to return.
+LINGERS_S = 3.0
+# Then operators are told.
+LASTS_S = 10.0 + LINGERS_S
+
+log = structlog.get_logger()
+
+
+class Overload:
+    """The state of one replica. It changes only while ``run`` runs."""
+
+    def __init__(self) -> None:
+        # Each returns how long the oldest item of a queue has waited.
+        self.queues: list[Callable[[], float]] = []
+        # The server sets it whenever it turns a connection away.
+        self.has_refused = False
+        self.is_present = False
+        self._is_lasting = False
+        self._total_s = 0.0
+
+    async def run(self) -> None:
+        """Look at the loop and the queues, until cancelled."""
+        loop = asyncio.get_running_loop()
+        was_slow, seen_s, began_s = False, -inf, 0.0
+        while True:
+            before_s = loop.time()
+            await asyncio.sleep(LOOK_EVERY_S)
+            now_s = loop.time()
+            waits_s = [now_s - before_s - LOOK_EVERY_S, *[q() for q in self.queues]]
+            is_slow = self.has_refused or max(waits_s) > LONG_WAIT_S
+            if is_slow and was_slow:
+                seen_s = now_s
+            was_slow, self.has_refused = is_slow, False
+            if self.is_present:
+                self._total_s += now_s - before_s
+            else:
+                began_s = now_s
+            self.is_present = now_s - seen_s < LINGERS_S
+            self._set_lasting(self.is_present and now_s - began_s >= LASTS_S)
+
+    def _set_lasting(self, is_lasting: bool) -> None:
+        if is_lasting and not self._is_lasting:
+            log.warning("Replica is overloaded", hint="run `registry doctor`")
+        elif self._is_lasting and not is_lasting:
+            log.info("Replica is no longer overloaded")
+        self._is_lasting = is_lasting
+
+    def problems(self) -> tuple[str, ...]:
+        """Return the code for `degraded`, if the overload lasts."""
+        return (OVERLOADED,) if self._is_lasting else ()
+
+    def counters(self) -> dict[str, float]:
+        """Return the values of metrics."""
+        return {"registry_overloaded_seconds_total": self._total_s}
