@@ -7,9 +7,8 @@ import struct
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
-from pathlib import Path
 from threading import Event
 from typing import NamedTuple
 from urllib.parse import urlsplit
@@ -22,7 +21,7 @@ from bench.launchers.ports import LOOPBACK
 from bench.launchers.waiting import wait_until
 from bench.load.answers import body_of
 from bench.load.crowd import Kind, build, crowd
-from bench.load.sockets import ask, ask_all, try_ask
+from bench.load.sockets import ask_all, try_ask
 from bench.load.stream import request
 from bench.peers import consul
 from bench.peers.clients import ConsulClient, NativeClient

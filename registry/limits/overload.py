@@ -1,4 +1,4 @@
-"""Notices when this replica is overloaded: a heartbeat would wait too long for its turn.
+"""Notices when this replica is overloaded: a heartbeat would have to wait too long.
 
 That is so while the event loop is late, a queue on a heartbeat's way is long, or
 connections are refused. One long turn is no overload, so two looks in a row must agree.
@@ -11,7 +11,7 @@ from math import inf
 
 import structlog
 
-OVERLOADED = "overloaded"
+OVERLOAD = "overload"
 # Impatient clients give up after a second or two.
 LONG_WAIT_S = 0.5
 LOOK_EVERY_S = 0.1
@@ -65,7 +65,7 @@ class Overload:
 
     def problems(self) -> tuple[str, ...]:
         """Return the code for `degraded`, if the overload lasts."""
-        return (OVERLOADED,) if self._is_lasting else ()
+        return (OVERLOAD,) if self._is_lasting else ()
 
     def counters(self) -> dict[str, float]:
         """Return the values of metrics."""

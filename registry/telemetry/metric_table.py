@@ -450,7 +450,7 @@ FIRST_QUESTIONS = {
     "How many instances are healthy?": "registry_services_healthy",
     "How many requests come, and how many fail?": "registry_requests_total",
     "How long do writes take?": "registry_proposal_duration_seconds",
-    "Is a replica overloaded?": "registry_requests_shed_total",
+    "Is a replica overloaded?": "registry_overloaded_seconds_total",
     "Is the disk filling up?": "registry_raft_disk_free_bytes",
     "When was the last backup?": "registry_snapshot_saved_timestamp_seconds",
 }

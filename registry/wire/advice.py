@@ -37,7 +37,7 @@ COMPLAINTS = {
     " caches. At the limit the kernel may kill it",
     "memory_short": "it uses over 85% of its memory limit without its caches, so all"
     " replicas refuse what has grown the most",
-    "overloaded": "it is overloaded, so clients wait or cannot connect. Leases may"
+    "overload": "it is overloaded, so clients wait or cannot connect. Leases may"
     " expire up to a minute late",
     "evictions_held": "many services went silent at once, so none of them is removed"
     " yet",
@@ -190,7 +190,7 @@ ADVICE = {
     "disk_nearly_full": f"{_MAKE_ROOM}. Below 64 MiB it takes no writes",
     "inodes_nearly_used": "delete files on that disk that nobody needs, but none in the"
     " data directory. Below 100 free inodes it takes no writes",
-    "overloaded": "after an outage this ends by itself. Otherwise give it more CPU, or"
+    "overload": "after an outage this ends by itself. Otherwise give it more CPU, or"
     " find the busiest client: docs/operations/on-call.md#a-replica-is-overloaded",
     "cpu_throttled": "raise or remove the limit (resources.limits.cpu in Kubernetes,"
     " CPUQuota in systemd, --cpus of Docker). It also makes the disk look slow",

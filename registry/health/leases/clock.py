@@ -67,7 +67,7 @@ class LeaseClock:
         self._observed_s = now_s
 
     def postpone(self, now_s: float, takes: Callable[[float], bool]) -> None:
-        """Before ``observe``: leave out the last span, if ``takes`` wants its length."""
+        """Before ``observe``: leave out the last span, if ``takes`` accepts it."""
         if self._able and (span_s := self._span_s(now_s)) and takes(span_s):
             self._observed_s = self.postponed_s = now_s
 

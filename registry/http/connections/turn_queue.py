@@ -9,9 +9,9 @@ So no number of clients may make a turn long. Waiting costs nothing, while a ref
 client sends its request again at once.
 
 A short queue is first come, first served. In a long one, the oldest client is about to
-give up, so serving it first would waste all work, and the queue would never get shorter.
-So a long queue serves the newest first (adaptive LIFO). A part of the starts still goes
-to the oldest, so that a patient client gets its turn.
+give up. Serving it first would waste all work, and the queue would never get shorter.
+So a long queue serves the newest first (adaptive LIFO). Some starts still go to the
+oldest, so that a patient client gets its turn.
 """
 
 import asyncio

@@ -1,4 +1,4 @@
-"""A crowd of handshakes at a throttled follower. `bench crowd` measures the recovery."""
+"""A crowd of handshakes at a throttled follower. bench/ measures the recovery."""
 
 import os
 import socket
@@ -67,11 +67,11 @@ def test_an_overloaded_follower_passes_probes_keeps_leases_and_says_why(tmp_path
         shop = {"name": "shop", "host": "10.0.0.1", "port": 80, "ttl_seconds": TTL_S}
         ask(leader.url, "/register", method="POST", body=shop, headers=leader.headers)
         with Crowd(follower.url):
-            wait_until(lambda: "overloaded" in probe(), "the complaint", deadline_s=60)
+            wait_until(lambda: "overload" in probe(), "the complaint", deadline_s=60)
             assert count_at(leader) == 1
             _, said = run(cluster.urls, "doctor", "--output", "json", token="ops")
         notes = {one["code"]: one for one in said["findings"]}
-        assert notes["overloaded"]["severity"] == "note"
+        assert notes["overload"]["severity"] == "note"
         assert notes["cpu_throttled"]["severity"] == "note"
         assert "CPU limit of 0.1 cores" in notes["cpu_throttled"]["text"]
         wait_until(lambda: not count_at(leader), "the end of the lease", deadline_s=60)

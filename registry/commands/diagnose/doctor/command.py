@@ -70,7 +70,7 @@ NOTES = frozenset(
         "open_http",
         "outdated_name",
         "outdated_peers",
-        "overloaded",
+        "overload",
         "raft_key_left",
         "raft_switch_pending",
         "secrets_in_snapshots",

@@ -52,7 +52,7 @@ async def test_only_an_overload_that_lasts_is_reported():
         await asyncio.sleep(LASTS_S - 0.5)
         assert overload.problems() == ()
         await asyncio.sleep(1)
-        assert overload.problems() == ("overloaded",)
+        assert overload.problems() == ("overload",)
         waits_s[0] = 0
         await asyncio.sleep(LINGERS_S + 0.2)
         assert overload.problems() == ()
