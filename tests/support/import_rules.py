@@ -43,7 +43,7 @@ ORDERS = {
     "registry.diagnosis": ((REST,), ("service_states",)),
     "registry.discovery": (("copies", "machines"), (REST, "registration")),
     "registry.health": ((REST,), ("leases",)),
-    "registry.limits": (("quotas",), ("budgets",)),
+    "registry.limits": (("quotas",), ("budgets", "overload")),
     "registry.routing": (("canaries",), (REST,), ("traffic",), ("callers",)),
     "registry.selection": ((REST,), ("balancing",)),
     "registry.state": (("locks",), ("keys",), ("catalog",)),
