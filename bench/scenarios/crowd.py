@@ -39,7 +39,7 @@ WORKLOAD = (
     "its own address and connection, and renews a lease of 15 s every 5 s (at Consul, "
     "a session) or follows a stream. It gives up after its patience, and tries the "
     "next server a second later. A probe asks each server as Kubernetes does. Measured "
-    "is the time from the first open port until all clients are served again."
+    "is the time from the start until all clients are served again."
 )
 TTL_S, EVERY_S = 15, 5.0
 PATIENT_S = 60.0
@@ -167,7 +167,6 @@ def measure(
         pool, is_over = stack.enter_context(ThreadPoolExecutor()), Event()
         stack.callback(is_over.set)
         probes = [pool.submit(_probe, url, is_over) for url in servers.probed]
-        wait_until(lambda: _is_open(servers.urls), "an open port", deadline_s=GIVE_UP_S)
         began_s, back_s, told_s = time.monotonic(), 0.0, 0.0
         while (counts := clients.counts()).served < row.clients and back_s < GIVE_UP_S:
             time.sleep(0.25)
@@ -178,20 +177,6 @@ def measure(
         is_over.set()
         unready = sum(probe.result() for probe in probes)
         return Found(back_s, counts.not_found + servers.expired(), unready)
-
-
-def _is_open(urls: Sequence[str]) -> bool:
-    for url in urls:
-        connection = HTTPConnection(urlsplit(url).netloc, timeout=PROBE_TIMEOUT_S)
-        try:
-            connection.connect()
-        except ConnectionRefusedError:
-            continue
-        except TimeoutError:
-            pass
-        connection.close()
-        return True
-    return False
 
 
 def _probe(url: str, is_over: Event) -> int:

@@ -48,9 +48,10 @@ class HandshakeQueues:
     def __init__(
         self, within_s: float, clock: Clock, on_refused: Callable[[], None]
     ) -> None:
-        self.others, self._probes = (
-            TurnQueue(Share(1, 1, within_s), clock, on_refused) for _ in range(2)
-        )
+        # In a crowd, the handshake of the oldest is mostly wasted.
+        share = Share(1, 1, within_s, oldest_every=16)
+        self.others = TurnQueue(share, clock, on_refused)
+        self._probes = TurnQueue(share, clock, on_refused)
         self._probers: BoundedMap[tuple[str, bytes], None] = BoundedMap(MAX_PROBERS)
 
     def of(self, remote: str, hello: bytes) -> tuple[TurnQueue, Callable[[], None]]:

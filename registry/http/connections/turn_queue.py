@@ -25,8 +25,6 @@ from registry.ports import Clock
 
 # Only so many are refused in one turn, because a refusal takes time, too.
 MAX_REFUSED_PER_TURN = 16
-# In a long queue, one of so many starts goes to the oldest.
-OLDEST_EVERY = 8
 
 
 class Share(NamedTuple):
@@ -38,6 +36,8 @@ class Share(NamedTuple):
     max_wait_s: float
     # How much of a start a small piece of work uses, if it need not wait.
     small_costs: float = 1
+    # In a long queue, one of so many starts goes to the oldest.
+    oldest_every: int = 4
 
 
 class TurnQueue:
@@ -140,7 +140,7 @@ class TurnQueue:
             is_in_time = waited_s <= max_wait_s
             self._starts += is_in_time
             is_long = is_in_time and waited_s > LONG_WAIT_S
-            takes_newest = is_long and self._starts % OLDEST_EVERY != 0
+            takes_newest = is_long and self._starts % self._share.oldest_every != 0
             waiter, _ = self._waiting.popitem(last=takes_newest)
             if not isinstance(waiter, asyncio.Future):
                 waiter()

@@ -6,7 +6,6 @@ from bench.fakes.clock import FakeClock
 from registry.errors import Overloaded
 from registry.http.connections.turn_queue import (
     MAX_REFUSED_PER_TURN,
-    OLDEST_EVERY,
     Share,
     TurnQueue,
 )
@@ -156,6 +155,4 @@ async def test_a_long_queue_serves_the_newest_first_but_also_the_oldest():
     while len(crowd.started) < 100:
         await turns(1)
 
-    first = crowd.started[: 2 * OLDEST_EVERY]
-    assert [n for n in first if n > 50] == list(range(99, 101 - 2 * OLDEST_EVERY, -1))
-    assert [n for n in first if n < 50] == [0, 1]
+    assert crowd.started[:8] == [99, 98, 97, 0, 96, 95, 94, 1]
