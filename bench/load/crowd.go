@@ -10,6 +10,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"math/rand"
 	"net"
 	"net/http"
@@ -136,7 +137,11 @@ func (p *plan) live(number int) {
 			served.Add(-1)
 		}
 		isServed = false
-		time.Sleep(seconds(0.5 + rand.Float64()))
+		if p.Kind == "grpc" { // Envoy backs off from 0.5 s to 30 s, with full jitter.
+			time.Sleep(seconds(rand.Float64() * min(30, math.Ldexp(0.5, try-number))))
+		} else {
+			time.Sleep(seconds(0.5 + rand.Float64()))
+		}
 	}
 }
 
