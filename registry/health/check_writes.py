@@ -78,7 +78,7 @@ class CheckRenewals:
             self._put(checked)
 
     def _put(self, checked: RunningCheck) -> None:
-        checked.has_passed_since = False
+        checked.has_passed_since, checked.is_renewing = False, True
         renewal = self._renewer.renew_checked(checked.service_id)
         if renewal not in self._batches:
             self._batches[renewal] = []
@@ -87,12 +87,14 @@ class CheckRenewals:
 
     def _ended(self, renewal: "asyncio.Future[Renewed]") -> None:
         batch = self._batches.pop(renewal)
+        for checked in batch:
+            checked.is_renewing = False
         if not renewal.cancelled() and renewal.exception() is None:
             return
         for checked in batch:
             checked.renew_after_s = 0.0  # The next proof of life must go into the log.
             checked.has_passed_since = True
-            checked.extend_after_s = 0.0
+            checked.extend_after_s, checked.has_run = 0.0, False
 
 
 def failing_of(catalog: Catalog, registration: Registration) -> Failing:

@@ -12,7 +12,8 @@ what several mean for their instance. Records of machines are checked like insta
 
 The status in the catalog is the only one, and a judgement follows it, whatever changed
 it. Each leadership begins with nothing but the catalog: counts are at zero, no status
-is reset, and the first probes are spread over one interval.
+is reset, and the first probes are spread over one interval. No lease ends before its
+checks have run under this leader (I4): see ``Leadership.postpones``.
 
 What a service reports of itself outranks its check: after a heartbeat that says
 unhealthy, the instance stays so until the service reports otherwise or registers again.
@@ -25,6 +26,7 @@ from collections.abc import Callable
 from functools import partial
 from heapq import heapify, heappop
 from itertools import islice
+from math import inf
 
 import structlog
 from msgspec.structs import replace
@@ -59,7 +61,7 @@ from registry.state.catalog.causes.cause_texts import CHECK_PASSED, with_check_i
 from registry.state.catalog.commands import InstanceKey, Key, Opinion, Renew, Suspect
 from registry.state.catalog.instances.named_checks import is_change
 from registry.state.catalog.machine import Listener
-from registry.state.catalog.records import Lease, Slot
+from registry.state.catalog.records import Lease, Slot, instance_key
 from registry.state.catalog.syncs.syncs import START_S
 from registry.support.names.addresses import host_port
 from registry.wire.cluster import PartlyReachable
@@ -143,6 +145,10 @@ class HealthMonitor(Listener):
         if self._leadership is not None:
             self._leadership.check_soon(key)
 
+    def postpones(self, lease: Lease) -> bool:
+        """See ``Leadership.postpones``."""
+        return self._leadership is not None and self._leadership.postpones(lease)
+
     def limit_memory(self, spare_probes: int) -> None:
         """See ``Duties.limit_memory``."""
         self.fitting_probes = min(self.max_probes, BASE_AT_ONCE + spare_probes)
@@ -218,6 +224,8 @@ class Leadership:
         self._checks: dict[InstanceKey, tuple[RunningCheck, ...]] = {}
         self._changed: dict[InstanceKey, None] = {}
         self._has_changed = asyncio.Event()
+        # When the next check is due that the scheduler does not have yet.
+        self._unentered_s = self._clock.now_s()
         # Checks that fail here, but pass at most other replicas.
         self.partly: dict[RunningCheck, PartlyReachable] = {}
         # Checks whose last probes failed for reasons of the registry itself, so that
@@ -241,8 +249,27 @@ class Leadership:
 
     @property
     def lag_s(self) -> float:
-        """How late checks begin."""
-        return self.scheduler.lag_s + self._monitor.prober_lag_s()
+        """How late checks begin, including those that are not entered yet."""
+        lag_s = max(self.scheduler.lag_s, self._clock.now_s() - self._unentered_s)
+        return lag_s + self._monitor.prober_lag_s()
+
+    def postpones(self, lease: Lease) -> bool:
+        """True if a due lease must not end yet, as its checks may still renew it.
+
+        Either they have not run under this leader, or their proof of life is not in
+        the log yet. Checks that have not run are probed now, so the wait is short.
+        """
+        if lease.expired or not lease.registration.is_probed:
+            return False
+        checks = self._checks.get(instance_key(lease.registration), ())
+        if not checks or not checks[0].is_of(lease):
+            # Its checks are not entered yet, unless a newer registration has its place.
+            slot = self._catalog.instances.slot_of(lease.registration)
+            return slot.ids[-1] == lease.registration.service_id
+        for checked in checks:
+            if not checked.has_run and not checked.judgement.failures:
+                self._probe_within(checked, 0.0)
+        return any(checked.is_renewing or not checked.has_run for checked in checks)
 
     def changed(self, keys: list[InstanceKey]) -> None:
         """Reconcile these instances with the catalog soon."""
@@ -273,11 +300,14 @@ class Leadership:
             group.create_task(self._watch_room())
             await self._enter_all()
             while True:
+                self._unentered_s = inf
                 await self._has_changed.wait()
                 self._has_changed.clear()
                 changed, self._changed = self._changed, {}
-                async for key in self._lane.paced(changed):
-                    self._reconcile(key)
+                self._unentered_s = self._clock.now_s()
+                async for keys in self._lane.slices(changed):
+                    for key in keys:
+                        self._reconcile(key)
 
     async def _watch_room(self) -> None:
         """Count the probes, and keep the leases of instances whose checks must wait."""
@@ -295,19 +325,26 @@ class Leadership:
 
         In a random order, some could miss their check under one leader after the other
         until their leases end, if each leads for less than an interval.
+
+        Each step takes a whole slice. On a leader that lacks CPU, single steps would
+        fall far behind the checks that already run.
         """
         waiting: list[tuple[int, int, InstanceKey]] = []
-        async for key in self._lane.paced(self._catalog.instance_keys()):
-            if (slot := self._catalog.instances.slot(key)) is not None:
+        async for keys in self._lane.slices(self._catalog.instance_keys()):
+            for slot in filter(None, map(self._catalog.instances.slot, keys)):
                 renewed_at = self._catalog.instances.newest_lease(slot).renewed_at
-                waiting.append((renewed_at, len(waiting), key))
+                waiting.append((renewed_at, len(waiting), slot.instance_key))
         heapify(waiting)  # Sorting all of it would block the loop.
-        count = len(waiting)
-        async for rank in self._lane.paced(range(count)):
-            key = heappop(waiting)[-1]
-            self._enter_known(key, (rank + self._context.random()) / count)
+        count, begun_s = len(waiting), self._clock.now_s()
+        interval_s = self._monitor.settings.interval_s
+        async for ranks in self._lane.slices(range(count)):
+            for rank in ranks:
+                share = (rank + self._context.random()) / count
+                self._enter_known(heappop(waiting)[-1], share, begun_s)
+            # The intervals of the others are not known yet, so the default counts.
+            self._unentered_s = begun_s + interval_s * (1 - len(waiting) / count)
 
-    def _enter_known(self, key: InstanceKey, share: float) -> None:
+    def _enter_known(self, key: InstanceKey, share: float, begun_s: float) -> None:
         """Enter an instance that was registered before this leadership."""
         slot = self._catalog.instances.slot(key)
         if slot is None or key in self._checks:
@@ -320,7 +357,8 @@ class Leadership:
             # It may have never been probed, and its interval may be an hour.
             is_waiting = plan.is_strict and checked.judgement.status is Status.STARTING
             is_waiting |= checked.judgement.may_still_start(now_s)
-            self._enter(checked, share * (SOON_S if is_waiting else plan.interval_s))
+            due_s = begun_s + share * (SOON_S if is_waiting else plan.interval_s)
+            self._enter(checked, due_s - now_s)
 
     def _reconcile(self, key: InstanceKey) -> None:
         """Follow what the catalog shows of an instance."""
@@ -406,6 +444,7 @@ class Leadership:
             self._enter(checked, checked.plan.interval_s)
             return
         plan, now_s = checked.plan, self._clock.now_s()
+        had_run, checked.has_run = checked.has_run, True
         self._context.observer.observe_check(
             kind=plan.kind,
             passed=result.passed,
@@ -437,7 +476,7 @@ class Leadership:
         self._renewals.failed(checked)
         self._statuses.withdraw(checked, but=Status.UNHEALTHY)
         if step.action is ProbeAction.SUSPECT and self._may_ask(checked):
-            checked.unhealthy_cause = step.cause
+            checked.unhealthy_cause, checked.has_run = step.cause, had_run
             self.opinions.ask(checked)
         if not result.is_inconclusive:
             self._store_change(checked, slot, Status.UNHEALTHY)
@@ -567,6 +606,7 @@ class Leadership:
         self, checked: RunningCheck, *, failed: tuple[str, ...], dead: bool
     ) -> None:
         """Act on what most replicas say about a check that fails here."""
+        checked.has_run = True
         slot, result = self._catalog.instances.slot(checked.key), checked.result
         if slot is None or checked not in self._checks.get(checked.key, ()):
             return
@@ -597,6 +637,7 @@ class Leadership:
 
     def undecided(self, checked: RunningCheck) -> None:
         """Probe again soon, as a question or a status was not committed."""
+        checked.has_run = True
         if not checked.judgement.must_wait:
             self._probe_within(checked, min(SOON_S, checked.plan.interval_s))
 

@@ -60,6 +60,11 @@ class RunningCheck:
     has_passed_since: bool = False
     # From this time on, the lease is renewed again if the check waits for room.
     extend_after_s: float = 0.0
+    # True while a renewal of the lease is on its way into the log.
+    is_renewing: bool = False
+    # True once the first probe has ended, and so has any question that it led to. A
+    # renewal that fails resets it.
+    has_run: bool = False
 
     def service(self) -> str:
         """Return the name under which the check is shown."""

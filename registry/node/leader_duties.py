@@ -80,6 +80,7 @@ class Duties(Listener):
             self.heartbeats,
             self._expiry.since_s,
         )
+        self._expiry.awaits_checks = self.monitor.postpones
         self._ports = OpenPorts(context, prober, max(1, max_probes // NEW_SHARE))
         self._silent_syncs = SilentSyncs(
             context,

@@ -176,6 +176,8 @@ class LeaseExpiry(Listener):
         # Not a WorkQueue: deadlines decide what comes next, and while all commands are
         # in flight no more is taken from them.
         self._room = asyncio.Semaphore(MAX_IN_FLIGHT)
+        # Returns True if a due lease must wait for its health checks.
+        self.awaits_checks: Callable[[Lease], bool] = lambda _: False
         self._reset()
         context.listen(self)
 
@@ -343,6 +345,8 @@ class LeaseExpiry(Listener):
             first = None if lease is None else self._leases.countdown(lease)
             if lease is None or first is None:
                 self._enter_lease(service_id)  # The queue forgets a lease that is gone.
+            elif not first.check_id and self.awaits_checks(lease):
+                self._leases.examine_at(service_id, self._now_s() + CHECK_EACH_S)
             elif first.check_id:
                 checks.append(CheckExpiry(service_id, first.check_id, first.position))
             else:
