@@ -79,7 +79,7 @@ ORDERS = {
         ("context", "mounts"),
         ("refusal_log", "watchers"),
         ("access", "connections", "fillers"),
-        ("reading",),
+        ("compression", "reading"),
         ("answers", "problems", "warnings"),
         ("request",),
     ),

@@ -152,7 +152,7 @@ class Parser(Evictable):
         origin = origin_in(headers) if is_forwarded else None
         # All callers that name themselves share their cached reads.
         variant = ["observer" if said is None else "named" if said else ""]
-        variant += [headers.get(name, "\r") for name in self._varying]
+        variant += [",".join(headers.getall(name, "\r")) for name in self._varying]
         head = Head(
             headers,
             body_bytes=int(length),

@@ -5,6 +5,7 @@ from functools import partial
 from aiohttp import web
 
 from registry.errors import RegistryError, UnknownToken
+from registry.http.compression import ACCEPT_ENCODING
 from registry.http.mounts import Mount
 from registry.http.request import Request
 from registry.protocols.consul import conventions
@@ -54,7 +55,7 @@ class ConsulFrontend(Frontend):
             authorization=conventions.authorization,
             error_response=self._error_response,
             is_about_services=conventions.is_about_services,
-            varying=(conventions.TOKEN_HEADER,),
+            varying=(conventions.TOKEN_HEADER, ACCEPT_ENCODING),
         )
 
     def _error_response(self, request: Request, error: RegistryError) -> web.Response:

@@ -14,7 +14,8 @@ from registry.discovery.reads import Consistency
 from registry.errors import IndexUnknownHistory, InvalidField
 from registry.http.access.grants import Right
 from registry.http.access.rules import KNOWN, Rule
-from registry.http.answers import JSON_TYPE, Answer, Held, Reply, Source, body_of
+from registry.http.answers import JSON_TYPE, Answer, Headers, Held, Reply, Source
+from registry.http.compression import SharedBody, accepts_gzip
 from registry.http.connections.request_queue import Priority
 from registry.http.guard import user_of
 from registry.http.mounts import Route
@@ -145,16 +146,19 @@ class CatalogPaths:
                 answer = replace(answer, index=known)
             if listing is queries.NODES and not query.is_remote:
                 answer = self._with_own_node(request, live, answer)
-        reply = self._reply(answer, "consistent" if is_consistent else "stale")
+        headers = self._headers(answer, "consistent" if is_consistent else "stale")
+        is_gzip = accepts_gzip(request)
+        reply = await answer.body.reply(headers, is_gzip=is_gzip)
         # Nodes depend on the client's address, and on the members of the cluster.
         is_common = listing is not queries.NODES and not (query.node or is_miss)
         is_local = not is_consistent and max_stale_s > 2 * SILENT_AFTER_S
         if is_common and is_local and not reads_back and blocking.index < answer.index:
-            render = partial(self._reply_now, live)
+            render = partial(self._reply_now, live, is_gzip)
             version: Callable[[], object] = live.version
             if query.is_remote:
                 version = partial(self._remote_version, live)
-            reply.source = Source(live.query, version, render, None, self._contact)
+            key = (live.query, is_gzip)
+            reply.source = Source(key, version, render, None, self._contact)
         return reply
 
     def _remote_version(self, live: LiveQuery) -> object:
@@ -162,18 +166,18 @@ class CatalogPaths:
         has_link = self._catalog.failovers.has_link(live.query.datacenter)
         return live.version() if has_link else None
 
-    def _reply_now(self, live: LiveQuery) -> Reply | None:
+    def _reply_now(self, live: LiveQuery, is_gzip: bool) -> Reply | None:
         failovers = self._catalog.failovers
         if live.query.is_remote and not failovers.has_link(live.query.datacenter):
             return None
         answer = self._cache.answer_now(live)
         if answer is None or self._is_miss(live, answer):
             return None
-        return self._reply(answer, "stale")
+        return answer.body.reply_now(self._headers(answer, "stale"), is_gzip=is_gzip)
 
     def _is_miss(self, live: LiveQuery, answer: QueryResult) -> bool:
         """True if ``filter`` finds no stand-in. The handler must note such a read."""
-        if live.query.filter is None or sum(map(len, answer.pieces)) > len("[]\n"):
+        if live.query.filter is None or sum(map(len, answer.body.pieces)) > len("[]\n"):
             return False
         return live.query.service in self._catalog.failovers.entries
 
@@ -209,10 +213,10 @@ class CatalogPaths:
         own = client.machine if client.has_own_agent else ""
         is_missing = own and not live.is_dropped and not live.shows((own,))
         for _, node in live.query.items(agent_entry(own, own)) if is_missing else ():
-            first, *rest = answer.pieces
+            first, *rest = answer.body.pieces
             comma = b"" if first == b"[]" else b","
             first = b"[" + orjson.dumps(node) + comma + first[1:]
-            return replace(answer, pieces=[first, *rest])
+            return replace(answer, body=SharedBody([first, *rest]))
         return answer
 
     def _query(self, listing: AnswerShape, request: Request) -> Query:
@@ -271,7 +275,7 @@ class CatalogPaths:
                 return 0
         return index
 
-    def _reply(self, answer: QueryResult, consistency: str) -> Reply:
+    def _headers(self, answer: QueryResult, consistency: str) -> Headers:
         headers = query_headers(answer.index, self._context.view())
         headers["X-Consul-Effective-Consistency"] = consistency
-        return Reply(200, (*headers.items(), JSON_TYPE), body_of(answer.pieces))
+        return (*headers.items(), JSON_TYPE)

@@ -27,6 +27,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import islice
 
+from registry.http.compression import SharedBody
 from registry.ports import Clock
 from registry.protocols.consul.reading.answer_items import AnswerItems
 from registry.protocols.consul.reading.entries import (
@@ -54,6 +55,7 @@ OUTPUTS_EACH_S = 60.0
 # Requests to wake in one turn of the loop. They do their work in the next turn, where
 # the pacer cannot time it.
 MAX_WOKEN = 200
+_NO_BODY = SharedBody(())
 
 Change = tuple[InstanceKey, ServiceEntry | None]
 # Work in small steps. True: end this turn of the loop.
@@ -62,11 +64,11 @@ Steps = Iterator[bool | None]
 
 @dataclass(frozen=True, slots=True)
 class QueryResult:
-    """A body in pieces, which all readers share."""
+    """A body that all readers share, and its index."""
 
     index: int
     ceiling: int
-    pieces: Sequence[bytes]
+    body: SharedBody
 
 
 class LiveQuery:
@@ -97,9 +99,9 @@ class LiveQuery:
         self._pending: deque[tuple[int, Sequence[Change]]] = deque()
         self._pending_count = 0
         self._round: Steps | None = None
-        self._pieces: Sequence[bytes] = ()
-        # ``edits`` of the items when the pieces were made.
-        self._pieces_of = -1
+        self._body = _NO_BODY
+        # ``edits`` of the items when the body was made.
+        self._body_of = -1
         # When it last looked for outputs, whether one may have changed since then, and
         # whether the next reader must get them.
         self._outputs_at_s = 0.0
@@ -140,7 +142,7 @@ class LiveQuery:
     def drop(self) -> None:
         """Free the answer. From now on, ``version`` returns None."""
         self.is_dropped, self.has_new_outputs, self._revision = True, False, None
-        self._items, self._pieces, self._pieces_of = AnswerItems(self.query), (), -1
+        self._items, self._body, self._body_of = AnswerItems(self.query), _NO_BODY, -1
         self._pending.clear()
         self._round = None
 
@@ -193,7 +195,7 @@ class LiveQuery:
         if readers:
             yield from self._update_outputs()
             yield from self._lay_out()
-            answer = QueryResult(self._index, ceiling, self._pieces)
+            answer = QueryResult(self._index, ceiling, self._body)
             for number, reader in enumerate(readers, 1):
                 self.readers.pop(reader, None)
                 if not reader.done():
@@ -204,7 +206,7 @@ class LiveQuery:
     def _load(self) -> Steps:
         """Read the catalog, which may change meanwhile: the pending changes mend it."""
         catalog = self._catalog
-        self._items, self._pieces_of = AnswerItems(self.query), -1
+        self._items, self._body_of = AnswerItems(self.query), -1
         self._outputs_at_s = self._clock.now_s()
         for name, address in self.query.agents:
             agent = agent_entry(name, address)
@@ -278,13 +280,13 @@ class LiveQuery:
             yield None
 
     def _lay_out(self) -> Steps:
-        if self._pieces_of == self._items.edits:
+        if self._body_of == self._items.edits:
             return
         parts, pieces = self.query.listing.layout(self._items.texts()), []
         while piece := b"".join(islice(parts, PIECE)):
             pieces.append(piece)
             yield None
-        self._pieces, self._pieces_of = pieces, self._items.edits
+        self._body, self._body_of = SharedBody(pieces), self._items.edits
 
     def _wake(self) -> Steps:
         if self._woken_at == self._index:

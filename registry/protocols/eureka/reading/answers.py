@@ -1,13 +1,13 @@
 """Renders lists with pauses, once for all clients, and caches them."""
 
 import asyncio
-import zlib
 from collections.abc import Callable, Hashable, Iterator
 from dataclasses import dataclass
 from functools import cache
 
 from registry.errors import Overloaded
 from registry.http.access.grants import Grant, Right
+from registry.http.compression import gzip
 from registry.limits.budgets.cache import Cache
 from registry.limits.budgets.pacer import Pacer
 from registry.ports import Clock
@@ -34,8 +34,6 @@ MAX_LARGE = 2
 # Old changes leave a delta in steps of this time.
 DELTA_STEP_S = 10.0
 PIECE_BYTES = 256 * 1024
-# Smaller bodies are compressed on the loop, which is quicker than waking a thread.
-THREAD_FROM_BYTES = 32 * 1024
 # Netflix's server gives the lists of VIP addresses no version.
 NO_VERSION = -1
 
@@ -179,10 +177,7 @@ class Answers:
         async for _ in self._lane.paced(_steps(query, state, remote, pieces)):
             pass
         if pieces and query.is_gzip:
-            is_small = sum(map(len, pieces)) < THREAD_FROM_BYTES
-            pieces = (
-                _gzip(pieces) if is_small else await asyncio.to_thread(_gzip, pieces)
-            )
+            pieces = await gzip(pieces)  # The plain list may be too large to keep.
         return RenderedList(pieces or None, stamp, taken_s, is_large)
 
 
@@ -213,8 +208,3 @@ def _may_read(readable: tuple[str, ...] | None) -> MayRead:
         return bool  # No name is empty.
     grant = Grant("", {Right.DISCOVER: readable})
     return cache(lambda service: grant.allows(Right.DISCOVER, service))
-
-
-def _gzip(pieces: list[bytes]) -> list[bytes]:
-    packer = zlib.compressobj(level=3, wbits=16 + zlib.MAX_WBITS)
-    return [*filter(None, map(packer.compress, pieces)), packer.flush()]

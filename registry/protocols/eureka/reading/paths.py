@@ -1,7 +1,6 @@
 """The paths that read. A token sees only the services that it may discover."""
 
 import asyncio
-import re
 from collections.abc import Awaitable, Callable, Hashable, Iterable
 from dataclasses import replace
 from functools import partial
@@ -11,6 +10,7 @@ from registry.http.access.grants import EVERY, Right
 from registry.http.access.rules import KNOWN
 from registry.http.answers import Headers, Reply, Source, body_of
 from registry.http.callers import note
+from registry.http.compression import GZIP, accepts_gzip
 from registry.http.connections.request_queue import Priority
 from registry.http.guard import judged_grant, may, seen_by
 from registry.http.mounts import Route
@@ -31,7 +31,6 @@ ANSWER_WITHIN_S = 30.0
 # Without a leader, deltas end after this time. It is the clients' default for polling,
 # so they have the last change by then.
 DELTAS_WITHOUT_LEADER_S = 30.0
-_GZIP = re.compile(r"gzip(?!\s*;\s*q=0(?:\.0*)?\s*(?:,|$))", re.IGNORECASE)
 
 Handler = Callable[[Request], Awaitable[Reply]]
 
@@ -189,7 +188,7 @@ class Reads:
 
 
 def _reply(query: Query, pieces: list[bytes]) -> Reply:
-    packed = (("Content-Encoding", "gzip"),) if query.is_gzip else ()
+    packed = (GZIP,) if query.is_gzip else ()
     return Reply(200, packed + _headers(query.form), body_of(pieces))
 
 
@@ -205,7 +204,7 @@ def _query(request: Request) -> Query:
     grant, readable = judged_grant(request), None
     if grant is not None and not grant.allows(Right.DISCOVER, EVERY):
         readable = grant.services.get(Right.DISCOVER, ())
-    is_gzip = _GZIP.search(request.headers.get("Accept-Encoding", "")) is not None
+    is_gzip = accepts_gzip(request)
     return Query(lists.whole, False, None, readable, _form(request), is_gzip)
 
 

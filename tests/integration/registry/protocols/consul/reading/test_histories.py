@@ -180,7 +180,7 @@ async def ask(cache: QueryCache, query: Query) -> QueryResult:
 
 def content(answer: QueryResult) -> bytes:
     """The body without what may change under the same index."""
-    body = re.sub(rb'Index":\d+', b"", b"".join(answer.pieces))
+    body = re.sub(rb'Index":\d+', b"", b"".join(answer.body.pieces))
     return re.sub(rb'("passing","Notes":"","Output":)"[^"]*"', rb"\1", body)
 
 
@@ -224,7 +224,7 @@ async def test_an_instance_has_a_critical_check_unless_it_is_listed(seed: int) -
         ):
             instances = history.discovery.service("web", wanted).instances
             listed = {key_of(instance.registration) for instance in instances}
-            for entry in orjson.loads(b"".join((await ask(cache, query)).pieces)):
+            for entry in orjson.loads(b"".join((await ask(cache, query)).body.pieces)):
                 outputs = critical_outputs(entry)
                 # Our list has each address once; Consul's has each of its instances.
                 instance = history.driver.instance(entry["Service"]["ID"])
@@ -331,7 +331,7 @@ async def test_a_query_that_only_the_fast_path_reads_is_kept() -> None:
 @pytest.mark.parametrize("seed", range(examples(4)))
 async def test_the_version_changes_with_each_body_and_output(seed: int) -> None:
     def with_outputs(answer: QueryResult) -> bytes:
-        return re.sub(rb'Index":\d+', b"", b"".join(answer.pieces))
+        return re.sub(rb'Index":\d+', b"", b"".join(answer.body.pieces))
 
     history = History(seed)
     cache, choice = history.cache(), history.random.choice
@@ -366,7 +366,7 @@ async def test_a_large_answer_gets_new_outputs_once_a_minute() -> None:
 
         history.clock.advance(OUTPUTS_EACH_S)
         assert live.version() is not version
-        assert b"all is well" in b"".join((await cache.answer(live)).pieces)
+        assert b"all is well" in b"".join((await cache.answer(live)).body.pieces)
 
 
 @pytest.mark.parametrize("steps", range(8))
@@ -388,4 +388,4 @@ async def test_a_change_during_the_look_for_outputs_loses_none(steps: int) -> No
         driver.register("web-7", port=7)
         await cache.answer(live)
 
-        assert b"all is well" in b"".join((await cache.answer(live)).pieces)
+        assert b"all is well" in b"".join((await cache.answer(live)).body.pieces)
